@@ -197,11 +197,18 @@ pub struct Web {
     pub etcd: bool,
     /// The version of etcd that the node reports, as three numbers with dots.
     pub etcd_version: String,
+    /// The plain address for probes and metrics; empty for none.
+    pub probe_address: String,
+    /// How long a stopping node says that it is not ready, before it sends its clients away.
+    pub stop_delay: Duration,
     /// Allowed host names, in addition to loopback names and IP addresses.
     pub allowed_hosts: Vec<String>,
     /// Allowed origins, in addition to the node's own.
     pub allowed_origins: Vec<String>,
 }
+
+/// The most connections to [`Web::probe_address`].
+pub const PROBE_CONNECTIONS: usize = 128;
 
 /// The size limit of a peer's websocket message. It fits several batches with their framing,
 /// because queued messages are sent together.

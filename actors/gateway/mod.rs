@@ -34,7 +34,7 @@ use crate::dispatch::DispatchActor;
 use crate::forward::local::Local;
 use crate::forward::{Call, ForwardActor, lane};
 use crate::messages::reply::{ClientThread, Outcome, Reply};
-use crate::messages::{Dispatch, Holdings, ListHoldings, Load, Question, Submit};
+use crate::messages::{CountWaiting, Dispatch, Holdings, ListHoldings, Load, Question, Submit};
 use crate::metrics::Metrics;
 use crate::peer::dial::Dialler;
 use crate::runtime::tasks;
@@ -173,9 +173,19 @@ impl Gateway {
         self.revision_by(ReadRoute::Here).await
     }
 
+    /// Whether the Raft loop answers. It never returns while that loop is stuck.
+    pub async fn is_running(&self) -> bool {
+        self.local.raft.send(CountWaiting).await.is_ok()
+    }
+
     /// The revision on this node, for a client that has just had an answer from its state.
     pub fn applied_revision(&self) -> u64 {
         self.view.state.mark().summary.revision
+    }
+
+    /// How far back the history reaches, and its limits.
+    pub fn history(&self) -> quorate_core::kv::Reach {
+        self.view.state.mark().history
     }
 
     /// This node's status for metrics, health checks and pages. It waits for nothing.

@@ -90,13 +90,9 @@ impl Actors {
         Self { gateway: Arc::new(self.gateway.for_this_thread(&self.dialler)), ..self.clone() }
     }
 
-    /// Whether the Raft loop answers. It never returns while that loop is stuck.
-    pub async fn are_running(&self) -> bool {
-        self.raft.send(CountWaiting).await.is_ok()
-    }
-
     /// Hands leadership over, answers or fails the requests in flight, and syncs the log.
     pub async fn stop(&self) {
+        self.gateway.view.departure.leave();
         self.hand_over().await;
         self.gateway.view.stopping.store(true, Ordering::SeqCst);
         // Raft must still run: these calls need to find the leader, and to see their writes applied.

@@ -66,6 +66,10 @@ impl Elections {
         }
     }
 
+    pub(super) fn leaders_seen(&self) -> u64 {
+        self.leader_changes.get() + u64::from(self.led_term.load(Ordering::Relaxed) != 0)
+    }
+
     fn saw_leader(&self, term: Term) {
         let previous = self.led_term.swap(term.0, Ordering::Relaxed);
         if previous != 0 && previous != term.0 {

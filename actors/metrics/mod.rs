@@ -193,22 +193,33 @@ impl Metrics {
         self.watch_ends.get_or_create(&vec![("reason", reason)]).inc_by(count as u64);
     }
 
+    /// The leaders that this node has known, including the first.
+    #[must_use]
+    pub fn leaders_seen(&self) -> u64 {
+        self.elections.leaders_seen()
+    }
+
     /// Counts a failure.
     pub fn failed(&self, code: &'static str) {
         self.errors.get_or_create(&vec![("code", code)]).inc();
     }
 
-    /// Encodes all metrics as OpenMetrics text.
+    /// Encodes all metrics as OpenMetrics text, including those that `now` has already.
     ///
     /// # Panics
     /// Never: writing into memory cannot fail.
     #[must_use]
-    pub fn text(&self, status: &Status, view: &View, process: ProcessUse) -> String {
+    pub fn text(
+        &self,
+        status: &Status,
+        view: &View,
+        process: ProcessUse,
+        mut now: Registry,
+    ) -> String {
         let mut out = String::new();
         encode(&mut out, &self.registry).expect("writes into memory cannot fail");
         let end = out.rfind("# EOF").unwrap_or(out.len());
         out.truncate(end);
-        let mut now = Registry::default();
         let own = now.sub_registry_with_prefix("quorate");
         own.register_collector(Box::new(Now(status.clone())));
         own.register_collector(Box::new(HealthGauges(assess(&[status]))));

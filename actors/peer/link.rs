@@ -99,6 +99,7 @@ pub(crate) async fn keep_connected(
         };
         log::trace!("peer: node {}: {ended} after {:?}", dial.peer, started.elapsed());
         down.do_send(LinkDown);
+        dial.view.traffic.of(dial.peer).failures.inc();
         let millis = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
         sleep(pause / 2 + Duration::from_millis(random.below(millis))).await;
         let waits = dial.view.first_start.is_closed();
@@ -185,6 +186,7 @@ async fn carry(
                 };
                 let packed = pack(first, &mut frames);
                 let bytes = packed.len();
+                pings.traffic.sent_bytes.inc_by(bytes as u64);
                 let sent = socket.send(Message::Binary(packed)).await;
                 let _ = queued.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |now| {
                     Some(now.saturating_sub(bytes))

@@ -11,6 +11,7 @@ use quorate_core::types::NodeId;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::view::View;
+use crate::view::traffic::PeerTraffic;
 
 /// The shortest of this many samples counts, so that one stall is not taken for distance.
 const SAMPLES: usize = 3;
@@ -31,13 +32,16 @@ pub(super) struct Pings<'a> {
     sent: Option<Instant>,
     samples: VecDeque<Duration>,
     warned: Option<Instant>,
+    pub(super) traffic: PeerTraffic,
 }
 
 impl<'a> Pings<'a> {
     pub(super) fn new(peer: NodeId, view: &'a View) -> Self {
         let mut timer = interval(TIMEOUT);
         timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { peer, view, timer, number: 0, sent: None, samples: VecDeque::new(), warned: None }
+        let traffic = view.traffic.of(peer);
+        let samples = VecDeque::new();
+        Self { peer, view, timer, number: 0, sent: None, samples, warned: None, traffic }
     }
 
     /// Waits until a ping is due, and returns its payload. Safe to cancel.
@@ -58,6 +62,7 @@ impl<'a> Pings<'a> {
             return;
         };
         let latest = sent.elapsed();
+        self.traffic.round_trip_seconds.observe(latest.as_secs_f64());
         self.samples.push_front(latest);
         self.samples.truncate(SAMPLES);
         if self.samples.len() < SAMPLES {

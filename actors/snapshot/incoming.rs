@@ -64,6 +64,7 @@ impl SnapshotActor {
 
     pub(super) fn answer_offer(&mut self, offer: &Offered) -> SnapshotMessage {
         let Offered { from, position, records, lane, .. } = *offer;
+        self.view.offered.fetch_max(position.index.0, Ordering::Relaxed);
         let floor = self.view.raft().snapshot_floor;
         if position.index < floor {
             return SnapshotMessage::Done;

@@ -21,6 +21,7 @@ use crate::sockets::tls::Tls;
 
 mod capacity;
 pub mod conflicts;
+pub mod departure;
 mod echoes;
 pub mod events;
 pub mod first_start;
@@ -28,11 +29,13 @@ pub mod former;
 pub mod levels;
 pub mod links;
 pub mod pulse;
+mod readiness;
 pub mod refusals;
 pub mod space;
 pub(crate) mod state;
 mod status;
 pub mod tokens;
+pub mod traffic;
 
 use capacity::Quota;
 use echoes::Echoes;
@@ -74,6 +77,11 @@ pub struct View {
     pub sending: Mutex<BTreeMap<NodeId, u64>>,
     /// The progress of the incoming snapshot in percent, or [`NOT_RECEIVING`].
     pub receiving: AtomicU64,
+    /// The highest index of a snapshot that a leader has offered. Heartbeats do not show a follower
+    /// how far it is behind, because their commit index ends where its log does.
+    pub(crate) offered: AtomicU64,
+    /// The stages of a planned stop before `stopping`.
+    pub departure: departure::Departure,
     /// Set once the node takes no more requests.
     pub stopping: AtomicBool,
     /// Whether a node without data takes part yet.
@@ -93,6 +101,10 @@ pub struct View {
     pub pulses: Pulses,
     /// The round trips to the peers.
     pub round_trips: RoundTrips,
+    /// What the connections to the peers have carried.
+    pub traffic: traffic::Traffic,
+    /// When the node last ceased to know a leader; 0 if it never did.
+    leader_lost: AtomicU64,
     pub(crate) echoes: Echoes,
     /// The way back on each incoming Raft connection.
     pub return_paths: ReturnPaths,
@@ -121,6 +133,10 @@ impl View {
             checkpoint_bytes: AtomicU64::new(0),
             sending: Mutex::default(),
             receiving: AtomicU64::new(NOT_RECEIVING),
+            offered: AtomicU64::new(0),
+            departure: departure::Departure::default(),
+            traffic: traffic::Traffic::default(),
+            leader_lost: AtomicU64::new(0),
             tls: settings.tls.clone(),
             stopping: AtomicBool::new(false),
             access: tokens::AppliedAccess::default(),
@@ -157,6 +173,9 @@ impl View {
             && leads(&raft) == leads(&status)
             && raft.membership == status.membership;
         let old = std::mem::replace(&mut *raft, status);
+        if old.leader.is_some() && raft.leader.is_none() {
+            self.leader_lost.store(self.clock.now().0, Ordering::Relaxed);
+        }
         if !same {
             self.former.remember(&old.membership, self.clock.now());
             self.members_changed.fetch_add(1, Ordering::SeqCst);
@@ -211,6 +230,12 @@ impl View {
         raft.leader.and_then(|id| leader_of(&raft, id))
     }
 
+    /// The time since the node last lost a leader; `None` if it has lost none since its start.
+    pub fn since_leader_lost(&self) -> Option<Duration> {
+        let lost = self.leader_lost.load(Ordering::Relaxed);
+        (lost != 0).then(|| self.clock.now().since(Moment(lost)))
+    }
+
     /// Records that everything committed before `asked` is applied here.
     pub(crate) fn note_confirmed(&self, asked: Moment) {
         self.confirmed.fetch_max(asked.0, Ordering::AcqRel);
@@ -248,34 +273,6 @@ impl View {
     /// The members, as rows of `members`.
     pub fn members(&self) -> Vec<MemberInfo> {
         member_rows(&self.lock().membership)
-    }
-
-    /// Why this node is not ready; `None` when it knows a leader and has caught up.
-    pub fn not_ready(&self) -> Option<String> {
-        if let Some(why) = self.first_start.why_waiting() {
-            return Some(why);
-        }
-        let raft = self.lock();
-        if self.stopping.load(Ordering::Relaxed) {
-            return Some("the node is stopping".to_owned());
-        }
-        if raft.lacks_state {
-            return Some("the state was lost, and a snapshot has not come yet".to_owned());
-        }
-        if raft.leader.is_none() {
-            return Some(format!("no leader is known ({})", raft.role.as_str()));
-        }
-        if raft.role == RoleKind::Leader && !raft.settled {
-            return Some("the leader has not committed in its term yet".to_owned());
-        }
-        if raft.role != RoleKind::Leader && raft.leader_contact.is_none() {
-            return Some("the leader has not been heard of yet".to_owned());
-        }
-        if self.backup_revision().is_some() {
-            return Some("the restored store has no revision of its own yet".to_owned());
-        }
-        (!raft.caught_up)
-            .then(|| format!("applied {} of {} committed", raft.applied, raft.known_commit))
     }
 
     /// The store's number, as applied here.

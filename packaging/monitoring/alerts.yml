@@ -193,6 +193,14 @@ groups:
           summary: '{{ $labels.job }} is at its quota, and refuses writes that add data'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratequota'
 
+      - alert: QuorateLimit
+        expr: quorate_limit_used_ratio >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} uses over 80 % of {{ $labels.limit }}'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratelimit'
+
       # A compaction makes its revision the oldest, so a later oldest one is the node's own doing.
       - alert: QuorateHistoryCut
         expr: |

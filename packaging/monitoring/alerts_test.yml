@@ -481,6 +481,20 @@ tests:
         eval_time: 5m
         exp_samples: []
 
+  - name: 'QuorateLimit: the connections reach 80 %'
+    interval: 1m
+    input_series:
+      - series: quorate_limit_used_ratio{job="quorate",instance="a",limit="limits.connections"}
+        values: 0.79x9 0.8x9
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateLimit",alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateLimit",alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}
+
   - name: 'QuorateHistoryCut: the history ends after the compaction'
     interval: 1m
     input_series:

@@ -12,8 +12,8 @@ use quorate_core::wire::client::{ErrorCode, Op, PeerStatus, Status, Success};
 use serde_json::{Value, json};
 
 use super::args::Common;
-use super::connect::client;
 use super::connect::sieve::Sieve;
+use super::connect::{client, http_get};
 use super::output::{Failed, exit, is_read, print_line};
 
 mod level;
@@ -34,6 +34,8 @@ pub struct Answer {
     pub status: Result<Box<Status>, String>,
     /// How long the answer took.
     pub took: Duration,
+    /// Whether the node refuses new clients, because it has too many.
+    pub is_full: bool,
 }
 
 impl Answer {
@@ -127,7 +129,21 @@ async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("no answer within {} ms", timeout.as_millis())),
     };
-    Answer { address, status, took: started.elapsed() }
+    let is_full = status.as_ref().is_err_and(|why| why.contains("(limits.connections)"));
+    if !is_full {
+        return Answer { address, status, took: started.elapsed(), is_full };
+    }
+    let started = Instant::now();
+    let by_http = ask_by_http(&address, timeout).await;
+    Answer { address, status: by_http.ok_or(()).or(status), took: started.elapsed(), is_full }
+}
+
+/// A full node opens no session, but keeps room for this request.
+async fn ask_by_http(address: &str, timeout: Duration) -> Option<Box<Status>> {
+    let request = http_get(address, "/v1/status").config().timeout_global(Some(timeout));
+    let request = request.http_status_as_error(true).build();
+    let fetch = move || request.call().ok()?.body_mut().read_to_string().ok();
+    serde_json::from_str(&tokio::task::spawn_blocking(fetch).await.ok()??).ok()
 }
 
 /// Runs `quorate status`.
@@ -367,5 +383,8 @@ fn warnings(survey: &Survey) -> Vec<String> {
     }
     warnings.extend(survey.health.faults());
     warnings.extend(survey.reports().flat_map(alarms));
+    let full = survey.answers.iter().filter(|answer| answer.is_full);
+    warnings
+        .extend(full.map(|it| format!("{} refuses new clients (limits.connections)", it.address)));
     warnings
 }

@@ -185,6 +185,16 @@ impl Check<'_> {
         }
     }
 
+    pub(super) fn probe_address(&mut self) {
+        let given = self.read.values.get("metrics.address").map(|set| &set.value);
+        if let Some(Value::Text(address)) = given
+            && address.parse::<std::net::SocketAddr>().is_err()
+        {
+            let what = format!("metrics.address = \"{address}\" is not an IP address with a port");
+            self.key("metrics.address", what, "write it like \"0.0.0.0:7301\"".to_owned());
+        }
+    }
+
     /// Reads and validates the cluster's secret.
     pub(super) fn secret(&mut self) -> Option<(PathBuf, Vec<u8>)> {
         let Some(Value::Text(file)) =

@@ -125,7 +125,7 @@ section!(
 );
 section!(
     /// The `[runtime]` section.
-    Runtime, "runtime" { threads: integer, memory_bytes: integer, state_machine: text }
+    Runtime, "runtime" { threads: integer, memory_bytes: integer, stop_delay_ms: integer, state_machine: text }
 );
 section!(
     /// The `[log]` section.
@@ -133,7 +133,7 @@ section!(
 );
 section!(
     /// The `[metrics]` section.
-    Metrics, "metrics" { enabled: bool }
+    Metrics, "metrics" { enabled: bool, address: text }
 );
 
 /// One `[[node]]`.
@@ -251,6 +251,7 @@ impl Config {
         read.adapt_defaults();
         let mut check = Check { source: &source, folder, read: &read, problems: vec![] };
         check.keys();
+        check.probe_address();
         let secret = check.secret().map(|(_, secret)| secret);
         let nodes = check.nodes();
         let mut problems = read.problems.clone();

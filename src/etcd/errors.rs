@@ -53,7 +53,7 @@ impl Error {
     pub const DEADLINE_EXCEEDED: Self =
         Self::fixed(Code::DeadlineExceeded, "context deadline exceeded");
     pub const COMPRESSED: Self =
-        Self::fixed(Code::Unimplemented, "quorate: compressed requests are not supported");
+        Self::fixed(Code::Unimplemented, "quorate: requests can be compressed only with gzip");
     pub const EMPTY_KEY: Self =
         Self::fixed(Code::InvalidArgument, "etcdserver: key is not provided");
     pub const KEY_NOT_FOUND: Self = Self::fixed(Code::InvalidArgument, "etcdserver: key not found");
@@ -175,6 +175,29 @@ impl Code {
     #[must_use]
     pub fn number(self) -> u32 {
         self as u32
+    }
+
+    /// The code's name, as Go prints it.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Canceled => "Canceled",
+            Self::Unknown => "Unknown",
+            Self::InvalidArgument => "InvalidArgument",
+            Self::DeadlineExceeded => "DeadlineExceeded",
+            Self::NotFound => "NotFound",
+            Self::AlreadyExists => "AlreadyExists",
+            Self::PermissionDenied => "PermissionDenied",
+            Self::ResourceExhausted => "ResourceExhausted",
+            Self::FailedPrecondition => "FailedPrecondition",
+            Self::Aborted => "Aborted",
+            Self::OutOfRange => "OutOfRange",
+            Self::Unimplemented => "Unimplemented",
+            Self::Internal => "Internal",
+            Self::Unavailable => "Unavailable",
+            Self::DataLoss => "DataLoss",
+            Self::Unauthenticated => "Unauthenticated",
+        }
     }
 
     /// The HTTP status that the JSON gateway of etcd 3.5 sends with this code.

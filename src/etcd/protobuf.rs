@@ -9,8 +9,14 @@ use prost::Message;
 use crate::errors::{Code, Error};
 use crate::messages::TxnRequest;
 
-/// The most fields in a request and in the lists of its transactions.
-const MOST_FIELDS: usize = 1 << 16;
+/// The most elements in a request, unless `limits.txn_ops` needs more.
+pub const USUAL_ELEMENTS: usize = 1 << 16;
+
+/// The most elements in a request. Three full lists have five for each of `txn_ops`.
+#[must_use]
+pub fn most_elements(txn_ops: u64) -> usize {
+    usize::try_from(txn_ops.saturating_mul(6)).unwrap_or(usize::MAX).max(USUAL_ELEMENTS)
+}
 
 /// Only a transaction has lists of messages below its own fields.
 #[derive(Clone, Copy)]
@@ -20,19 +26,23 @@ enum Shape {
     Operation,
 }
 
-/// Decodes a request.
+/// Decodes a request that has at most `most` fields, counting the lists of its transactions.
 ///
 /// # Errors
 /// `InvalidArgument`, with the cause.
-pub fn decode<T: Message + Default + 'static>(request: Bytes) -> Result<T, Error> {
-    if request.len() > MOST_FIELDS {
+pub fn decode<T: Message + Default + 'static>(request: Bytes, most: usize) -> Result<T, Error> {
+    if request.len() > most {
         let is_transaction = TypeId::of::<T>() == TypeId::of::<TxnRequest>();
-        count_fields(if is_transaction { Shape::Transaction } else { Shape::Flat }, &request)?;
+        count_fields(
+            if is_transaction { Shape::Transaction } else { Shape::Flat },
+            &request,
+            most,
+        )?;
     }
     T::decode(request).map_err(|error| Error::new(Code::InvalidArgument, error.to_string()))
 }
 
-fn count_fields(outermost: Shape, request: &[u8]) -> Result<(), Error> {
+fn count_fields(outermost: Shape, request: &[u8], most: usize) -> Result<(), Error> {
     let malformed = || Error::new(Code::InvalidArgument, "failed to decode Protobuf message");
     let excess = match outermost {
         Shape::Flat => Error::REQUEST_TOO_LARGE,
@@ -49,7 +59,7 @@ fn count_fields(outermost: Shape, request: &[u8]) -> Result<(), Error> {
                 _ => {}
             }
             count += 1;
-            if count > MOST_FIELDS {
+            if count > most {
                 return Err(excess);
             }
         }

@@ -24,6 +24,11 @@ pub trait Store {
         true
     }
 
+    /// How many bytes a write may replace, so that the history still has them just afterwards.
+    fn history_room(&self) -> u64 {
+        u64::MAX
+    }
+
     /// Checks the client's rights for a write, in all its branches, without executing it.
     ///
     /// # Errors

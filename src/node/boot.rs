@@ -40,7 +40,8 @@ pub fn prepare(
     // If the main thread loaded the state, memory use would double as the state is overwritten.
     let loaded = std::thread::scope(|scope| scope.spawn(|| load(config, node, joins)).join());
     let mut start = loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-    open_files::fit(&mut start.settings.queues, start.settings.client_threads, share);
+    let is_chosen = config.is_set("limits.connections");
+    open_files::fit(&mut start.settings, is_chosen, share);
     Ok(start)
 }
 

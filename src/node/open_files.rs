@@ -1,7 +1,7 @@
 //! Fits the connection limits into the process's limit on open files. A node halts if it cannot
 //! open its next log file, so clients must never use up all descriptors.
 
-use quorate_actors::settings::Queues;
+use quorate_actors::settings::{PROBE_CONNECTIONS, Settings};
 use rustix::process::{Resource, getrlimit};
 
 /// Descriptors reserved for files, peer connections and HTTP requests.
@@ -15,6 +15,9 @@ const PER_THREAD: usize = 6;
 const MAX_SOCKETS: usize = 1 << 20;
 /// The number of client connections that is allowed however low the system limit is.
 const MIN_CONNECTIONS: usize = 16;
+
+/// Most nodes need no more connections than this.
+const ENOUGH: usize = 2_000;
 
 /// How many of the process's descriptors a node may use.
 #[derive(Clone, Copy, Debug)]
@@ -34,22 +37,26 @@ impl Share {
     }
 }
 
-/// Lowers the limits in `queues`, so that the node stays within its share of the descriptors.
-pub(crate) fn fit(queues: &mut Queues, client_threads: usize, share: Share) {
+/// Lowers the limits in `settings`, so that the node stays within its share of the descriptors.
+/// It warns if that falls short of a number that an operator has chosen, or of [`ENOUGH`].
+pub(crate) fn fit(settings: &mut Settings, is_chosen: bool, share: Share) {
     let limit = limit();
-    let of_threads = PER_THREAD * (client_threads - 1);
+    let of_probes =
+        if settings.web.probe_address.is_empty() { 0 } else { PER_THREAD + PROBE_CONNECTIONS };
+    let of_threads = PER_THREAD * (settings.client_threads - 1) + of_probes;
+    let queues = &mut settings.queues;
     let allowed = (limit / share.divisor()).saturating_sub(of_threads);
     let most = allowed.saturating_sub(RESERVED).max(MIN_CONNECTIONS);
     queues.sockets = allowed.saturating_sub(FILES).clamp(2 * MIN_CONNECTIONS, MAX_SOCKETS);
-    if queues.connections > most {
+    let wanted = if is_chosen { queues.connections } else { queues.connections.min(ENOUGH) };
+    if wanted > most {
         log::warn!(
-            "node: the system allows {limit} open files, so {most} connections are accepted instead of {} \
+            "node: the system allows {limit} open files, so {most} connections are accepted instead of {wanted} \
              (limits.connections). To accept them all, raise the limit (ulimit -n) to {}",
-            queues.connections,
-            (queues.connections + RESERVED + of_threads) * share.divisor()
+            (wanted + RESERVED + of_threads) * share.divisor()
         );
-        queues.connections = most;
     }
+    queues.connections = queues.connections.min(most);
 }
 
 fn limit() -> usize {

@@ -71,6 +71,8 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
             page: config.http.ui,
             etcd: config.etcd.enabled,
             etcd_version: config.etcd.version.clone(),
+            probe_address: config.metrics.address.clone(),
+            stop_delay: Duration::from_millis(config.runtime.stop_delay_ms),
             allowed_hosts: hosts(config),
             allowed_origins: config.http.allowed_origins.clone(),
         },

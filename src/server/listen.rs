@@ -1,6 +1,6 @@
 //! Builds each listener's service like `actix_web::HttpServer::listen` (`actix-web:src/server.rs`,
 //! 4.18), with a `Door` in front. `HttpServer` accepts either only plain TCP, or only TLS with HTTP/2.
-//! Here a connection's first bytes choose between HTTP/1.1 and gRPC, with or without TLS.
+//! Here a connection's first bytes choose between HTTP/1.1 and HTTP/2, with or without TLS.
 
 use std::future::ready;
 use std::io;
@@ -14,25 +14,28 @@ use actix_http::{HttpService, Request, Response};
 use actix_rt::net::TcpStream;
 use actix_server::{GracefulShutdownSignal, Server, ServerBuilder};
 use actix_service::{
-    IntoServiceFactory, Service, ServiceFactory, ServiceFactoryExt, apply_fn_factory, fn_service,
-    map_config,
+    IntoServiceFactory, Service, ServiceFactory, ServiceFactoryExt, apply_fn_factory, fn_factory,
+    fn_service, map_config,
 };
 use actix_web::body::BoxBody;
 use actix_web::dev::{AppConfig, Extensions};
 use actix_web::middleware::from_fn;
-use actix_web::{App, Error};
+use actix_web::{App, Error, HttpResponse};
 use futures_util::{FutureExt, TryFutureExt};
 use quorate_actors::runtime::tasks::guarded;
-use quorate_actors::settings::Settings;
+use quorate_actors::settings::{PROBE_CONNECTIONS, Settings};
+use quorate_net::Stream;
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
 use crate::accept::Connections;
 use crate::accept::door::Door;
 use crate::accept::hangup::Observed;
-use crate::etcd::{Api, grpc, json};
+use crate::etcd::grpc::{self, WebServer};
+use crate::etcd::{Api, json};
 use crate::http::{Shortcut, Web, middleware};
-use crate::routes::{Parts, Routes, configure};
+use crate::routes::{Address, Parts, Routes, configure};
+use crate::run::Listeners;
 
 /// How long a connection may take to shut down.
 const DISCONNECT: Duration = Duration::from_secs(1);
@@ -42,60 +45,90 @@ const REQUEST: Duration = Duration::from_secs(5);
 /// 90 s, and a request fails if the server closes the connection just then.
 const IDLE: Duration = Duration::from_secs(100);
 
-/// Builds the server for the peers and the one for the clients, in that order. The first has one
-/// worker, so no client can hold it up. Each worker calls its function when it starts.
+/// Gives a worker the parts of the node, when it starts.
+pub(crate) type Worker = Arc<dyn Fn() -> Parts + Send + Sync>;
+
+/// Builds the servers for the peers, the clients and any probes, in that order. The first has one
+/// worker, so no client can hold it up.
 ///
 /// # Errors
 /// If a listener cannot be used.
 pub(crate) fn servers(
-    clients: TcpListener,
-    peers: TcpListener,
+    Listeners { clients, peers }: Listeners,
+    probes: Option<TcpListener>,
     settings: &Settings,
-    raft_thread: impl Fn() -> Parts + Send + Sync + 'static,
-    client_thread: impl Fn() -> Parts + Send + Sync + 'static,
-) -> io::Result<[Server; 2]> {
+    raft_thread: &Worker,
+    client_thread: &Worker,
+) -> io::Result<Vec<Server>> {
     let connections = Connections::new(peers.local_addr()?, &settings.queues);
     let (most_peers, most_clients) = connections.most(settings.queues.sockets);
-    let server = |workers: usize, most: usize| {
+    let listeners = [
+        Some((Address::Peers, peers, 1, most_peers)),
+        Some((Address::Clients, clients, settings.client_threads, most_clients)),
+        probes.map(|probes| (Address::Probes, probes, 1, PROBE_CONNECTIONS)),
+    ];
+    let build = |(address, listener, workers, most): (Address, TcpListener, usize, usize)| {
         let server = Server::build().workers(workers).disable_signals().shutdown_timeout(1);
-        server.max_concurrent_connections(most.div_ceil(workers))
+        let server = server.max_concurrent_connections(most.div_ceil(workers));
+        let for_peers = address == Address::Peers;
+        let door = Door::new(&settings.tls, for_peers, connections.clone());
+        let worker = Arc::clone(if for_peers { raft_thread } else { client_thread });
+        Ok(listen(server, listener, address, (door, connections.clone()), worker)?.run())
     };
-    let door =
-        |for_peers| (Door::new(&settings.tls, for_peers, connections.clone()), connections.clone());
-    let peers = listen(server(1, most_peers), peers, true, door(true), Arc::new(raft_thread))?;
-    let threads = server(settings.client_threads, most_clients);
-    let clients = listen(threads, clients, false, door(false), Arc::new(client_thread))?;
-    Ok([peers.run(), clients.run()])
+    listeners.into_iter().flatten().map(build).collect()
 }
 
 fn listen(
     server: ServerBuilder,
     listener: TcpListener,
-    for_peers: bool,
+    address: Address,
     (door, connections): (Door, Connections),
-    start: Arc<dyn Fn() -> Parts + Send + Sync>,
+    start: Worker,
 ) -> io::Result<ServerBuilder> {
-    let address = listener.local_addr()?;
+    let local = listener.local_addr()?;
     let stops = server.graceful_shutdown_signal();
-    let name = if for_peers { "peers" } else { "clients" };
-    server.listen(name, listener, move || {
+    server.listen(format!("{address:?}").to_lowercase(), listener, move || {
         let parts = start();
-        let web = Web { gateway: parts.actors.gateway.clone(), collector: parts.collector.clone() };
-        let api = Rc::new(Api::new(Arc::clone(&web.gateway), Arc::clone(&parts.etcd)));
-        let grpc = (parts.settings.web.etcd && !for_peers).then(|| Rc::clone(&api));
-        let http = http(&parts, web, api, for_peers, address, stops.clone());
+        let gateway = Arc::clone(&parts.actors.gateway);
+        let api = Rc::new(Api::new(Arc::clone(&gateway), Arc::clone(&parts.etcd)));
+        let web =
+            Web { gateway, collector: parts.collector.clone(), connections: connections.clone() };
+        let app = || app(&parts, web.clone(), Rc::clone(&api), address);
+        let http = http(app(), address, local, stops.clone());
+        let has_http2 = parts.settings.web.etcd && address == Address::Clients;
+        let for_http2 = has_http2.then(|| (Rc::clone(&api), Rc::new(app())));
         let entrance = Entrance {
-            door: door.clone(),
+            door: (address != Address::Probes).then(|| door.clone()),
             connections: connections.clone(),
-            grpc,
+            http2: None,
             stops: stops.clone(),
         };
-        let opening =
-            fn_service(move |tcp| guarded(entrance.clone().open(tcp)).map_err(DispatchError::Io));
+        let opening = fn_factory(move || {
+            let mut entrance = entrance.clone();
+            let for_http2 = for_http2.clone();
+            async move {
+                if let Some((api, app)) = for_http2 {
+                    entrance.http2 =
+                        Some((api, web_server(app.new_service(AppConfig::default()).await?)));
+                }
+                let open =
+                    move |tcp| guarded(entrance.clone().open(tcp)).map_err(DispatchError::Io);
+                Ok(fn_service(open))
+            }
+        });
         opening.and_then(apply_fn_factory(http, |opened: Option<ForHttp>, http| match opened {
             Some(opened) => guarded(Service::call(http, opened)).left_future(),
             None => ready(Ok(())).right_future(),
         }))
+    })
+}
+
+fn web_server(
+    app: impl Service<Request, Response = Response<BoxBody>, Error = HttpResponse, Future: 'static>
+    + 'static,
+) -> WebServer {
+    Rc::new(move |request| {
+        app.call(request).map(|answer| answer.unwrap_or_else(Into::into)).boxed_local()
     })
 }
 
@@ -105,48 +138,76 @@ type ForHttp = (Observed, actix_http::Protocol, Option<SocketAddr>);
 /// What a listener does with a connection before the web server gets it.
 #[derive(Clone)]
 struct Entrance {
-    door: Door,
+    /// Absent on the address for probes, which has no TLS and its own limit.
+    door: Option<Door>,
     connections: Connections,
-    /// Present if the listener serves gRPC.
-    grpc: Option<Rc<Api>>,
+    /// Present if the listener serves HTTP/2.
+    http2: Option<(Rc<Api>, WebServer)>,
     stops: GracefulShutdownSignal,
 }
 
 impl Entrance {
     /// Returns `None` if the connection has ended without the web server.
     async fn open(self, tcp: TcpStream) -> io::Result<Option<ForHttp>> {
-        let (stream, from) = self.door.open(tcp).await?;
         let mut data = Extensions::new();
-        self.connections.accepted(&stream, &mut data);
+        let from = tcp.peer_addr().ok();
+        let stream = match self.door {
+            Some(door) => {
+                let stream = door.open(tcp, self.http2.is_some()).await?;
+                self.connections.accepted(&stream, &mut data);
+                stream
+            }
+            None => Stream::Clear(tcp),
+        };
         let socket = Observed::new(stream, data);
-        let socket = match self.grpc {
-            Some(api) => serve_grpc(api, socket, from, &self.stops).await?,
+        let socket = match self.http2 {
+            Some((api, web)) => serve_http2(api, web, socket, from, &self.stops).await?,
             None => Some(socket),
         };
         Ok(socket.map(|socket| (socket, actix_http::Protocol::Http1, from)))
     }
 }
 
-fn http(
-    parts: &Parts,
-    web: Web,
-    api: Rc<Api>,
-    for_peers: bool,
-    address: SocketAddr,
-    stops: GracefulShutdownSignal,
-) -> impl ServiceFactory<ForHttp, Config = (), Response = (), Error = DispatchError, InitError = ()>
-+ use<> {
+/// What makes a listener's routes for one worker.
+trait Routing:
+    ServiceFactory<
+        Request,
+        Config = AppConfig,
+        Response = Response<BoxBody>,
+        Error = HttpResponse,
+        InitError = (),
+        Service: Service<Request, Future: 'static> + 'static,
+        Future: 'static,
+    > + 'static
+{
+}
+
+impl<T> Routing for T where
+    T: ServiceFactory<
+            Request,
+            Config = AppConfig,
+            Response = Response<BoxBody>,
+            Error = HttpResponse,
+            InitError = (),
+            Service: Service<Request, Future: 'static> + 'static,
+            Future: 'static,
+        > + 'static
+{
+}
+
+fn app(parts: &Parts, web: Web, api: Rc<Api>, address: Address) -> impl Routing + use<> {
     let enabled = &parts.settings.web;
-    let routes = Routes { for_peers, keys: enabled.http, page: enabled.page, etcd: enabled.etcd };
-    let calls = (routes.etcd && !for_peers).then(|| json::Shortcut(Rc::clone(&api)));
-    let keys = (routes.keys && !for_peers).then(|| Shortcut::new(&web, &parts.settings));
+    let routes = Routes { address, keys: enabled.http, page: enabled.page, etcd: enabled.etcd };
+    let for_clients = address == Address::Clients;
+    let calls = (routes.etcd && for_clients).then(|| json::Shortcut(Rc::clone(&api)));
+    let keys = (routes.keys && for_clients).then(|| Shortcut::new(&web, &parts.settings));
     let app = App::new()
         .wrap(from_fn(middleware))
         .configure(|config| configure(config, parts, web, api))
         .service(routes)
         .into_factory()
         .map_err(|error: Error| error.error_response());
-    let app = apply_fn_factory(app, move |mut request: Request, app| {
+    apply_fn_factory(app, move |mut request: Request, app| {
         if let Some(response) = calls.as_ref().and_then(|calls| calls.serve(&mut request)) {
             return response.map(Ok).left_future();
         }
@@ -157,17 +218,26 @@ fn http(
             }
         }
         Service::call(app, request).map_ok(Response::<BoxBody>::from).right_future()
-    });
+    })
+}
+
+fn http<A: Routing>(
+    app: A,
+    address: Address,
+    local: SocketAddr,
+    stops: GracefulShutdownSignal,
+) -> impl ServiceFactory<ForHttp, Config = (), Response = (), Error = DispatchError, InitError = ()>
++ use<A> {
     HttpService::build()
         .graceful_shutdown_signal(move || {
             let stops = stops.clone();
             async move { stops.notified().await }
         })
-        .keep_alive(if for_peers { REQUEST } else { IDLE })
+        .keep_alive(if address == Address::Clients { IDLE } else { REQUEST })
         .client_request_timeout(REQUEST)
         .client_disconnect_timeout(DISCONNECT)
         .h1_allow_half_closed(true)
-        .local_addr(address)
+        .local_addr(local)
         .on_connect_ext(move |observed: &Observed, kept| {
             kept.insert(observed.hangup());
             kept.extend(observed.data.take());
@@ -181,9 +251,10 @@ const PREFACE: &[u8] = b"PRI ";
 const TIMED_OUT: &[u8] =
     b"HTTP/1.1 408 Request Timeout\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
-/// Serves a gRPC connection to its end. Returns the connection if it is one for the web server.
-pub(super) async fn serve_grpc(
+/// Serves an HTTP/2 connection to its end. Returns any other connection, for the web server.
+async fn serve_http2(
     api: Rc<Api>,
+    web: WebServer,
     mut socket: Observed,
     from: Option<SocketAddr>,
     stops: &GracefulShutdownSignal,
@@ -201,6 +272,6 @@ pub(super) async fn serve_grpc(
         return Ok(Some(socket));
     }
     // Boxed, so that other connections do not pay for its size.
-    Box::pin(grpc::serve(api, socket, from, stops.notified())).await;
+    Box::pin(grpc::serve(api, web, socket, from)).await;
     Ok(None)
 }

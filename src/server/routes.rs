@@ -15,7 +15,7 @@ use quorate_actors::sockets::guard::Arriving;
 use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 
-use crate::accept::Counted;
+use crate::accept::OnConnection;
 use crate::browsers;
 use crate::browsers::origin::{self, client_addresses};
 use crate::etcd::{self, Api, json};
@@ -73,11 +73,20 @@ impl Parts {
     }
 }
 
+/// One of a node's listeners.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Address {
+    Peers,
+    Clients,
+    /// `metrics.address`.
+    Probes,
+}
+
 /// The routes of one listener. No spelling of a path can reach the other listener's routes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Routes {
-    /// Whether peers are served here, or clients.
-    pub for_peers: bool,
+    /// Who is served here.
+    pub address: Address,
     /// Whether the routes for keys are served.
     pub keys: bool,
     /// Whether the web UI is served.
@@ -95,7 +104,7 @@ async fn not_for_clients() -> actix_web::HttpResponse {
 
 impl HttpServiceFactory for Routes {
     fn register(self, config: &mut AppService) {
-        if self.for_peers {
+        if self.address == Address::Peers {
             let peers = web::scope("")
                 .route(RAFT_PATH, peers::lane(Lane::Raft))
                 .route(SNAPSHOT_PATH, peers::lane(Lane::Snapshot))
@@ -104,8 +113,13 @@ impl HttpServiceFactory for Routes {
                 .default_service(web::to(not_for_clients));
             return peers.wrap(from_fn(no_pages)).register(config);
         }
-        for resource in http::health() {
+        let is_open = self.address == Address::Probes;
+        let probes = self.etcd.then(json::probes).into_iter().flatten();
+        for resource in probes.chain(http::health(is_open)) {
             resource.wrap(from_fn(by_any_name)).wrap(from_fn(above_limit)).register(config);
+        }
+        if is_open {
+            return;
         }
         http::node_status()
             .wrap(from_fn(by_known_name))
@@ -115,9 +129,6 @@ impl HttpServiceFactory for Routes {
             http::ui::front_page().wrap(from_fn(admitted)).register(config);
         }
         if self.etcd {
-            for resource in json::probes() {
-                resource.wrap(from_fn(by_any_name)).wrap(from_fn(above_limit)).register(config);
-            }
             json::calls().wrap(from_fn(by_any_name)).wrap(from_fn(within_limit)).register(config);
             json::other_versions().wrap(from_fn(admitted)).register(config);
         }
@@ -149,7 +160,7 @@ async fn above_limit(
     request: ServiceRequest,
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse, Error> {
-    let is_surplus = request.conn_data::<Counted>().and_then(Counted::surplus).is_some();
+    let is_surplus = request.surplus().is_some();
     let mut answer = next.call(request).await?;
     if is_surplus {
         answer.response_mut().head_mut().set_connection_type(ConnectionType::Close);
@@ -215,8 +226,7 @@ async fn within_limit(
 
 /// Logs and returns the reason if the request's connection is over the limit.
 fn surplus(parts: &Parts, request: &ServiceRequest) -> Option<String> {
-    let surplus = request.conn_data::<Counted>().and_then(Counted::surplus);
-    surplus.inspect(|why| parts.clients.log_refusal(request.request(), why))
+    request.surplus().inspect(|why| parts.clients.log_refusal(request.request(), why))
 }
 
 fn origin_refusal(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<HttpResponse> {

@@ -8,15 +8,15 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use actix_web::dev::{Server, ServerHandle};
-use futures_util::future::{join_all, try_join};
+use futures_util::future::{join_all, try_join_all};
 use quorate_actors::lifecycle::{self, Start};
 use quorate_actors::runtime::fatal::{Fate, guard, park_if_halted};
 use quorate_actors::view::first_start::FirstStart;
 use quorate_core::wire::client::Failure;
 use socket2::{Domain, Socket, Type};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use crate::listen;
+use crate::listen::{self, Worker};
 use crate::routes::Parts;
 
 /// The reason that a node failed to start or to keep serving.
@@ -37,8 +37,8 @@ pub enum NodeError {
     Server(io::Error),
 }
 
-/// Runs a node until `stop` completes. It then answers or fails the requests in flight, syncs the
-/// log and closes the connections; [`Fate::join_threads`] ends the rest. Call it inside an actix
+/// Runs a node until `stop` completes. It then sends its clients away, answers the requests in
+/// flight, syncs the log and closes the connections; [`Fate::join_threads`] ends the rest. Call it inside an actix
 /// system, on the thread of [`Fate::begin`]. Pass `first_start` for a node without data, which must
 /// ask the others before it takes part. `probe` must be new.
 ///
@@ -50,11 +50,13 @@ pub enum NodeError {
 pub async fn run(
     start: Start,
     first_start: Option<FirstStart>,
-    Listeners { clients, peers }: Listeners,
+    listeners: Listeners,
     probe: &Probe,
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let settings = Arc::new(start.settings.clone());
+    let probes = Some(&settings.web.probe_address).filter(|address| !address.is_empty());
+    let probes = probes.map(|address| listen("metrics.address", address)).transpose()?;
     let starting = Mutex::new(Some((start, first_start, lifecycle::state_thread())));
     let running = Arc::clone(&probe.0);
     let fate = Fate::current();
@@ -77,9 +79,13 @@ pub async fn run(
             guard(|| running.wait().for_this_thread())
         }
     };
-    let servers = listen::servers(clients, peers, &settings, raft_thread, client_thread);
+    let servers = {
+        let raft_thread: Worker = Arc::new(raft_thread);
+        let client_thread: Worker = Arc::new(client_thread);
+        listen::servers(listeners, probes, &settings, &raft_thread, &client_thread)
+    };
     let servers = servers.map_err(NodeError::Server)?;
-    let handles = servers.each_ref().map(Server::handle);
+    let handles: Vec<_> = servers.iter().map(Server::handle).collect();
     handles.iter().for_each(|handle| fate.close_on_halt(handle.clone()));
     log::info!(
         "node: node {} serves clients at {} and peers at {}",
@@ -91,12 +97,11 @@ pub async fn run(
         stop.await;
         end(&running, &handles, settings.close_wait).await;
     };
-    let [peers, clients] = servers;
     // The servers are not guarded, because they must close the listeners of a node that has halted.
     let ended = tokio::select! {
-        // The first poll of the peers' server starts the actors, which the other waits for.
+        // The first poll of the peers' server starts the actors, which the others wait for.
         biased;
-        ended = try_join(peers, clients) => ended.map(drop).map_err(NodeError::Server),
+        ended = try_join_all(servers) => ended.map(drop).map_err(NodeError::Server),
         () = stopping => Ok(()),
     };
     park_if_halted();
@@ -107,6 +112,11 @@ pub async fn run(
 async fn end(running: &OnceLock<Parts>, servers: &[ServerHandle], close_wait: Duration) {
     log::info!("node: stopping");
     if let Some(parts) = running.get() {
+        let departure = &parts.actors.gateway.view.departure;
+        departure.announce();
+        sleep(parts.settings.web.stop_delay).await;
+        departure.leave();
+        parts.etcd.unfinished.finish().await;
         parts.actors.stop().await;
         parts.clients.close_all();
     }
@@ -179,7 +189,7 @@ impl Probe {
     pub async fn check(&self) -> Option<Alive> {
         let actors = &self.0.get()?.actors;
         let view = &actors.gateway.view;
-        actors.are_running().await.then(|| Alive {
+        actors.gateway.is_running().await.then(|| Alive {
             not_ready: view.not_ready(),
             leads: view.leads(),
             has_leader: view.leader().is_some(),

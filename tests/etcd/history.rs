@@ -81,3 +81,20 @@ async fn a_revision_from_the_leader_is_not_a_future_one_on_a_follower() {
     }
     assert_refused(&follower, "/kv/range", &at(json!(1_000)), "future revision");
 }
+
+#[test]
+fn at_the_revision_of_a_compaction_an_event_has_no_previous_entry() {
+    let cluster = start(1, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    for _ in 0..3 {
+        node.ok("/kv/put", &json!({"key": b64("key")}));
+    }
+    node.ok("/kv/compaction", &json!({"revision": 3}));
+    let create =
+        json!({"create_request": {"key": b64("key"), "start_revision": 3, "prev_kv": true}});
+    let lists =
+        node.stream("/watch", &create).filter_map(|it| it["result"]["events"].as_array().cloned());
+    let has_previous: Vec<bool> =
+        lists.flatten().take(2).map(|it| it.get("prev_kv").is_some()).collect();
+    assert_eq!(has_previous, [false, true]);
+}

@@ -106,7 +106,8 @@ async fn a_watch_at_a_lagging_follower_shows_nothing_that_follows_the_revocation
     later.create("app/a", json!({}));
     lagging.cluster.net().heal();
     for mut watch in [earlier, later] {
-        assert_eq!(watch.error()["message"], "etcdserver: invalid auth token");
+        let ended = "quorate: the login of this stream has ended: log in again";
+        assert_eq!(watch.error()["message"], ended);
     }
 }
 

@@ -223,3 +223,23 @@ async fn etcdctl_manages_members_snapshots_and_users() {
     etcdctl.assert_fails("--user ann:secret get app/a", "authentication failed");
     assert_eq!(etcdctl.ok("--user root:secret get app/a"), "app/a 1");
 }
+
+#[test]
+#[ignore = "needs etcdctl"]
+fn etcdctl_keeps_its_watch_when_users_are_enabled_and_when_its_password_is_set_again() {
+    let (cluster, etcdctl) = Etcdctl::start();
+    etcdctl.ok("user add root:secret");
+    etcdctl.ok("user grant-role root root");
+    let one = Etcdctl::at(cluster.endpoint(1));
+    let watch = Printing::start(one.command("--user root:secret watch key --rev 1"));
+    let root = |line: &str| etcdctl.ok(&format!("--user root:secret {line}"));
+    etcdctl.ok("put key first");
+    assert_eq!(watch.next(3), "PUT key first");
+    etcdctl.ok("auth enable");
+    root("put key second");
+    assert_eq!(watch.next(3), "PUT key second");
+    let change = etcdctl.command("--user root:secret user passwd root --interactive=false");
+    run_with_input(change, b"secret\n").success();
+    root("put key third");
+    assert_eq!(watch.next(3), "PUT key third");
+}

@@ -124,7 +124,7 @@ const FOR_READERS: &str =
 const FOR_OPERATORS: &str = "
     /kv/compaction /cluster/member/add /cluster/member/remove /cluster/member/update
     /cluster/member/promote /maintenance/transfer-leadership /maintenance/defragment
-    /maintenance/hash";
+    /maintenance/hash /maintenance/hashkv /maintenance/downgrade";
 const FOR_ADMINS: &str = "/auth/user/get /auth/user/list /auth/role/get /auth/role/list";
 const FOR_ADMINS_OF_ALL_KEYS: &str = "
     /auth/enable /auth/disable /auth/user/add /auth/user/delete /auth/user/changepw /auth/user/grant

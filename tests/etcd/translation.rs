@@ -151,8 +151,8 @@ fn json_may_have_nulls_unknown_fields_and_base64_in_lines() {
 fn invalid_json_is_refused_with_its_cause() {
     for (body, text) in [
         (r#"{"key":"#, "unexpected EOF"),
-        (r#"{"key":"Zm9vYg"}"#, "illegal base64 data at input byte 4"),
-        (r#"{"key":"-_8="}"#, "illegal base64 data at input byte 0"),
+        (r#"{"key":"Zm9vY"}"#, "illegal base64 data at input byte 4"),
+        (r#"{"key":"*_8="}"#, "illegal base64 data at input byte 0"),
         (r#"{"sort_order":"UP"}"#, r#"unknown value "UP" for enum etcdserverpb.RangeRequest_Sort"#),
         (r#"{"limit":"9223372036854775808"}"#, "out of range"),
         (r#"{"limit":7.587848875712e18}"#, "expected a 64-bit integer"),

@@ -161,19 +161,43 @@ fn a_login_holds_at_every_node_and_after_restarts_until_its_password_changes() {
 }
 
 #[test]
-fn a_watch_ends_when_its_user_loses_the_right() {
+fn a_watch_ends_when_its_user_loses_the_right_and_the_others_go_on() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
     let root = enable(&node);
     let header = format!("Authorization: {}\r\n", log_in(&node, "ann"));
     let mut watch = Chunks::open(cluster.endpoint(1), "/watch", &header);
     watch.create("app/a", json!({}));
+    root.ok("/auth/role/grant", &permission("READ", "own", ""));
+    watch.create("own", json!({}));
     root.ok("/auth/role/grant", &permission("READ", "app/", "app0"));
     root.ok("/kv/put", &key("app/a"));
     assert_eq!(watch.result()["events"][0]["kv"]["key"], b64("app/a"));
     root.ok("/auth/role/grant", &permission("WRITE", "app/", "app0"));
     root.ok("/kv/put", &key("app/a"));
-    assert_eq!(watch.error()["message"], "etcdserver: permission denied");
+    let ended = watch.result();
+    assert_eq!((&ended["canceled"], ended.get("watch_id")), (&json!(true), None));
+    assert!(ended["cancel_reason"].to_string().contains("etcdserver: permission denied"));
+    root.ok("/kv/put", &key("own"));
+    assert_eq!(watch.result()["events"][0]["kv"]["key"], b64("own"));
+    // Clients log in again and resume after this code.
+    root.ok("/auth/user/changepw", &user("ann"));
+    assert_eq!(watch.error()["grpc_code"], 14);
+}
+
+#[test]
+fn a_login_token_counts_in_each_header_that_etcd_reads() {
+    let cluster = start(1, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    enable(&node);
+    let token = log_in(&node, "ann");
+    for ann in [
+        node.with("Authorization", &format!("Bearer {token}")),
+        node.with("Grpc-Metadata-Token", &token),
+    ] {
+        ann.ok("/kv/put", &key("app/a"));
+        assert_eq!(ann.post("/kv/put", &key("secret")).0, 403);
+    }
 }
 
 #[tokio::test]

@@ -12,7 +12,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_client::Client;
 use quorate_core::wire::client::Status;
-use quorate_harness::{Cluster, wait_for};
+use quorate_harness::proxy::Way;
+use quorate_harness::{Cluster, Setup, wait_for};
 
 mod memory;
 
@@ -109,6 +110,25 @@ async fn a_follower_that_was_away_too_long_catches_up_from_a_snapshot() {
     write(&client, 50).await;
     cluster.start_node(away);
     cluster.settled().await;
+}
+
+#[tokio::test]
+async fn a_follower_is_not_ready_while_its_snapshot_is_on_the_way() {
+    let mut cluster = Setup::new(quorate(), 3).more(SMALL).proxies(1).start();
+    let leader = cluster.leader().await;
+    let away = leader % 3 + 1;
+    cluster.kill(away);
+    write_over(&cluster.client().await, 0..5_000, 5_000).await;
+    for id in (1..=3).filter(|id| *id != away) {
+        cluster.net().change(Way::nodes(id, away), |rules| rules.bytes_per_second = Some(500_000));
+    }
+    cluster.start_node(away);
+    wait_for("an offer", Duration::from_secs(60), async || {
+        cluster.last_lines(away, 100).contains("records comes from node").then_some(())
+    })
+    .await;
+    let ready = async || cluster.status(away).await.filter(|status| status.not_ready.is_none());
+    assert_eq!(wait_for("a ready node", Duration::from_secs(120), ready).await.keys, 5_000);
 }
 
 /// Keeps a follower away while 8 MB are written over `keys` keys; the leader keeps only 1 MB in

@@ -10,6 +10,7 @@ use crate::cli::status::Survey;
 const TIMEOUT: Duration = Duration::from_secs(2);
 const DISK_HORIZON_SECONDS: f64 = 4.0 * 3_600.0;
 const CERTIFICATE_HORIZON_SECONDS: f64 = 7.0 * 86_400.0;
+const NEARLY_FULL: f64 = 0.8;
 const MANY_LEADER_CHANGES: f64 = 4.0;
 
 /// A label of `quorate_recent_ratio`, its threshold, and the rest of the warning.
@@ -111,6 +112,13 @@ fn warnings(series: &Series) -> Vec<String> {
     if let Some(seconds) = full_in.filter(|it| *it < DISK_HORIZON_SECONDS) {
         let minutes = (seconds / 60.0).round();
         found.push(format!("at this rate its disk is full in {minutes} min (QuorateDiskFilling)"));
+    }
+    for limit in ["limits.connections", "limits.watches"] {
+        let used = value(&format!("limit_used_ratio{{limit=\"{limit}\"}}"));
+        if let Some(used) = used.filter(|used| *used >= NEARLY_FULL) {
+            let percent = (used.min(1.0) * 100.0).floor();
+            found.push(format!("{percent}% of {limit} is in use (QuorateLimit)"));
+        }
     }
     if value("damaged_checkpoints").is_some_and(|count| count > 0.0) {
         found.push("a damaged checkpoint was set aside: check the disk (QuorateDamage)".to_owned());

@@ -185,8 +185,8 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "limits.connections",
-        int(2_000, 1, 100_000, "connections"),
-        "The most client connections to a node, counting sessions and plain HTTP but not peers. Requests on further connections get status 503.",
+        int(100_000, 1, 1_000_000, "connections"),
+        "The most client connections to a node, by any protocol. The default is at most one for each 200 KB of memory, and any value is lowered to what the limit on open files allows. Requests on further connections get status 503.",
     ),
     key(
         "limits.connections_per_address",
@@ -230,13 +230,13 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "limits.txn_ops",
-        int(128, 1, 1_024, "operations"),
-        "The most comparisons or operations in each list of a transaction, including nested ones.",
+        int(128, 1, 65_536, "operations"),
+        "The most comparisons or operations in each list of a transaction, including nested ones. Each also takes up to 48 bytes of limits.request_bytes, beyond its key and value.",
     ),
     key(
         "limits.watches",
-        int(10_000, 1, 1_000_000, "watches"),
-        "The most watches on a node. Further watches are refused as `overloaded`, and the client tries another node.",
+        int(1_000_000, 1, 10_000_000, "watches"),
+        "The most watches on a node. The default is at most one for each 20 KB of memory. Further watches are refused as `overloaded`, and the client tries another node.",
     ),
     key(
         "limits.watches_per_session",
@@ -320,7 +320,7 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "etcd.version",
-        Kind::Version("3.5.21"),
+        Kind::Version("3.6.6"),
         "The version that the node reports to etcd's clients. Some of them choose features by it.",
     ),
     key(
@@ -332,6 +332,11 @@ pub const KEYS: &[Key] = &[
         "runtime.threads",
         int(0, 0, MOST_THREADS, "threads"),
         "How many threads serve clients. With 0, one less than the cores that the process may use, and at least one. Raft and the state machine always have their own.",
+    ),
+    key(
+        "runtime.stop_delay_ms",
+        int(0, 0, 60_000, "milliseconds"),
+        "How long a stopping node goes on serving while /readyz fails. Set it to the time that a load balancer needs to notice.",
     ),
     key(
         "runtime.state_machine",
@@ -357,5 +362,10 @@ pub const KEYS: &[Key] = &[
         "metrics.enabled",
         Kind::Bool(true),
         "Whether the node serves GET /metrics on its client address.",
+    ),
+    key(
+        "metrics.address",
+        Kind::Text { optional: true },
+        "A further IP address and port, such as \"0.0.0.0:7301\", for probes and /metrics alone. It has no TLS, and asks for no certificate or token.",
     ),
 ];

@@ -10,7 +10,9 @@ use super::index::Index;
 use super::notices::{EventEncoder, Selected};
 use super::queues::NOTICE_BYTES;
 use super::refusals::{compacted, too_long};
-use super::{Delivery, Group, Notice, Notices, StreamNotice, Watch, WatchId, Watches, revision_of};
+use super::{
+    Delivery, Group, Notice, Notices, Previous, StreamNotice, Watch, WatchId, Watches, revision_of,
+};
 use crate::kv::{History, KeyChange};
 use crate::wire::client::EventKind;
 
@@ -49,7 +51,7 @@ impl Watches {
         let mut reached = revision;
         if !self.live.is_empty() {
             each_revision(history.from(next), |changes| {
-                self.deliver(changes, None, out);
+                self.deliver(changes, None, false, out);
                 let sent = revision_of(changes);
                 let goes_on = sent + 1 < history.oldest() || has_time();
                 if !goes_on {
@@ -127,7 +129,8 @@ impl Watches {
                 return false;
             }
             count += changes.len();
-            self.deliver(changes, Some(from), out);
+            let is_edge = history.compacted() == Some(revision_of(changes));
+            self.deliver(changes, Some(from), is_edge, out);
             true
         });
         self.sweep = to + 1;
@@ -159,7 +162,15 @@ impl Watches {
 
     /// Sends the changes of one revision. If `behind` is `None`, they go to the live watches.
     /// Otherwise they go to the watches that are catching up from that revision or a later one.
-    fn deliver(&mut self, changes: &[&KeyChange], behind: Option<u64>, out: &mut Notices) {
+    ///
+    /// At the revision of a compaction, etcd has no previous entries, and Kubernetes expects none.
+    fn deliver(
+        &mut self,
+        changes: &[&KeyChange],
+        behind: Option<u64>,
+        is_compaction_edge: bool,
+        out: &mut Notices,
+    ) {
         let groups = watching(if behind.is_some() { &self.behind } else { &self.live }, changes);
         if groups.is_empty() {
             return;
@@ -180,7 +191,9 @@ impl Watches {
                 if self.is_full(name.0) {
                     self.pass_over(name, revision, out);
                 } else if self.is_stream(name.0) {
-                    let events = encoder.shared(selected, watch.previous, &mut self.large_events);
+                    let previous =
+                        if is_compaction_edge { Previous::Never } else { watch.previous };
+                    let events = encoder.shared(selected, previous, &mut self.large_events);
                     self.send_shared(name, events, behind.is_some(), out);
                 } else if let Some(event) = encoder.event(selected, watch.previous) {
                     self.send(name, event, out);

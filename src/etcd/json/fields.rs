@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use base64::engine::{GeneralPurpose, general_purpose};
+use base64::engine::{DecodePaddingMode, GeneralPurpose, general_purpose};
 use base64::{DecodeError, Engine, alphabet};
 use bytes::Bytes;
 use serde::de::{Error, Visitor};
@@ -14,8 +14,12 @@ pub(super) const BAD_BASE64: &str = "illegal base64 data";
 /// Like Go's decoder, this ignores the unused bits of the last character.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
-    general_purpose::PAD.with_decode_allow_trailing_bits(true),
+    general_purpose::PAD
+        .with_decode_allow_trailing_bits(true)
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
+/// A floating-point number is exact up to here.
+const EXACT: f64 = (1_u64 << 53) as f64;
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
@@ -155,7 +159,15 @@ impl Visitor<'_> for IntegerVisitor {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<i128, E> {
-        text.trim_ascii().parse().map_err(|_| E::custom("expected a decimal integer"))
+        let text = text.trim_ascii();
+        let as_float = |_| self.visit_f64(text.parse().unwrap_or(f64::NAN));
+        text.parse().or_else(as_float)
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<i128, E> {
+        let is_whole = number.fract() == 0.0 && number.abs() < EXACT;
+        #[expect(clippy::cast_possible_truncation, reason = "it has no fraction")]
+        is_whole.then_some(number as i128).ok_or_else(|| E::custom("expected a 64-bit integer"))
     }
 }
 
@@ -169,14 +181,18 @@ impl Visitor<'_> for Base64Visitor {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Bytes, E> {
-        // Many encoders break their output into lines.
-        let without_breaks = |_| BASE64.decode(text.replace(['\r', '\n'], ""));
-        BASE64.decode(text).or_else(without_breaks).map(Bytes::from).map_err(|error| {
-            let position = match error {
-                DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol(at, _) => at,
-                DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => text.len() / 4 * 4,
-            };
-            E::custom(format_args!("{BAD_BASE64} at input byte {position}"))
-        })
+        // Many encoders break their output into lines, and some use the alphabet for URLs.
+        let standard = || text.replace(['\r', '\n'], "").replace('-', "+").replace('_', "/");
+        BASE64.decode(text).or_else(|_| BASE64.decode(standard())).map(Bytes::from).map_err(
+            |error| {
+                let position = match error {
+                    DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol(at, _) => at,
+                    DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => {
+                        text.len() / 4 * 4
+                    }
+                };
+                E::custom(format_args!("{BAD_BASE64} at input byte {position}"))
+            },
+        )
     }
 }

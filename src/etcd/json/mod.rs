@@ -3,8 +3,8 @@
 //! | | written | also read |
 //! |---|---|---|
 //! | field names | as in the protobuf definition | lowerCamelCase; unknown ones are ignored |
-//! | 64-bit numbers | strings | numbers |
-//! | bytes | standard base64 with padding | with line breaks |
+//! | 64-bit numbers | strings | numbers; whole numbers with a fraction or an exponent |
+//! | bytes | standard base64 with padding | with line breaks, without padding, or URL-safe |
 //! | enums | names | numbers |
 //! | zero, false, empty | left out | `null` |
 
@@ -17,10 +17,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::errors::{Code, Error};
-
-/// The most objects and arrays in a request. This bounds the memory for decoding, in which the two
-/// bytes of an empty operation become several hundred.
-const MOST_BRACKETS: usize = 1 << 16;
+use crate::protobuf::USUAL_ELEMENTS;
 
 /// Decodes the body of a call. An empty body counts as `{}`. Like etcd, this ignores what follows
 /// the first value.
@@ -28,10 +25,18 @@ const MOST_BRACKETS: usize = 1 << 16;
 /// # Errors
 /// `InvalidArgument`, with the cause.
 pub fn decode<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, Error> {
+    decode_within(body, USUAL_ELEMENTS)
+}
+
+/// Like [`decode`], for a request with at most `most` objects and arrays.
+///
+/// # Errors
+/// `InvalidArgument`, with the cause.
+pub fn decode_within<T: DeserializeOwned + Default>(body: &[u8], most: usize) -> Result<T, Error> {
     if matches!(body.trim_ascii(), b"" | b"null") {
         return Ok(T::default());
     }
-    let message = decode_next(body)?.map(|(message, _)| message);
+    let message = next_within(body, most)?.map(|(message, _)| message);
     message.ok_or_else(|| Error::new(Code::InvalidArgument, "unexpected EOF"))
 }
 
@@ -41,16 +46,23 @@ pub fn decode<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, Error> {
 /// # Errors
 /// `InvalidArgument`, with the cause.
 pub fn decode_next<T: DeserializeOwned>(input: &[u8]) -> Result<Option<(T, usize)>, Error> {
+    next_within(input, USUAL_ELEMENTS)
+}
+
+fn next_within<T: DeserializeOwned>(
+    input: &[u8],
+    most: usize,
+) -> Result<Option<(T, usize)>, Error> {
     // serde would also read a struct from an array.
     if input.trim_ascii_start().first().is_some_and(|first| *first != b'{') {
         return Err(Error::new(Code::InvalidArgument, "a request must be a JSON object"));
     }
     // Most messages are too short to have too many brackets, and need no count.
-    if let Some(found) = first_message(&input[..input.len().min(MOST_BRACKETS)])? {
+    if let Some(found) = first_message(&input[..input.len().min(most)])? {
         return Ok(Some(found));
     }
     let mut brackets = (0..).zip(input).filter(|(_, byte)| matches!(byte, b'{' | b'['));
-    let Some((end, _)) = brackets.nth(MOST_BRACKETS) else { return first_message(input) };
+    let Some((end, _)) = brackets.nth(most) else { return first_message(input) };
     first_message(&input[..end])?.ok_or(Error::TOO_MANY_OPS).map(Some)
 }
 

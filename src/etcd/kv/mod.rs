@@ -8,6 +8,7 @@
 //! | `compare.rs` | the comparisons of a transaction |
 //! | `steps.rs` | converts a transaction to its form in the log |
 //! | `write_txn.rs` | runs a transaction through the log |
+//! | `large_answers.rs` | reads a write's entries from the history if the log has no room for them |
 //! | `read_txn.rs` | runs a transaction without writes as reads at one revision |
 //!
 //! Forms that need [level](quorate_core::levels) 2 are used only where no older form has the same
@@ -16,6 +17,7 @@
 mod checks;
 mod compare;
 mod duplicates;
+mod large_answers;
 mod ranges;
 mod read_txn;
 mod steps;
@@ -62,8 +64,10 @@ pub async fn delete_range(
     request: DeleteRangeRequest,
 ) -> Result<DeleteRangeResponse, Error> {
     checks::delete(&request, &store.limits())?;
-    let result = writes::execute(store, writes::delete(&request)).await??;
-    writes::delete_response(result)
+    match writes::execute(store, writes::delete(&request)).await? {
+        Ok(result) => writes::delete_response(result),
+        Err(failure) => Box::pin(large_answers::delete(store, request, failure)).await,
+    }
 }
 
 /// Executes a transaction.
@@ -73,9 +77,12 @@ pub async fn delete_range(
 pub async fn txn(store: &impl Store, request: TxnRequest) -> Result<TxnResponse, Error> {
     checks::txn(&request, &store.limits())?;
     duplicates::check(&request)?;
-    match read_txn::try_execute(store, &request).await? {
-        Some(response) => Ok(response),
-        None => write_txn::execute(store, &request).await,
+    if let Some(response) = read_txn::try_execute(store, &request).await? {
+        return Ok(response);
+    }
+    match write_txn::execute(store, &request).await? {
+        Ok(response) => Ok(response),
+        Err(failure) => Box::pin(large_answers::txn(store, &request, failure)).await,
     }
 }
 

@@ -184,7 +184,16 @@ impl ReadBudget {
         store: &impl Store,
         response: &RangeResponse,
     ) -> Result<(), Error> {
-        self.used_bytes += response.encoded_len() + response.kvs.capacity() * size_of::<KeyValue>();
+        let bytes = response.encoded_len() + response.kvs.capacity() * size_of::<KeyValue>();
+        self.add(store, bytes).await
+    }
+
+    pub(super) fn used_bytes(&self) -> usize {
+        self.used_bytes
+    }
+
+    pub(super) async fn add(&mut self, store: &impl Store, bytes: usize) -> Result<(), Error> {
+        self.used_bytes += bytes;
         let most = store.most_read_bytes();
         if self.used_bytes <= most {
             return store.admit_response(self.used_bytes).await;

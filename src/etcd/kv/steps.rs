@@ -1,5 +1,6 @@
 //! Converts a transaction to its form in the log.
 
+use bytes::Bytes;
 use quorate_core::kv::{RangeCompare, Step, Transaction, WriteOp};
 use quorate_core::wire::client;
 
@@ -66,13 +67,13 @@ pub(super) fn convert(txn: &TxnRequest, range_step: RangeStep) -> Result<WriteOp
 struct Converter<'a> {
     range_step: RangeStep<'a>,
     /// What may be written before the operation that is being converted.
-    written: Vec<Keys<'a>>,
+    written: Vec<Keys>,
     /// Whether a nested comparison could see one of the transaction's own writes.
     compares_written_key: bool,
 }
 
-impl<'a> Converter<'a> {
-    fn transaction(&mut self, txn: &'a TxnRequest) -> Result<Transaction, Error> {
+impl Converter<'_> {
+    fn transaction(&mut self, txn: &TxnRequest) -> Result<Transaction, Error> {
         let mut converted = Transaction::default();
         txn.compare.iter().for_each(|compare| self.add_comparison(compare, &mut converted));
         let before = self.written.len();
@@ -95,19 +96,19 @@ impl<'a> Converter<'a> {
         }
     }
 
-    fn branch(&mut self, ops: &'a [RequestOp]) -> Result<Vec<Step>, Error> {
+    fn branch(&mut self, ops: &[RequestOp]) -> Result<Vec<Step>, Error> {
         ops.iter().filter_map(|op| self.step(op).transpose()).collect()
     }
 
-    fn step(&mut self, op: &'a RequestOp) -> Result<Option<Step>, Error> {
+    fn step(&mut self, op: &RequestOp) -> Result<Option<Step>, Error> {
         let write = match Part::of(op)? {
             Part::Range(range) => return Ok((self.range_step)(range)),
             Part::Put(put) => {
-                self.written.push(Keys { key: &put.key, range_end: &[] });
+                self.written.push(Keys::of(&put.key, &Bytes::new()));
                 writes::put(put)
             }
             Part::Delete(delete) => {
-                self.written.push(Keys { key: &delete.key, range_end: &delete.range_end });
+                self.written.push(Keys::of(&delete.key, &delete.range_end));
                 writes::delete(delete)
             }
             Part::Txn(nested) => WriteOp::Transaction(Box::new(self.transaction(nested)?)),
@@ -117,17 +118,25 @@ impl<'a> Converter<'a> {
 }
 
 /// A key or a range, as a request names it.
-struct Keys<'a> {
-    key: &'a [u8],
-    range_end: &'a [u8],
+pub(super) struct Keys {
+    key: Bytes,
+    range_end: Bytes,
 }
 
-impl Keys<'_> {
-    fn contains(&self, key: &[u8]) -> bool {
-        match self.range_end {
-            [] => key == self.key,
-            [0] => key >= self.key,
-            end => key >= self.key && key < end,
+impl Keys {
+    pub(super) fn of(key: &Bytes, range_end: &Bytes) -> Self {
+        Self { key: key.clone(), range_end: range_end.clone() }
+    }
+
+    pub(super) fn contains(&self, key: &Bytes) -> bool {
+        match self.range_end[..] {
+            [] => *key == self.key,
+            [0] => *key >= self.key,
+            _ => *key >= self.key && *key < self.range_end,
         }
+    }
+
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        self.contains(&other.key) || other.contains(&self.key)
     }
 }

@@ -17,19 +17,26 @@ use crate::messages::{
 };
 use crate::store::{Store, mismatch};
 
-pub(super) async fn execute(store: &impl Store, txn: &TxnRequest) -> Result<TxnResponse, Error> {
+/// The inner failure is that of an answer which is too large. Nothing was written then.
+pub(super) async fn execute(
+    store: &impl Store,
+    txn: &TxnRequest,
+) -> Result<Result<TxnResponse, Failure>, Error> {
     let mut old = OldRanges::of(txn);
     old.read(store).await?;
     let can_require = old.ranges.is_empty() || store.has_level(V0_4);
     let op = steps::convert(txn, &|range| old.step(range, can_require))?;
-    let result = writes::execute(store, op).await?.map_err(abort_error)?;
+    let result = match writes::execute(store, op).await? {
+        Err(failure) if failure.code == ErrorCode::TooLarge => return Ok(Err(failure)),
+        result => result.map_err(abort_error)?,
+    };
     // A revision that did not exist may have been written before the transaction. If this read
     // fails, that matters only to a range in the branch that was taken.
     drop(old.read(store).await);
     let Success::Transaction { revision, .. } = result else { return Err(mismatch()) };
     let current = revision - u64::from(has_written(&result));
     let response = Responder { old, current, last: revision }.txn(txn, result)?;
-    Ok(TxnResponse { header: Some(ResponseHeader::at(revision)), ..response })
+    Ok(Ok(TxnResponse { header: Some(ResponseHeader::at(revision)), ..response }))
 }
 
 fn abort_error(failure: Failure) -> Error {

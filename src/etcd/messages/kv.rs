@@ -95,6 +95,15 @@ pub struct RangeResponse {
     pub count: i64,
 }
 
+/// One part of the response to a [`RangeRequest`]. Only the last has a header, `more` and `count`.
+#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RangeStreamResponse {
+    #[prost(message, optional, tag = "1")]
+    #[serde(alias = "rangeResponse", skip_serializing_if = "is_default")]
+    pub range_response: Option<RangeResponse>,
+}
+
 /// Sets a key.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 #[serde(default)]

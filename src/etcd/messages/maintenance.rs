@@ -47,10 +47,26 @@ pub struct StatusResponse {
     #[prost(bool, tag = "10")]
     #[serde(rename = "isLearner", with = "scalar", skip_serializing_if = "is_default")]
     pub is_learner: bool,
+    #[prost(string, tag = "11")]
+    #[serde(rename = "storageVersion", with = "scalar", skip_serializing_if = "is_default")]
+    pub storage_version: String,
     #[prost(int64, tag = "12")]
     #[serde(rename = "dbSizeQuota", with = "scalar", skip_serializing_if = "is_default")]
     pub db_size_quota: i64,
+    #[prost(message, optional, tag = "13")]
+    #[serde(rename = "downgradeInfo", skip_serializing_if = "is_default")]
+    pub downgrade_info: Option<DowngradeInfo>,
 }
+
+/// The state of a downgrade. None is ever in progress, so its fields are left out.
+#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DowngradeInfo {}
+
+/// Asks to validate, begin or cancel a downgrade. All are refused, so its fields are left out.
+#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DowngradeRequest {}
 
 /// Lists, raises or clears alarms.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
@@ -167,6 +183,9 @@ pub struct SnapshotResponse {
     #[prost(bytes = "bytes", tag = "3")]
     #[serde(with = "scalar", skip_serializing_if = "is_default")]
     pub blob: Bytes,
+    #[prost(string, tag = "4")]
+    #[serde(with = "scalar", skip_serializing_if = "is_default")]
+    pub version: String,
 }
 
 /// Makes another member the leader.

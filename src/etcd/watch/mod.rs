@@ -79,13 +79,29 @@ impl WatchStream {
         self.pending.is_none() && self.abandoned.is_empty()
     }
 
-    /// The active watches, and the one that is being created.
-    pub fn watches(&self) -> impl Iterator<Item = &Watch> {
-        let created = match &self.pending {
-            Some(Pending::Create(_, active)) => Some(active),
-            _ => None,
-        };
-        self.watches.values().chain(created).map(|active| &active.watch)
+    /// Whether a watch is active, or is being created.
+    #[must_use]
+    pub fn has_watches(&self) -> bool {
+        !self.watches.is_empty() || matches!(self.pending, Some(Pending::Create(..)))
+    }
+
+    /// Cancels each watch that `permit` refuses.
+    pub fn keep_permitted(&mut self, permit: impl Fn(&Watch) -> Result<(), Error>) {
+        let refusal =
+            |active: &Active| Some(translate::cancel_reason(&permit(&active.watch).err()?));
+        if let Some(Pending::Create(id, active)) = &self.pending
+            && let Some(reason) = refusal(active)
+        {
+            self.abandoned.push(*id);
+            self.pending = Some(Pending::Refuse(reason));
+        }
+        let refused = self.watches.iter().filter_map(|(id, active)| Some((*id, refusal(active)?)));
+        let refused: Vec<(i64, String)> = refused.collect();
+        for (id, reason) in refused {
+            self.end(id, None, reason);
+            self.abandoned.push(id);
+        }
+        self.outbox.seal();
     }
 
     /// The watch that a request would create, for a caller whose check of rights has to wait.

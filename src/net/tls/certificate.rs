@@ -40,6 +40,18 @@ pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<(u64, u64)> {
 /// The common name of a certificate's subject, if it has exactly one.
 #[must_use]
 pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
+    let [(tag, name)] = common_names(certificate)?.try_into().ok()?;
+    String::from_utf8(name).ok().filter(|_| TEXTS.contains(&tag))
+}
+
+/// Whether it is unclear whom a certificate stands for.
+#[must_use]
+pub fn has_several_names(certificate: &CertificateDer<'_>) -> bool {
+    common_names(certificate).is_some_and(|names| names.len() > 1)
+}
+
+/// The tag and the bytes of each common name.
+fn common_names(certificate: &CertificateDer<'_>) -> Option<Vec<(u8, Vec<u8>)>> {
     let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
     let mut subject = parsed.subject();
     let mut names = Vec::new();
@@ -48,12 +60,11 @@ pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
         while !attributes.is_empty() {
             let mut attribute = within(&mut attributes, SEQUENCE)?;
             if within(&mut attribute, OBJECT_ID)? == COMMON_NAME {
-                names.push(element(&mut attribute)?);
+                names.push(element(&mut attribute).map(|(tag, name)| (tag, name.to_vec()))?);
             }
         }
     }
-    let [(tag, name)] = names[..] else { return None };
-    String::from_utf8(name.to_vec()).ok().filter(|_| TEXTS.contains(&tag))
+    Some(names)
 }
 
 /// The URI that identifies a member in its certificate.

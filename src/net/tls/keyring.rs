@@ -328,7 +328,7 @@ fn server(
     };
     let mut config = builder.with_single_cert(chain, key).map_err(name_files)?;
     if matches!(role, Role::Server { .. }) {
-        // The first that the client offers wins, so only gRPC clients get HTTP/2.
+        // The first that the client offers wins. `accept` may move the last one to the front.
         config.alpn_protocols = ["http/1.1", "http/1.0", "h2"].map(Vec::from).into();
     }
     Ok(config)

@@ -69,12 +69,15 @@ fn name_of(address: &str) -> io::Result<ServerName<'static>> {
     ServerName::try_from(host).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))
 }
 
-/// The accepting side of [`dial`].
+/// The accepting side of [`dial`]. A client that offers both versions of HTTP gets the preferred one.
 ///
 /// # Errors
 /// When the handshake fails, or the keyring has no certificate to show.
-pub async fn accept(tcp: TcpStream, keyring: &Keyring) -> io::Result<Stream> {
-    let config = keyring.server().ok_or_else(|| io::Error::other("no certificate to show"))?;
+pub async fn accept(tcp: TcpStream, keyring: &Keyring, prefers_http2: bool) -> io::Result<Stream> {
+    let mut config = keyring.server().ok_or_else(|| io::Error::other("no certificate to show"))?;
+    if prefers_http2 {
+        Arc::make_mut(&mut config).alpn_protocols.sort_by_key(|protocol| protocol != b"h2");
+    }
     let stream = TlsAcceptor::from(config).accept(tcp).await?;
     Ok(Stream::Tls(Box::new(stream.into())))
 }

@@ -60,8 +60,34 @@ fn refused(why: &CertificateError) -> String {
             };
             format!("its certificate is {names}: `quorate certs node N --renew --host NAME` adds one")
         }
-        other => format!("its certificate is refused: {other}"),
+        E::InvalidPurpose | E::InvalidPurposeContext { .. } => reissue(
+            "is not meant for this use",
+            "`extendedKeyUsage = clientAuth, serverAuth`, for which `anyExtendedKeyUsage` does not stand",
+        ),
+        E::UnsupportedSignatureAlgorithmContext { .. }
+        | E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            reissue("is signed with an algorithm that is not supported", "`-sha256` or `-sha384`")
+        }
+        other => match of_webpki(other) {
+            Some(webpki::Error::UnsupportedCertVersion) => reissue(
+                "has version 1",
+                "any extension, such as `extendedKeyUsage = clientAuth` in openssl's -extfile",
+            ),
+            Some(webpki::Error::CaUsedAsEndEntity) => {
+                reissue("is that of a CA", "`basicConstraints = CA:FALSE`")
+            }
+            _ => format!("its certificate is refused: {other}"),
+        },
     }
+}
+
+fn of_webpki(error: &CertificateError) -> Option<&webpki::Error> {
+    let CertificateError::Other(other) = error else { return None };
+    other.0.downcast_ref()
+}
+
+fn reissue(fault: &str, remedy: &str) -> String {
+    format!("its certificate {fault}: sign it again with {remedy}")
 }
 
 /// Explains the other side's alert about our certificate. With TLS 1.3 it arrives after the

@@ -51,7 +51,7 @@ async fn echoed(server: &Arc<Keyring>, client: &Arc<Keyring>) -> Result<Stream, 
     let server = Arc::clone(server);
     let answering = tokio::spawn(async move {
         let (tcp, _) = listener.accept().await?;
-        let mut stream = accept(tcp, &server).await?;
+        let mut stream = accept(tcp, &server, false).await?;
         let byte = stream.read_u8().await?;
         stream.write_u8(byte).await?;
         stream.flush().await

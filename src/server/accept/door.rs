@@ -10,6 +10,7 @@ use actix_rt::net::TcpStream;
 use quorate_actors::runtime::logging::Repeated;
 use quorate_actors::sockets::tls::{Tls, complain};
 use quorate_net::Stream;
+use quorate_net::tls::certificate::has_several_names;
 use quorate_net::tls::{self, Keyring};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -20,6 +21,9 @@ use super::Connections;
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The first byte of a TLS handshake (RFC 8446 §5.1). No HTTP method begins with it.
 const HANDSHAKE: u8 = 0x16;
+
+const SEVERAL_NAMES: &str = "client: a certificate has several common names, so it stands for no user \
+                             or token: sign it again with one";
 
 /// The TLS settings of one listener.
 #[derive(Clone, Debug)]
@@ -46,27 +50,41 @@ impl Door {
     }
 
     /// Prepares an accepted connection, performing the TLS handshake if needed.
-    pub(crate) async fn open(self, tcp: TcpStream) -> io::Result<(Stream, Option<SocketAddr>)> {
+    /// A proxy that offers HTTP/2 may forward gRPC, so it gets that if the listener `has_http2`.
+    pub(crate) async fn open(self, tcp: TcpStream, has_http2: bool) -> io::Result<Stream> {
         let from = tcp.peer_addr().ok();
         tcp.set_nodelay(true)?;
-        let Some(keyring) = &self.keyring else { return Ok((Stream::Clear(tcp), from)) };
+        let Some(keyring) = &self.keyring else { return Ok(Stream::Clear(tcp)) };
         // Connections count towards the limit even before they send anything.
-        let _place = self.connections.enter(&tcp)?;
-        let opened = timeout(PATIENCE, self.encrypted(tcp, keyring)).await;
+        let place = self.connections.enter(&tcp)?;
+        // Over the limit, only HTTP/1.1 shows that the client is a probe.
+        let prefers_http2 = has_http2 && place.surplus().is_none();
+        let opened = timeout(PATIENCE, self.encrypted(tcp, keyring, prefers_http2)).await;
         let opened = opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        if let Err(error) = &opened {
-            self.log_failure(from, error);
+        match &opened {
+            Err(error) => self.log_failure(from, error),
+            Ok(stream)
+                if !self.for_peers && stream.certificate().is_some_and(has_several_names) =>
+            {
+                complain(&self.said, SEVERAL_NAMES);
+            }
+            Ok(_) => {}
         }
-        opened.map(|stream| (stream, from))
+        opened
     }
 
-    async fn encrypted(&self, mut tcp: TcpStream, keyring: &Keyring) -> io::Result<Stream> {
+    async fn encrypted(
+        &self,
+        mut tcp: TcpStream,
+        keyring: &Keyring,
+        prefers_http2: bool,
+    ) -> io::Result<Stream> {
         let mut first = [0];
         if tcp.peek(&mut first).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         if first == [HANDSHAKE] {
-            return tls::accept(tcp, keyring).await;
+            return tls::accept(tcp, keyring, prefers_http2).await;
         }
         if self.also_clear {
             return Ok(Stream::Clear(tcp));

@@ -14,12 +14,15 @@ use quorate_net::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::watch::{Receiver, Sender};
 
-/// Whether a connection's input has ended.
-pub(crate) struct Hangup(Receiver<bool>);
+use super::OnConnection;
+
+/// Whether a connection's input has ended, or a request by HTTP/2 was canceled.
+#[derive(Clone)]
+pub(crate) struct Hangup(pub(crate) Receiver<bool>);
 
 /// Completes when the client of `request` has closed its side of the connection.
 pub(crate) fn hangup(request: &HttpRequest) -> impl Future<Output = ()> + use<> {
-    let ended = request.conn_data::<Hangup>().map(|hangup| hangup.0.clone());
+    let ended = request.of_connection().map(|Hangup(ended)| ended);
     async move {
         match ended {
             Some(mut ended) => drop(ended.wait_for(|has_ended| *has_ended).await),

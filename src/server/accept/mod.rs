@@ -1,7 +1,8 @@
 //! Counts the TCP connections of both listeners separately, so that neither can starve the other.
 //!
 //! A few clients over the limit are accepted, to get an error message or the health routes. Any
-//! further clients, and all peers over their limit, are closed at once.
+//! further clients, and all peers over their limit, are closed at once. gRPC clients reconnect without
+//! end, so they get only half of those places, and the rest stay free for probes and operators.
 
 use std::io;
 use std::net::{Shutdown, SocketAddr};
@@ -10,7 +11,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use actix_rt::net::TcpStream;
-use actix_web::dev::Extensions;
+use actix_web::dev::{Extensions, ServiceRequest};
+use actix_web::{HttpMessage, HttpRequest};
 use quorate_actors::settings::Queues;
 use quorate_actors::sockets::keepalive;
 use quorate_net::Stream;
@@ -45,6 +47,37 @@ pub(crate) struct Scheme(pub &'static str);
 /// The certificate that the other side presented.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerCertificate(pub CertificateDer<'static>);
+
+/// Why a connection is over the limit.
+#[derive(Clone, Debug)]
+pub(crate) struct Surplus(pub String);
+
+/// A request, which knows what [`Connections::accepted`] has attached to its connection.
+pub(crate) trait OnConnection: HttpMessage {
+    /// Where the web server keeps that for its own connections.
+    fn of_http1<T: 'static>(&self) -> Option<&T>;
+
+    /// Only the web server can fill that place, so a request by HTTP/2 has its own copies.
+    fn of_connection<T: Clone + 'static>(&self) -> Option<T> {
+        self.of_http1().cloned().or_else(|| self.extensions().get().cloned())
+    }
+
+    /// The error message if the connection is over the limit.
+    fn surplus(&self) -> Option<String> {
+        self.of_connection().map(|Surplus(why)| why)
+    }
+}
+
+macro_rules! on_connection {
+    ($($request:ty),*) => {
+        $(impl OnConnection for $request {
+            fn of_http1<T: 'static>(&self) -> Option<&T> {
+                self.conn_data()
+            }
+        })*
+    };
+}
+on_connection!(actix_http::Request, HttpRequest, ServiceRequest);
 
 /// Counts one connection until it is dropped along with the socket.
 #[derive(Debug)]
@@ -100,7 +133,16 @@ impl Connections {
         } else {
             keepalive::watch(stream, (!counted.of_peer).then_some(self.0.patience));
         }
+        if let Some(why) = counted.surplus() {
+            kept.insert(Surplus(why));
+        }
         kept.insert(counted);
+    }
+
+    /// The share of `limits.connections` that is in use.
+    #[must_use]
+    pub(crate) fn used(&self) -> f64 {
+        self.0.clients.load(Ordering::Relaxed) as f64 / self.0.most_clients as f64
     }
 
     fn is_for_peers(&self, own: SocketAddr) -> bool {
@@ -134,6 +176,12 @@ impl Counted {
                 self.number - 1
             )
         })
+    }
+
+    /// Whether this connection has one of the places that gRPC may not take.
+    #[must_use]
+    pub(crate) fn is_reserved(&self) -> bool {
+        self.number > self.bounds.most_clients + SPARE / 2
     }
 
     fn is_cut(&self) -> bool {

@@ -66,7 +66,8 @@ impl Call {
     pub(super) async fn execute(&self, op: WriteOp) -> OpResult {
         self.has_written.set(true);
         let (session, id) = self.idempotency.unwrap_or_default();
-        self.client.write(op, WriteId { session, id, acked: 0 }).await
+        let result = self.client.write(op, WriteId { session, id, acked: 0 }).await;
+        result.inspect_err(|failure| self.api.shared.series.note_failed_write(failure))
     }
 }
 

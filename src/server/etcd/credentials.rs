@@ -14,7 +14,7 @@ pub(super) struct Credentials {
     /// The number of a connection that has many calls at a time.
     pub(super) socket: Option<u64>,
     /// The token that the client sent.
-    pub(super) token: Option<Token>,
+    pub(super) token: Option<String>,
     /// The common name of the client's verified certificate. A token takes precedence.
     pub(super) certificate_name: Option<String>,
     /// The client's address.
@@ -27,33 +27,23 @@ pub(super) struct Credentials {
     pub(super) requires_leader: bool,
 }
 
-/// A token, by the way it was sent.
-#[derive(Clone)]
-pub(super) enum Token {
-    /// Without a scheme, as etcd's clients send a login token.
-    Bare(String),
-    /// With `Bearer`, which means the same as on Quorate's own HTTP paths.
-    Bearer(String),
-}
-
 impl Credentials {
     /// Reads `TOKEN` or `Bearer TOKEN`. Other schemes are meant for a proxy in front of the node.
-    pub(super) fn token_of(header: &str) -> Option<Token> {
+    pub(super) fn token_of(header: &str) -> Option<String> {
         let header = header.trim();
         match header.split_once(' ') {
-            Some((scheme, token)) => scheme
-                .eq_ignore_ascii_case("bearer")
-                .then(|| Token::Bearer(token.trim().to_owned())),
-            None => (!header.is_empty()).then(|| Token::Bare(header.to_owned())),
+            Some((scheme, token)) => {
+                scheme.eq_ignore_ascii_case("bearer").then(|| token.trim().to_owned())
+            }
+            None => (!header.is_empty()).then(|| header.to_owned()),
         }
     }
 
     pub(super) fn caller(&self) -> Caller {
         match (&self.token, &self.certificate_name) {
+            (Some(token), _) => Caller::with_login(token),
             (None, Some(name)) => Caller::with_certificate(name),
             (None, None) => Caller::with_token(None),
-            (Some(Token::Bare(token)), _) => Caller::with_login(token),
-            (Some(Token::Bearer(token)), _) => Caller::with_token(Some(token)),
         }
     }
 

@@ -19,9 +19,17 @@ impl Encoding {
     where
         T: Message + DeserializeOwned + Default + 'static,
     {
+        self.decode_within(bytes, protobuf::USUAL_ELEMENTS)
+    }
+
+    /// Decodes a request of at most `most` elements.
+    pub(super) fn decode_within<T>(self, bytes: Bytes, most: usize) -> Result<T, Error>
+    where
+        T: Message + DeserializeOwned + Default + 'static,
+    {
         match self {
-            Self::Json => json::decode(&bytes),
-            Self::Protobuf => protobuf::decode(bytes),
+            Self::Json => json::decode_within(&bytes, most),
+            Self::Protobuf => protobuf::decode(bytes, most),
         }
     }
 

@@ -8,16 +8,20 @@ use super::{Api, Call};
 /// Gives an id the sixteen hexadecimal digits that scripts expect from etcd.
 const HIGH_BIT: u64 = 1 << 60;
 
+/// Where a member id repeats its node's id. Scripts read ids as doubles, which lose the low bits.
+const REPEATED_AT: u32 = 32;
+
 impl Api {
     /// The id by which etcd's clients know a node.
     pub(super) fn member_id(node: NodeId) -> u64 {
-        node.0 ^ HIGH_BIT
+        HIGH_BIT | node.0 << REPEATED_AT | node.0
     }
 
-    /// The node that has this member id, if any node can.
+    /// The node that has this member id, if any node can. Version 0.3.0 did not repeat the id.
     pub(super) fn node_id(member_id: u64) -> Option<NodeId> {
-        let id = u16::try_from(member_id ^ HIGH_BIT).ok()?;
-        (id > 0).then_some(NodeId(id.into()))
+        let node = NodeId(member_id & u64::from(u16::MAX));
+        let is_known = [Self::member_id(node), HIGH_BIT | node.0].contains(&member_id);
+        (node.0 > 0 && is_known).then_some(node)
     }
 }
 

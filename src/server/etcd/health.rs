@@ -1,6 +1,5 @@
-//! Decides what `/health` says. A node is healthy if a client can read and write through it.
+//! Decides what `/health`, `/livez` and `/readyz` say. A node is healthy if a client can read and write through it.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_core::health::{Verdict, assess};
@@ -8,6 +7,7 @@ use quorate_core::wire::client::{DISK_HANGS, Failure, LACKS_STATE, Status};
 use tokio::time::timeout;
 
 use super::Api;
+use super::members::is_learner;
 
 /// How long the check may take. A probe should get the reason before its own timeout.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ impl Check {
     async fn examine(self, api: &Api) -> Result<(), String> {
         let view = &api.gateway.view;
         let failed = |failure: Failure| format!("RANGE ERROR:{}", failure.code);
-        if view.stopping.load(Ordering::Relaxed) {
+        if view.departure.is_announced() {
             return Err("the node is stopping".to_owned());
         }
         let own = api.gateway.figures();
@@ -65,5 +65,67 @@ impl Check {
             DISK_HANGS | LACKS_STATE => Err(format!("ALARM {alarm}")),
             _ => Ok(()),
         })
+    }
+}
+
+/// One check of `/livez` or `/readyz`.
+#[derive(Clone, Copy)]
+pub(super) enum Probe {
+    /// The Raft loop answers. A read could wait for the log or a leader, and a restart would not help.
+    Answers,
+    DataCorruption,
+    SerializableRead,
+    LinearizableRead,
+    NonLearner,
+    /// No planned stop has begun. etcd has no such check.
+    NotStopping,
+}
+
+pub(super) const LIVE: &[Probe] = &[Probe::Answers];
+pub(super) const READY: &[Probe] = &[
+    Probe::DataCorruption,
+    Probe::SerializableRead,
+    Probe::LinearizableRead,
+    Probe::NonLearner,
+    Probe::NotStopping,
+];
+
+impl Probe {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Answers | Self::SerializableRead => "serializable_read",
+            Self::DataCorruption => "data_corruption",
+            Self::LinearizableRead => "linearizable_read",
+            Self::NonLearner => "non_learner",
+            Self::NotStopping => "not_stopping",
+        }
+    }
+
+    /// Returns the reason if the check fails.
+    pub(super) async fn run(self, api: &Api) -> Result<(), String> {
+        let late = |_| Err(format!("no answer within {PATIENCE:?}"));
+        timeout(PATIENCE, self.examine(api)).await.unwrap_or_else(late)
+    }
+
+    async fn examine(self, api: &Api) -> Result<(), String> {
+        let gateway = &api.gateway;
+        let unless = |fails: bool, why: &str| if fails { Err(why.to_owned()) } else { Ok(()) };
+        match self {
+            Self::Answers => unless(!gateway.is_running().await, "the Raft loop has ended"),
+            Self::SerializableRead => gateway.revision().await.map(drop).map_err(|it| it.message),
+            Self::LinearizableRead => gateway.catch_up().await.map(drop).map_err(|it| it.message),
+            Self::DataCorruption => {
+                unless(gateway.view.lock().lacks_state, "the state was lost, and needs a snapshot")
+            }
+            Self::NonLearner => {
+                let node = gateway.settings.id;
+                let learns =
+                    gateway.view.members().iter().any(|it| it.id == node && is_learner(it));
+                unless(learns, "not supported for learner")
+            }
+            Self::NotStopping => {
+                unless(gateway.view.departure.is_announced(), "the node is stopping")
+            }
+        }
     }
 }

@@ -13,6 +13,9 @@ use quorate_etcd::{Error, Store, kv};
 use super::Call;
 use super::outgoing::{Listed, PIECE_BYTES};
 
+/// A history that keeps changes this long still has them when their write is answered.
+const READ_BACK_MS: u64 = 10_000;
+
 pub(super) async fn range(call: &Call, request: RangeRequest) -> Result<RangeResponse, Error> {
     Ok(call.with_header(kv::range(call, request).await?))
 }
@@ -63,6 +66,12 @@ impl Store for Call {
 
     fn has_level(&self, level: u64) -> bool {
         self.gateway().view.members_reach(level)
+    }
+
+    fn history_room(&self) -> u64 {
+        let history = self.gateway().history();
+        let by_age = history.retention.filter(|it| it.recent_ms >= READ_BACK_MS);
+        history.bound.unwrap_or(0).max(by_age.map_or(0, |it| it.recent_bytes)) / 2
     }
 
     fn random(&self) -> u64 {

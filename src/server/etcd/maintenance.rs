@@ -6,11 +6,11 @@ use quorate_actors::runtime::tasks;
 use quorate_core::kv::StateMachine;
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{DISK_HANGS, ErrorCode, LACKS_STATE, Status};
-use quorate_etcd::Error;
 use quorate_etcd::messages::{
-    DefragmentRequest, DefragmentResponse, HashKvRequest, HashKvResponse, HashRequest,
-    HashResponse, StatusRequest, StatusResponse,
+    DefragmentRequest, DefragmentResponse, DowngradeInfo, DowngradeRequest, HashKvRequest,
+    HashKvResponse, HashRequest, HashResponse, StatusRequest, StatusResponse,
 };
+use quorate_etcd::{Code, Error};
 
 use super::members::is_learner;
 use super::{Api, Call};
@@ -35,7 +35,24 @@ pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusRespon
         errors: errors(&call.api, &status),
         is_learner: own.is_some_and(is_learner),
         db_size_quota: i64::try_from(status.quota_bytes).unwrap_or(i64::MAX),
+        storage_version: call.api.minor_version(),
+        downgrade_info: Some(DowngradeInfo {}),
     })
+}
+
+impl Api {
+    /// The reported version with 0 as its last number, as etcd names a cluster's or a file's.
+    pub(super) fn minor_version(&self) -> String {
+        let version = self.settings.web.etcd_version.as_str();
+        format!("{}.0", version.rsplit_once('.').map_or(version, |(minor, _)| minor))
+    }
+}
+
+pub(super) async fn downgrade(call: &Call, _: DowngradeRequest) -> Result<DowngradeInfo, Error> {
+    call.client.may_operate("downgrade").await?;
+    let text = "quorate: this is not etcd, so there is no version of etcd to go back to. `etcd.version` \
+                sets the version that clients see, and docs/upgrading.md shows the way to an older Quorate";
+    Err(Error::new(Code::FailedPrecondition, text))
 }
 
 fn errors(api: &Api, status: &Status) -> Vec<String> {

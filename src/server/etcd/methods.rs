@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use quorate_actors::metrics::Timer;
 use quorate_core::wire::client::ErrorCode;
+use quorate_etcd::protobuf::most_elements;
 use quorate_etcd::{Code, Error};
 
 use super::call::nearest_code;
@@ -13,6 +14,8 @@ use super::encoding::Messages;
 use super::grpc::health;
 use super::locks::{self, elections};
 use super::outgoing::{Outgoing, Responses};
+use super::range_stream::range_stream;
+use super::series::Handled;
 use super::{
     Api, Call, Credentials, Encoding, alarms, auth, kv, leases, maintenance, members, snapshot,
     streams,
@@ -29,7 +32,8 @@ macro_rules! unary {
             $grpc_path,
             Handler::Unary(|call, encoding, request| {
                 Box::pin(async move {
-                    let response = $handler(&call, encoding.decode(request)?).await?;
+                    let most = most_elements(call.gateway().limits.txn_ops);
+                    let response = $handler(&call, encoding.decode_within(request, most)?).await?;
                     $respond(&call, encoding, response).await
                 })
             }),
@@ -38,13 +42,14 @@ macro_rules! unary {
 }
 
 /// The most frequent calls come first, because the search is linear.
-static METHODS: &[Method] = &[
+pub(super) static METHODS: &[Method] = &[
     unary!("/kv/range", "/etcdserverpb.KV/Range", kv::list, Outgoing::range).counted("range"),
     unary!("/kv/put", "/etcdserverpb.KV/Put", kv::put).counted("put"),
     unary!("/kv/txn", "/etcdserverpb.KV/Txn", kv::txn).counted("transaction"),
     unary!("/kv/deleterange", "/etcdserverpb.KV/DeleteRange", kv::delete_range)
         .counted("delete_range"),
     unary!("/kv/compaction", "/etcdserverpb.KV/Compact", kv::compact).counted("compact"),
+    Method::stream("", "/etcdserverpb.KV/RangeStream", range_stream).counted("range"),
     unary!("/lease/grant", "/etcdserverpb.Lease/LeaseGrant", leases::grant).counted("lease_grant"),
     unary!("/lease/revoke", "/etcdserverpb.Lease/LeaseRevoke", leases::revoke)
         .counted("lease_revoke"),
@@ -88,7 +93,8 @@ static METHODS: &[Method] = &[
     Method::stream("", "/grpc.health.v1.Health/Watch", health::watch).open().waiting(),
     unary!("/maintenance/alarm", "/etcdserverpb.Maintenance/Alarm", alarms::alarm),
     unary!("/maintenance/hash", "/etcdserverpb.Maintenance/Hash", maintenance::hash),
-    unary!("", "/etcdserverpb.Maintenance/HashKV", maintenance::hash_kv),
+    unary!("/maintenance/hashkv", "/etcdserverpb.Maintenance/HashKV", maintenance::hash_kv),
+    unary!("/maintenance/downgrade", "/etcdserverpb.Maintenance/Downgrade", maintenance::downgrade),
     unary!(
         "/maintenance/defragment",
         "/etcdserverpb.Maintenance/Defragment",
@@ -146,7 +152,7 @@ pub(super) enum Handler {
 pub(super) struct Method {
     /// The path below `/v3`; empty if the JSON gateway does not have the call.
     path: &'static str,
-    grpc_path: &'static str,
+    pub(super) grpc_path: &'static str,
     pub(super) handler: Handler,
     /// The operation under which the metrics count the call.
     operation: &'static str,
@@ -216,6 +222,12 @@ impl Method {
         api.gateway.metrics.requests.start(self.operation)
     }
 
+    /// Counts a call under the names that etcd has for that, until the result is dropped.
+    pub(super) fn count(&self, api: &Api) -> Handled {
+        let place = METHODS.iter().position(|method| std::ptr::eq(method, self));
+        api.shared.series.start(place.expect("every method is in the table"))
+    }
+
     /// Authenticates a call, and waits for its slot.
     pub(super) async fn admit(
         &self,
@@ -238,6 +250,9 @@ impl Method {
             let text =
                 "quorate: `Idempotency-Key` names one write, and locks and elections make several";
             return Err(Error::new(Code::InvalidArgument, text));
+        }
+        if credentials.requires_leader {
+            api.require_leader(matches!(self.handler, Handler::Stream(_))).await?;
         }
         let call = Call::new(api, &credentials);
         if self.is_open {

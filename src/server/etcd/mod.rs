@@ -5,7 +5,7 @@
 //! `encoding` knows how a message is written.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use quorate_actors::gateway::Gateway;
@@ -23,14 +23,18 @@ mod header;
 mod health;
 pub(crate) mod json;
 mod kv;
+mod leader;
 mod leases;
 mod locks;
 mod maintenance;
 mod members;
 mod methods;
 mod outgoing;
+mod range_stream;
+mod series;
 mod snapshot;
 mod streams;
+mod unfinished;
 
 use call::Call;
 use credentials::Credentials;
@@ -57,12 +61,19 @@ pub(crate) struct Shared {
     /// The streams without a valid token, which stay open until their client has read the refusal.
     strangers_streams: AtomicUsize,
     grpc: grpc::Common,
+    pub(crate) unfinished: unfinished::Unfinished,
+    series: Arc<series::Series>,
 }
 
 impl Api {
     pub(crate) fn new(gateway: Arc<Gateway>, shared: Arc<Shared>) -> Self {
         let settings = Arc::clone(&gateway.settings);
         Self { gateway, settings, shared, monitor: streams::Monitor::default() }
+    }
+
+    /// The node's watch streams, keep-alive streams and waiting locks.
+    pub(crate) fn open_streams(&self) -> usize {
+        self.shared.open_streams.load(Ordering::Relaxed)
     }
 }
 
@@ -76,6 +87,8 @@ impl Shared {
             open_streams: AtomicUsize::new(0),
             strangers_streams: AtomicUsize::new(0),
             grpc: grpc::Common::default(),
+            unfinished: unfinished::Unfinished::default(),
+            series: Arc::new(series::Series::new()),
         }
     }
 }

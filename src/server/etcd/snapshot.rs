@@ -20,12 +20,15 @@ pub(super) fn snapshot(call: Call, encoding: Encoding, _: Messages) -> Responses
 async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
     let (state, download) = call.client.backup().await?;
     let header = Some(call.header(state.revision()));
+    let version = call.api.minor_version();
     let view = &call.gateway().view;
     let pieces = Writer::new(state, view.cluster(), view.cluster_id(), view.version());
     let responses = stream::iter(with_digest(pieces)).then(move |blob| {
         let _held = &download;
         // The size is not known in advance.
-        let response = encoding.encode(&SnapshotResponse { header, remaining_bytes: 0, blob });
+        let version = version.clone();
+        let response =
+            encoding.encode(&SnapshotResponse { header, remaining_bytes: 0, blob, version });
         async move {
             tokio::task::yield_now().await;
             Ok(response.into())

@@ -9,13 +9,13 @@ use quorate_core::wire::client::{ErrorCode, Failure};
 use serde_json::json;
 
 use super::Answer;
-use crate::accept::Scheme;
+use crate::accept::{OnConnection, Scheme};
 use crate::browsers::origin::is_cross_origin;
 
 /// The response for a failure. A redirect keeps the request's path and query.
 pub(super) fn failed(
     request: &RequestHead,
-    scheme: Option<&Scheme>,
+    scheme: Option<Scheme>,
     failure: &Failure,
 ) -> HttpResponse {
     // The leader would refuse another origin's page after a redirect: see `clients.rs`.
@@ -61,7 +61,7 @@ pub(super) fn failed(
 }
 
 pub(crate) fn respond(request: &HttpRequest, answer: Answer) -> HttpResponse {
-    answer.unwrap_or_else(|failure| failed(request.head(), request.conn_data(), &failure))
+    answer.unwrap_or_else(|failure| failed(request.head(), request.of_connection(), &failure))
 }
 
 /// Answers OPTIONS, and refuses a method that the path does not support (RFC 9110 §15.5.6).

@@ -12,8 +12,9 @@ use quorate_actors::gateway::Gateway;
 use quorate_core::gateway::check_size;
 use quorate_core::kv::backup::Writer;
 use quorate_core::types::StoreId;
-use quorate_core::wire::client::{ErrorCode, Failure, Op, SESSION_PATH};
+use quorate_core::wire::client::{Failure, SESSION_PATH};
 
+use crate::accept::Connections;
 use crate::ui::Collector;
 
 mod answers;
@@ -23,6 +24,7 @@ mod conditions;
 mod exposition;
 pub(crate) mod idempotency;
 mod keys;
+mod metrics;
 mod middleware;
 mod params;
 mod probes;
@@ -46,18 +48,21 @@ pub(crate) struct Web {
     pub gateway: Arc<Gateway>,
     /// Collects the nodes' reports for the web UI.
     pub collector: Collector,
+    /// The node's TCP connections.
+    pub connections: Connections,
 }
 
 type Answer = Result<HttpResponse, Failure>;
 
 /// The health checks and metrics. They answer under any host name, and even above the connection
-/// limit, so that a busy node is not restarted.
-pub(crate) fn health() -> [Resource; 4] {
+/// limit, so that a busy node is not restarted. If `is_open`, the metrics need no token.
+pub(crate) fn health(is_open: bool) -> [Resource; 4] {
     [
         at("/healthz", READ).get(probes::healthz),
         at("/readyz", READ).get(probes::readyz),
         at("/leaderz", READ).get(probes::leaderz),
-        at("/metrics", READ).get(metrics),
+        at("/metrics", READ)
+            .get(move |request, web, api, body| metrics::serve(request, web, api, body, is_open)),
     ]
 }
 
@@ -114,22 +119,6 @@ async fn status(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         Ok(HttpResponse::Ok().json(web.client(request.head()).await?.status().await?))
     };
     respond(&request, web.gateway.metrics.measure("status", answer).await)
-}
-
-async fn metrics(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
-    let Gateway { metrics, view, settings, .. } = &*web.gateway;
-    let answer = async {
-        nothing(&request, body).await?;
-        if !settings.metrics {
-            return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));
-        }
-        let client = web.client(request.head()).await?;
-        client.may(&Op::Status).await?;
-        let text = metrics.text(&web.gateway.figures(), view, (settings.process)());
-        let (kind, text) = exposition::negotiated(&request, text);
-        Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, kind)).body(text))
-    };
-    respond(&request, answer.await)
 }
 
 /// A download holds its slots and its copy of the state until the last byte is sent. If the client

@@ -14,7 +14,7 @@ use quorate_actors::settings::Settings;
 use super::answers::failed;
 use super::middleware::add_common_headers;
 use super::{Answer, Web, keys, writes};
-use crate::accept::Counted;
+use crate::accept::OnConnection;
 use crate::browsers::origin::{self, client_addresses};
 
 type Responding = LocalBoxFuture<'static, Response<BoxBody>>;
@@ -51,7 +51,7 @@ impl Shortcut {
         let RequestHead { uri, headers, .. } = request.head();
         let clients = || client_addresses(&self.web.gateway.view);
         !headers.contains_key(ORIGIN)
-            && request.conn_data().and_then(Counted::surplus).is_none()
+            && request.surplus().is_none()
             && origin::refusal(uri, headers, &self.settings.web, false, clients).is_none()
     }
 
@@ -69,7 +69,7 @@ impl Shortcut {
             let answer = std::pin::pin!(handler(head, &web, body));
             let answer = web.gateway.metrics.measure(operation, answer).await;
             let mut response =
-                answer.unwrap_or_else(|failure| failed(head, request.conn_data(), &failure));
+                answer.unwrap_or_else(|failure| failed(head, request.of_connection(), &failure));
             add_common_headers(response.headers_mut());
             response.into()
         })

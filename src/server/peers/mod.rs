@@ -155,7 +155,9 @@ async fn serve(
         Lane::Picture => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
     };
     let ended = limit.exceeded().map_or(ended, |bytes| format!("a frame of {bytes} bytes"));
-    log::info!("peer: node {peer} disconnected: {}", plain_end(&ended));
+    // The other connections end whenever their work is done, while the peer runs on.
+    let level = if matches!(lane, Lane::Raft) { log::Level::Info } else { log::Level::Debug };
+    log::log!(level, "peer: node {peer} disconnected: {}", plain_end(&ended));
     let reason = CloseReason { code: CloseCode::Normal, description: Some(ended) };
     drop(session.close(Some(reason)).await);
 }
@@ -172,6 +174,7 @@ impl Acceptor {
         let peer = hello.from;
         let gate = &self.view.first_start;
         // Check the disk again: it was not recorded if the gate was closed during the handshake.
+        let received_bytes = self.view.traffic.of(peer).received_bytes;
         let mut judged = None;
         let mut reported = Moment(0);
         loop {
@@ -200,12 +203,15 @@ impl Acceptor {
             let Ok(next) = next else { continue };
             let Some(message) = next else { return "connection lost".to_owned() };
             match message {
-                Ok(AggregatedMessage::Binary(frame)) => match decode_messages(&frame) {
-                    // Raft resends dropped messages.
-                    Ok(_) if gate.is_closed() => {}
-                    Ok(messages) => self.raft.do_send(Received { from: peer, messages }),
-                    Err(error) => return format!("a frame that does not decode: {error}"),
-                },
+                Ok(AggregatedMessage::Binary(frame)) => {
+                    received_bytes.inc_by(frame.len() as u64);
+                    match decode_messages(&frame) {
+                        // Raft resends dropped messages.
+                        Ok(_) if gate.is_closed() => {}
+                        Ok(messages) => self.raft.do_send(Received { from: peer, messages }),
+                        Err(error) => return format!("a frame that does not decode: {error}"),
+                    }
+                }
                 Ok(AggregatedMessage::Ping(bytes)) => {
                     note_ping(&self.view, peer, &bytes);
                     drop(session.pong(&bytes).await);

@@ -1,5 +1,9 @@
 //! Single calls: their messages, metadata and errors.
 
+use std::io::Write;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use futures_util::future::join_all;
 use prost::Message;
 use quorate_etcd::messages::{PutResponse, SnapshotResponse};
@@ -41,9 +45,9 @@ async fn a_bad_call_names_its_cause_and_writes_nothing() {
     let body = |bytes: &[u8]| node.open(PUT).sending(bytes.to_vec(), true);
     let header = |name, value| node.with(name, value).start(PUT, &entry("a", 1));
     for (call, code, text) in [
-        (node.start("/etcdserverpb.KV/RangeStream", &()), 12, "unknown method"),
+        (node.start("/etcdserverpb.KV/Unknown", &()), 12, "unknown method"),
         (node.start("/100%", &()), 12, "/100%25"),
-        (header("grpc-encoding", "gzip"), 12, "compressed"),
+        (header("grpc-encoding", "zstd"), 12, "compressed"),
         (header("grpc-timeout", "soon"), 13, "grpc-timeout"),
         (header("grpc-timeout", "0n"), 4, "deadline"),
         (header("idempotency-key", "once"), 3, "SESSION/ID"),
@@ -60,9 +64,29 @@ async fn a_bad_call_names_its_cause_and_writes_nothing() {
         let status = call.status().await;
         assert!(status.0 == code && status.1.contains(text), "{status:?} instead of {text}");
     }
-    assert_eq!(header("content-type", "application/json").head.await.unwrap().status(), 415);
+    assert_eq!(header("content-type", "application/json").head.await.unwrap().status(), 403);
     assert_eq!(node.everything().await.unwrap().count, 0);
     assert_eq!(code(node.with("grpc-timeout", "99999999H").put("a", 1).await), 0);
+}
+
+#[tokio::test]
+async fn a_request_may_be_compressed_but_not_beyond_the_limit() {
+    let cluster = start(1, "");
+    let node = Grpc::at(cluster.endpoint(1)).await.with("grpc-encoding", "gzip");
+    let packed = |bytes| {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(&entry("a", bytes).encode_to_vec()).unwrap();
+        [&[1], &framed(&encoder.finish().unwrap())[1..]].concat()
+    };
+    let put =
+        async |message| code(node.open(PUT).sending(message, true).only::<PutResponse>().await);
+    assert_eq!(put(packed(3_000_000)).await, 8);
+    let mut lying = packed(3_000_000);
+    lying.last_chunk_mut().unwrap().clone_from(&100_u32.to_le_bytes());
+    assert_eq!(put(lying).await, 13);
+    assert_eq!(put(packed(1_000_000)).await, 0);
+    let stored = &node.everything().await.unwrap().kvs[0];
+    assert_eq!((stored.version, stored.value.len()), (1, 1_000_000));
 }
 
 #[tokio::test]

@@ -87,6 +87,18 @@ fn the_invalid_authorities_of_etcds_go_clients_are_accepted() {
 }
 
 #[test]
+fn a_list_of_addresses_is_accepted_as_the_authority_wherever_it_is() {
+    let cluster = start(1, "");
+    let path = b"\x04\x20/etcdserverpb.Maintenance/Status";
+    let list = b"\x40\x0a:authority\x0fa:1,b:22,c:333/";
+    let rest = b"\x83\x86\x0f\x10\x10application/grpc";
+    let padded_with_priority = [&[2, 0, 0, 0, 0, 16][..], path, list, rest, &[0, 0]].concat();
+    let head = frame(HEADERS, END_HEADERS | 0x28, 1, &padded_with_priority);
+    let mut socket = connect(&cluster, [head, frame(DATA, END_STREAM, 1, &[0; 5])]);
+    assert!(!next(&mut socket, DATA).is_empty());
+}
+
+#[test]
 fn the_first_bytes_may_arrive_one_by_one() {
     let cluster = start(1, "");
     let mut grpc = send(&cluster, b"P");

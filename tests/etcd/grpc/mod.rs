@@ -6,4 +6,6 @@ pub(crate) mod client;
 mod frames;
 pub(crate) mod from_json;
 mod kubernetes;
+mod range_stream;
 mod streams;
+mod web;

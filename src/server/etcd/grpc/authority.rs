@@ -1,15 +1,18 @@
 //! Lets gRPC calls with an invalid `:authority` through `h2`, which would reset their streams.
 //!
-//! etcd's Go client 3.4 sends a URL there for some calls, and 3.5.0 sends `#initially=[..]` for all.
-//! Nothing here needs the authority, so such a field is renamed to an ordinary header. Go sends it
-//! as the last pseudo-header, so the request stays well-formed. A connection is inspected beyond
-//! its first request only if that one needed the change.
+//! etcd's Go client 3.4 sends a URL there for some calls, 3.5.0 sends `#initially=[..]`, and gRPC's C
+//! library sends its list of addresses. No call needs the authority, so an invalid one is replaced by
+//! letters. These have the same length, so that both sides' tables of headers keep the same size. A
+//! connection is inspected beyond its first request only if that one needed the change.
 
 use std::io::{IoSlice, Result};
+use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
+use httlib_huffman::DecoderSpeed;
+use http::uri::Authority;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 const PREFACE_BYTES: usize = 24;
@@ -17,14 +20,11 @@ const FRAME_HEAD_BYTES: usize = 9;
 /// `h2` refuses longer frames.
 const PAYLOAD_BYTES: usize = 16 << 10;
 const HEADERS: u8 = 1;
-const PADDED_OR_PRIORITY: u8 = 0x28;
-/// The first byte of a field that enters the table of headers (RFC 7541 §6.2.1). Both names have
-/// the same length, so both sides' tables keep the same size.
-const AUTHORITY: u8 = 0x40 | 1;
-const SET_COOKIE: u8 = 0x40 | 55;
-/// How the invalid values start, as text and in the Huffman code (RFC 7541, appendix B).
-const PLAIN_STARTS: [&[u8]; 3] = [b"http:/", b"https:/", b"#"];
-const CODED_STARTS: [&[u8]; 3] = [b"\x9d\x29\xae\xe3\x0c", b"\x9d\x29\xad\x17\x18", b"\xff\xa3"];
+const PADDED: u8 = 0x08;
+const PRIORITY: u8 = 0x20;
+const PRIORITY_BYTES: usize = 5;
+/// The number of `:authority` in the static table of headers (RFC 7541, appendix A).
+const AUTHORITY: usize = 1;
 
 /// An HTTP/2 client's socket, from which invalid authorities are removed.
 pub(crate) struct AnyAuthority<S> {
@@ -47,12 +47,15 @@ impl<S> AnyAuthority<S> {
         let [high, middle, low, kind, flags, ..] = *self.held.first_chunk::<FRAME_HEAD_BYTES>()?;
         let length = u32::from_be_bytes([0, high, middle, low]) as usize;
         let end = FRAME_HEAD_BYTES + length;
-        if kind == HEADERS && length <= PAYLOAD_BYTES {
-            let block = self.held.get_mut(FRAME_HEAD_BYTES..end)?;
-            let is_renamed = flags & PADDED_OR_PRIORITY == 0 && rename_authority(block).is_some();
-            self.is_needed.get_or_insert(is_renamed);
+        if kind != HEADERS || length > PAYLOAD_BYTES {
+            return Some(end);
         }
-        Some(end)
+        let repaired = repaired(self.held.get(..end)?, flags);
+        self.is_needed.get_or_insert(repaired.is_some());
+        let Some(frame) = repaired else { return Some(end) };
+        self.held.advance(end);
+        self.held = [&frame[..], &self.held].concat()[..].into();
+        Some(frame.len())
     }
 }
 
@@ -119,40 +122,67 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for AnyAuthority<S> {
     }
 }
 
-/// Renames an invalid authority in a block of fields. Returns `None` if there is none.
-fn rename_authority(block: &mut [u8]) -> Option<()> {
-    let mut rest = &*block;
-    while *rest.first()? != AUTHORITY {
-        skip_field(&mut rest)?;
-    }
-    let place = block.len() - rest.len();
-    rest = rest.get(1..)?;
-    let starts = if *rest.first()? < 0x80 { PLAIN_STARTS } else { CODED_STARTS };
-    let value = take_string(&mut rest)?;
-    if !starts.iter().any(|start| value.starts_with(start)) {
+/// The same frame of headers with a valid authority. Returns `None` if it needs no change.
+fn repaired(frame: &[u8], flags: u8) -> Option<Vec<u8>> {
+    let has = |flag: u8| usize::from(flags & flag != 0);
+    let first_field = FRAME_HEAD_BYTES + has(PADDED) + has(PRIORITY) * PRIORITY_BYTES;
+    let (place, value) = find_authority(frame, first_field)?;
+    if value.is_empty() || Authority::try_from(&value[..]).is_ok() {
         return None;
     }
-    *block.get_mut(place)? = SET_COOKIE;
-    Some(())
+    let mut repaired = frame[..place.start].to_vec();
+    put_length(&mut repaired, value.len());
+    repaired.resize(repaired.len() + value.len(), b'x');
+    repaired.extend_from_slice(&frame[place.end..]);
+    let length = u32::try_from(repaired.len() - FRAME_HEAD_BYTES).ok()?;
+    repaired[..3].copy_from_slice(&length.to_be_bytes()[1..]);
+    Some(repaired)
 }
 
-/// Skips a field or a change of the table's size (RFC 7541 §6).
-fn skip_field(rest: &mut &[u8]) -> Option<()> {
-    let name = match *rest.first()? {
-        0x80.. => return take_integer(rest, 0x7f).map(drop),
-        0x40..0x80 => take_integer(rest, 0x3f)?,
-        0x20..0x40 => return take_integer(rest, 0x1f).map(drop),
-        0..0x20 => take_integer(rest, 0x0f)?,
-    };
-    if name == 0 {
-        take_string(rest)?;
+/// The place and the text of an authority that the frame spells out (RFC 7541 §6).
+fn find_authority(frame: &[u8], first_field: usize) -> Option<(Range<usize>, Vec<u8>)> {
+    let rest = &mut frame.get(first_field..)?;
+    loop {
+        let (mask, has_value) = match *rest.first()? {
+            0x80.. => (0x7f, false),
+            0x40..0x80 => (0x3f, true),
+            0x20..0x40 => (0x1f, false),
+            0..0x20 => (0x0f, true),
+        };
+        let name = take_integer(rest, mask)?;
+        if !has_value {
+            continue;
+        }
+        let is_it = if name == 0 { take_string(rest)? == b":authority" } else { name == AUTHORITY };
+        let start = frame.len() - rest.len();
+        if is_it {
+            let value = take_string(rest)?;
+            return Some((start..frame.len() - rest.len(), value));
+        }
+        let length = take_integer(rest, 0x7f)?;
+        rest.split_off(..length)?;
     }
-    take_string(rest).map(drop)
 }
 
-fn take_string<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+/// Reads a string, which may be in the Huffman code (RFC 7541 §5.2).
+fn take_string(rest: &mut &[u8]) -> Option<Vec<u8>> {
+    let is_coded = *rest.first()? >= 0x80;
     let length = take_integer(rest, 0x7f)?;
-    rest.split_off(..length)
+    let bytes = rest.split_off(..length)?;
+    if !is_coded {
+        return Some(bytes.to_vec());
+    }
+    let mut text = Vec::new();
+    httlib_huffman::decode(bytes, &mut text, DecoderSpeed::FourBits).ok().map(|()| text)
+}
+
+/// Writes the length of a string that is not coded.
+fn put_length(out: &mut Vec<u8>, length: usize) {
+    out.push(length.min(0x7f).to_le_bytes()[0]);
+    // What exceeds the first byte is written like a number of protocol buffers.
+    if let Some(rest) = length.checked_sub(0x7f) {
+        prost::encoding::encode_varint(rest as u64, out);
+    }
 }
 
 /// Reads an integer that starts in the `mask` bits of the first byte (RFC 7541 §5.1).
@@ -169,4 +199,29 @@ fn take_integer(rest: &mut &[u8], mask: u8) -> Option<usize> {
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::raft::Random;
+
+    use super::*;
+
+    #[test]
+    fn any_bytes_as_a_coded_authority_are_left_alone_or_made_valid() {
+        let mut random = Random::new(1);
+        let mut repairs = 0;
+        for _ in 0..20_000 {
+            let length = u8::try_from(random.below(12)).unwrap();
+            let mut frame = vec![0, 0, length + 2, HEADERS, 0, 0, 0, 0, 1, 0x41, 0x80 | length];
+            // Long codes and the padding consist of ones.
+            frame.extend((0..length).map(|_| u8::try_from(random.below(400)).unwrap_or(0xff)));
+            let Some(valid) = repaired(&frame, 0) else { continue };
+            let length_in = |frame| find_authority(frame, FRAME_HEAD_BYTES).unwrap().1.len();
+            assert_eq!(length_in(&valid), length_in(&frame));
+            assert_eq!(repaired(&valid, 0), None);
+            repairs += 1;
+        }
+        assert!(repairs > 100, "{repairs}");
+    }
 }

@@ -42,6 +42,15 @@ impl Backlog {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.get() == 0
+    }
+
+    /// Counts a message in the metrics.
+    pub(super) fn count_sent(&self, bytes: usize) {
+        self.api.shared.series.sent_bytes.inc_by(bytes as u64);
+    }
+
     /// A connection may exceed its own limit for as long as the node has room.
     fn is_full(&self) -> bool {
         let queues = &self.api.settings.queues;

@@ -5,15 +5,17 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use actix_web::dev::Extensions;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use h2::Reason;
 use h2::server::{Builder, Connection};
 use quorate_core::gateway::Way;
 use quorate_net::tls::certificate::common_name;
 use tokio::task::coop::unconstrained;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::authority::AnyAuthority;
 use super::backlog::Backlog;
@@ -23,6 +25,7 @@ use super::requests::{Intake, STREAM_WINDOW};
 use super::responses::Piece;
 use super::slices::Slices;
 use super::socket::Socket;
+use super::web::{Web, WebServer};
 use crate::accept::hangup::Observed;
 use crate::accept::{Counted, PeerCertificate};
 use crate::etcd::{Api, Credentials};
@@ -38,16 +41,29 @@ const CALLS_PER_TURN: usize = 256;
 /// Streams beyond the node's limits, so that a client gets an error instead of waiting for one.
 const SPARE_STREAMS: usize = 16;
 
+/// How long an idle client gets to answer `GOAWAY`. Some read their connection only during a call.
+const GOAWAY_TIME: Duration = Duration::from_secs(1);
+
 type Wire = Socket<AnyAuthority<Observed>>;
 
-/// Serves a connection until it ends. After `stop`, it finishes its calls and takes no new ones.
+/// Serves a connection until it ends. When the node leaves, it finishes its calls and takes no new ones.
 pub(crate) async fn serve(
     api: Rc<Api>,
+    server: WebServer,
     socket: Observed,
     from: Option<SocketAddr>,
-    stop: impl Future<Output = ()>,
 ) {
+    let _begun = api.shared.unfinished.begin();
     let data: Extensions = socket.data.take();
+    // Without a handshake, the client sends no call here, and waits before it tries again.
+    if !api.gateway.view.departure.is_leaving() && !data.get().is_some_and(Counted::is_reserved) {
+        open(Rc::clone(&api), Web { server, from, data }, socket).await;
+    }
+}
+
+async fn open(api: Rc<Api>, web: Web, socket: Observed) {
+    let from = web.from;
+    let data = &web.data;
     let client = Client {
         credentials: Credentials {
             certificate_name: data.get().and_then(|it: &PeerCertificate| common_name(&it.0)),
@@ -63,10 +79,11 @@ pub(crate) async fn serve(
         backlog: Backlog::new(&api),
         intake: Intake::new(&api),
         api,
+        web,
     };
     let socket = Socket::new(AnyAuthority::new(socket));
     let ended = match timeout(FIRST_PATIENCE, builder(&client).handshake(socket.clone())).await {
-        Ok(Ok(connection)) => run(connection, socket, &client, stop).await,
+        Ok(Ok(connection)) => run(connection, socket, &client).await,
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err("its preface is incomplete".to_owned()),
     };
@@ -95,12 +112,14 @@ async fn run(
     mut connection: Connection<Wire, Piece>,
     socket: Wire,
     client: &Client,
-    stop: impl Future<Output = ()>,
 ) -> Result<(), String> {
     let pings = connection.ping_pong().expect("the pings are taken only here");
     let patience = client.api.settings.queues.client_patience;
     let mut liveness = Liveness::new(pings, client.surplus.is_none().then_some(patience));
-    let mut stop = pin!(stop.fuse());
+    let departure = &client.api.gateway.view.departure;
+    let mut stop = pin!(departure.leaving().fuse());
+    let mut unanswered = pin!(departure.leaving().then(|()| sleep(GOAWAY_TIME)).fuse());
+    let mut is_overdue = false;
     let slices = Slices::new();
     let mut calls = FuturesUnordered::new();
     let mut window = client.intake.window();
@@ -110,6 +129,12 @@ async fn run(
             connection.graceful_shutdown();
         }
         advance(&mut calls, &slices, context);
+        is_overdue |= unanswered.poll_unpin(context).is_ready();
+        if is_overdue && calls.is_empty() && client.backlog.is_empty() {
+            // This names the last call that was accepted, so the client sends later ones elsewhere.
+            connection.abrupt_shutdown(Reason::NO_ERROR);
+            is_overdue = false;
+        }
         let full = calls.len() + CALLS_PER_TURN;
         while let Poll::Ready(accepted) = connection.poll_accept(context) {
             let Some(accepted) = accepted else { return Poll::Ready(Ok(())) };

@@ -1,7 +1,9 @@
 //! Serves one call, from its headers to its status.
 
-use std::future::pending;
+use std::future::{pending, poll_fn};
+use std::pin::pin;
 use std::rc::Rc;
+use std::task::Poll;
 
 use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, TryFutureExt, TryStreamExt};
@@ -17,6 +19,7 @@ use super::backlog::Backlog;
 use super::metadata::{Metadata, is_grpc};
 use super::requests::{Intake, Requests};
 use super::responses::{Piece, Responses};
+use super::web::{self, Web};
 use crate::etcd::call::nearest_code;
 use crate::etcd::methods::{Handler, Method, Streaming};
 use crate::etcd::outgoing::Outgoing;
@@ -31,6 +34,7 @@ pub(super) struct Client {
     pub(super) surplus: Option<String>,
     pub(super) backlog: Rc<Backlog>,
     pub(super) intake: Rc<Intake>,
+    pub(super) web: Web,
 }
 
 impl Client {
@@ -38,10 +42,23 @@ impl Client {
         if let Some(why) = &self.surplus {
             return Err(Error::new(Code::Unavailable, format!("quorate: {why}")));
         }
-        if credentials.requires_leader && self.api.gateway.view.leader().is_none() {
-            return Err(Error::NO_LEADER);
-        }
         method.authenticate(&self.api, credentials).await
+    }
+
+    /// Runs what precedes a call's slot. Only so many calls may wait there, since no budget counts them.
+    async fn among_few(
+        &self,
+        work: impl Future<Output = Result<Call, Error>>,
+    ) -> Result<Call, Error> {
+        let mut work = pin!(work);
+        if let Poll::Ready(result) = poll_fn(|context| Poll::Ready(work.poll_unpin(context))).await
+        {
+            return result;
+        }
+        let crowded =
+            |_| Error::new(Code::Unavailable, "quorate: too many calls wait on this connection");
+        let _waiting = self.intake.leave_unread().map_err(crowded)?;
+        work.await
     }
 }
 
@@ -64,7 +81,8 @@ pub(super) async fn exchange(
 ) {
     let responses = Responses::new(respond, &client.backlog);
     if !is_grpc(&request) {
-        return responses.refuse_plain_http();
+        // Boxed, so that the calls do not pay for its size.
+        return Box::pin(web::serve(client, request, responses)).await;
     }
     let metadata = Metadata::of(&request, &client.credentials);
     let body = request.into_body();
@@ -72,19 +90,27 @@ pub(super) async fn exchange(
     let result = match metadata {
         Ok(metadata) => {
             let deadline = metadata.deadline;
-            tokio::select! {
+            let mut handled = metadata.method.count(&client.api);
+            let result = tokio::select! {
                 biased;
                 result = exchange.answer(metadata, body) => result,
                 error = expiry(deadline) => Err(error),
-            }
+            };
+            handled.set(result.as_ref().err());
+            result
         }
         Err(error) => Err(error),
     };
-    // Canceling is the usual way to end a watch.
-    let error = result.as_ref().err().filter(|error| error.code != Code::Canceled);
-    exchange.stop_timer(error);
-    if let Some(error) = error {
-        client.api.count_error(error);
+    match &result {
+        // The client has given up, which is the usual way to end a watch or a wait for a lock.
+        Err(error) if matches!(error.code, Code::Canceled | Code::DeadlineExceeded) => {
+            exchange.timer = None;
+        }
+        Err(error) => {
+            exchange.stop_timer(Some(error));
+            client.api.count_error(error);
+        }
+        Ok(()) => exchange.stop_timer(None),
     }
     exchange.responses.finish(result);
     if let Some((work, caller)) = exchange.executing {
@@ -95,17 +121,17 @@ pub(super) async fn exchange(
 
 impl Exchange<'_> {
     async fn answer(&mut self, metadata: Metadata, body: RecvStream) -> Result<(), Error> {
-        let Metadata { method, credentials, .. } = metadata;
+        let Metadata { method, credentials, takes_gzip, .. } = metadata;
         let api = &self.client.api;
         self.timer = Some(method.start(api));
-        let mut requests = Requests::new(&self.client.intake, method, body);
+        let mut requests = Requests::new(&self.client.intake, method, takes_gzip, body);
         let client = self.client;
         let admitted = async {
             let call = client.authenticate(method, credentials).await?;
             client.backlog.room().await;
             Ok(call)
         };
-        let call = self.responses.unless_canceled(admitted).await?;
+        let call = self.responses.unless_canceled(client.among_few(admitted)).await?;
         let handler = match method.handler {
             Handler::Unary(handler) => handler,
             Handler::Stream(handler) => {

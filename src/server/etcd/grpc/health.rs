@@ -2,7 +2,6 @@
 
 use std::future::ready;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -49,7 +48,7 @@ impl Watchers {
 
     /// Waits until the status differs from the one that was sent last.
     async fn change(&self, api: &Api, is_known: bool, sent: Option<i32>) -> Result<i32, Error> {
-        while !api.gateway.view.stopping.load(Ordering::Relaxed) {
+        while !api.gateway.view.departure.is_leaving() {
             let status = if is_known { self.status(api).await } else { SERVICE_UNKNOWN };
             if sent != Some(status) {
                 return Ok(status);

@@ -22,6 +22,8 @@ pub(super) struct Metadata {
     pub(super) method: &'static Method,
     pub(super) credentials: Credentials,
     pub(super) deadline: Option<Instant>,
+    /// Whether the call's requests may be compressed.
+    pub(super) takes_gzip: bool,
 }
 
 impl Metadata {
@@ -30,10 +32,13 @@ impl Metadata {
         let path = request.uri().path();
         let unknown = || Error::new(Code::Unimplemented, format!("unknown method {path:.200}"));
         let method = Method::named(path).ok_or_else(unknown)?;
-        if headers.get(&ENCODING).is_some_and(|encoding| encoding != "identity") {
-            return Err(Error::COMPRESSED);
-        }
-        Ok(Self { method, credentials: credentials(headers, known)?, deadline: deadline(headers)? })
+        let takes_gzip = match headers.get(&ENCODING).map(HeaderValue::as_bytes) {
+            None | Some(b"identity") => false,
+            Some(b"gzip") => true,
+            Some(_) => return Err(Error::COMPRESSED),
+        };
+        let credentials = credentials(headers, known)?;
+        Ok(Self { method, credentials, deadline: deadline(headers)?, takes_gzip })
     }
 }
 

@@ -1,4 +1,4 @@
-//! gRPC: etcd's calls as HTTP/2 streams.
+//! gRPC: etcd's calls as HTTP/2 streams. Other requests by HTTP/2 go on to the web server's routes.
 //!
 //! One task serves a connection and all its calls. Requests that arrive in one read are therefore
 //! proposed together, and responses that are ready together leave in one write.
@@ -9,6 +9,7 @@ mod authority;
 mod backlog;
 mod connection;
 mod exchange;
+mod gzip;
 pub(super) mod health;
 mod liveness;
 mod metadata;
@@ -17,8 +18,10 @@ mod requests;
 mod responses;
 mod slices;
 mod socket;
+mod web;
 
 pub(crate) use connection::serve;
+pub(crate) use web::WebServer;
 
 /// What all gRPC connections of a node share.
 #[derive(Default)]

@@ -13,6 +13,7 @@ use quorate_actors::budget::SMALL_REQUEST_BYTES;
 use quorate_etcd::{Code, Error};
 use tokio::sync::Semaphore;
 
+use super::gzip;
 use super::progress::Progress;
 use crate::etcd::encoding::Messages;
 use crate::etcd::methods::{Handler, Method};
@@ -38,7 +39,7 @@ pub(super) struct Intake {
     open_requests: Semaphore,
 }
 
-/// A large request that waits for its turn. What has arrived of it must not take up the window that
+/// A request that waits before it is read. What has arrived of it must not take up the window that
 /// the running calls need, so the window is larger meanwhile.
 pub(super) struct Unread<'a>(&'a Intake);
 
@@ -47,6 +48,9 @@ pub(super) struct Requests {
     /// The rest of the last frame.
     unread: Bytes,
     limit: usize,
+    takes_gzip: bool,
+    /// Whether the message whose length was read last is compressed.
+    is_packed: bool,
     intake: Rc<Intake>,
 }
 
@@ -73,7 +77,7 @@ impl Intake {
     }
 
     /// Fails if this connection has more unread requests than the node has room left for.
-    fn leave_unread(&self) -> Result<Unread<'_>, Error> {
+    pub(super) fn leave_unread(&self) -> Result<Unread<'_>, Error> {
         let queues = &self.api.settings.queues;
         let most = (2 * queues.arriving_bytes / u64::from(STREAM_WINDOW)).max(1_024);
         let all = self.api.shared.grpc.unread_requests.fetch_add(1, Ordering::Relaxed) as u64;
@@ -94,7 +98,12 @@ impl Drop for Unread<'_> {
 }
 
 impl Requests {
-    pub(super) fn new(intake: &Rc<Intake>, method: &Method, body: RecvStream) -> Self {
+    pub(super) fn new(
+        intake: &Rc<Intake>,
+        method: &Method,
+        takes_gzip: bool,
+        body: RecvStream,
+    ) -> Self {
         let api = &intake.api;
         let limit = match method.handler {
             _ if method.is_open => OPEN_BYTES,
@@ -104,7 +113,8 @@ impl Requests {
                 usize::try_from(2 * api.gateway.limits.key_bytes + (16 << 10)).unwrap_or(usize::MAX)
             }
         };
-        Self { body, unread: Bytes::new(), limit, intake: Rc::clone(intake) }
+        let intake = Rc::clone(intake);
+        Self { body, unread: Bytes::new(), limit, takes_gzip, is_packed: false, intake }
     }
 
     /// Reads the request of a call that needs no token, and then waits for its slot. Anybody can send
@@ -119,7 +129,7 @@ impl Requests {
         let request = self.in_time(read).await?;
         drop(reading);
         call.client.take_slot().await?;
-        Ok(request)
+        self.unpacked(request)
     }
 
     /// Waits for the slot of a call that has exactly one request, and reads that. A large request is
@@ -135,12 +145,30 @@ impl Requests {
             self.in_time(async |this| this.last(length).await).await.map(Ok)
         };
         let (length, unread) = match tokio::try_join!(biased; slot, begun)? {
-            ((), Ok(request)) => return Ok(request),
+            ((), Ok(request)) => return self.unpacked_in_turn(call, request).await,
             ((), Err(large)) => large,
         };
-        call.client.take_large_request(length).await?;
+        call.client.take_large_request(if self.is_packed { self.limit } else { length }).await?;
         drop(unread);
-        self.in_time(async |this| this.last(length).await).await
+        let request = self.in_time(async |this| this.last(length).await).await?;
+        self.unpacked(request)
+    }
+
+    /// A small request may unpack to a large one, which needs a turn.
+    async fn unpacked_in_turn(&self, call: &Call, request: Bytes) -> Result<Bytes, Error> {
+        if self.is_packed && gzip::claimed_length(&request) > SMALL_REQUEST_BYTES {
+            let length = self.within_limit(gzip::claimed_length(&request))?;
+            call.client.take_large_request(length).await?;
+        }
+        self.unpacked(request)
+    }
+
+    fn unpacked(&self, request: Bytes) -> Result<Bytes, Error> {
+        if !self.is_packed {
+            return Ok(request);
+        }
+        self.within_limit(gzip::claimed_length(&request))?;
+        gzip::unpack(&request)
     }
 
     async fn in_time<T>(
@@ -169,7 +197,8 @@ impl Requests {
                 return Ok(None);
             }
             let length = requests.length().await?;
-            Ok(Some((requests.message(length).await?, requests)))
+            let message = requests.message(length).await?;
+            Ok(Some((requests.unpacked(message)?, requests)))
         });
         requests.boxed_local()
     }
@@ -183,6 +212,7 @@ impl Requests {
             message.extend_from_slice(&self.unread.split_to(count));
             self.intake.progress.made();
         }
+        self.intake.api.shared.series.received_bytes.inc_by(length as u64);
         Ok(message.into())
     }
 
@@ -192,8 +222,15 @@ impl Requests {
             self.need_more().await?;
             *byte = self.unread.get_u8();
         }
-        let [0, length @ ..] = prefix else { return Err(Error::COMPRESSED) };
-        let length = u32::from_be_bytes(length) as usize;
+        let [flag, length @ ..] = prefix;
+        if flag > u8::from(self.takes_gzip) {
+            return Err(Error::COMPRESSED);
+        }
+        self.is_packed = flag == 1;
+        self.within_limit(u32::from_be_bytes(length) as usize)
+    }
+
+    fn within_limit(&self, length: usize) -> Result<usize, Error> {
         if length > self.limit {
             return Err(Error::message_too_large(length as u64, self.limit as u64));
         }

@@ -40,10 +40,18 @@ impl<'a> Responses<'a> {
 
     /// Sends the headers, unless they are sent already.
     pub(super) fn start(&mut self) -> Result<&mut SendStream<Piece>, Error> {
-        let stream = match self.stream.take() {
-            Some(stream) => stream,
-            None => self.respond.send_response(head(), false).map_err(|_| Error::CANCELED)?,
-        };
+        match self.stream.take() {
+            Some(stream) => Ok(self.stream.insert(stream)),
+            None => self.start_with(head()),
+        }
+    }
+
+    /// Sends these headers.
+    pub(super) fn start_with(
+        &mut self,
+        head: Response<()>,
+    ) -> Result<&mut SendStream<Piece>, Error> {
+        let stream = self.respond.send_response(head, false).map_err(|_| Error::CANCELED)?;
         Ok(self.stream.insert(stream))
     }
 
@@ -58,6 +66,7 @@ impl<'a> Responses<'a> {
             |_| Error::new(Code::ResourceExhausted, "quorate: the response exceeds 4 GiB");
         let mut length = Some(u32::try_from(message.length()).map_err(too_long)?);
         let backlog = self.backlog;
+        backlog.count_sent(message.length());
         // A response with a turn counts towards that budget, until only its last piece is left.
         let queued = (!message.has_turn()).then(|| backlog.add(message.length()));
         self.is_mid_message = true;
@@ -123,20 +132,38 @@ impl<'a> Responses<'a> {
                 response.headers_mut().extend(status(result));
                 response
                     .headers_mut()
-                    .insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+                    .insert(ACCEPT_ENCODING, HeaderValue::from_static("identity,gzip"));
                 drop(self.respond.send_response(response, true));
             }
         }
     }
 
-    /// Answers a request that is not gRPC.
-    pub(super) fn refuse_plain_http(mut self) {
+    /// Sends a part of a body that is not gRPC. Fails if the client reads nothing for `patience`.
+    pub(super) async fn send_plain(
+        &mut self,
+        bytes: Bytes,
+        patience: Duration,
+    ) -> Result<(), Error> {
+        let backlog = self.backlog;
+        let queued = backlog.add(bytes.len());
+        self.queue(Piece::new(None, bytes, Some(queued)))?;
+        backlog.progress.within(patience, self.room()).await.ok_or(Error::DEADLINE_EXCEEDED)??;
+        backlog.progress.made();
+        Ok(())
+    }
+
+    /// Ends a body that is not gRPC.
+    pub(super) fn end_plain(&mut self) -> Result<(), Error> {
+        self.start()?
+            .send_data(Piece::new(None, Bytes::new(), None), true)
+            .map_err(|_| Error::CANCELED)
+    }
+
+    /// Answers a request that is not gRPC with a status alone.
+    pub(super) fn refuse_plain(mut self, status: StatusCode) {
         let mut response = Response::new(());
-        *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-        let text = "HTTP/2 serves only gRPC here: use HTTP/1.1 for other requests\n";
-        if let Ok(mut stream) = self.respond.send_response(response, false) {
-            drop(stream.send_data(Piece::new(None, text.into(), None), true));
-        }
+        *response.status_mut() = status;
+        drop(self.respond.send_response(response, true));
     }
 }
 

@@ -25,8 +25,8 @@ pub(super) fn response(
     version: Version,
     lines: impl Stream<Item = Outgoing> + 'static,
 ) -> HttpResponse {
-    if version < Version::HTTP_11 {
-        // HTTP/1.0 has no chunks. The middleware ends such a body by closing the connection.
+    if version != Version::HTTP_11 {
+        // HTTP/2 has frames instead. For HTTP/1.0, the middleware closes the connection at the end.
         let pieces = lines.flat_map(stream::iter).map(Ok::<_, Infallible>);
         return HttpResponse::Ok().content_type(JSON).streaming(pieces);
     }

@@ -14,7 +14,7 @@ use quorate_net::tls::certificate::common_name;
 
 use super::Credentials;
 use super::outgoing::{Outgoing, PIECE_BYTES};
-use crate::accept::{PeerCertificate, Scheme};
+use crate::accept::{OnConnection, PeerCertificate, Scheme};
 use crate::http::idempotency;
 
 mod body;
@@ -30,19 +30,18 @@ pub(crate) use probes::probes;
 pub(crate) use routes::{calls, other_versions};
 pub(crate) use unary::Shortcut;
 
+const TOKEN: HeaderName = HeaderName::from_static("grpc-metadata-token");
 const HAS_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader");
 
 /// Reads a request's token, certificate and `Idempotency-Key`.
 fn credentials(request: &HttpRequest) -> Result<Credentials, Error> {
-    credentials_of(request.head(), request.conn_data(), request.conn_data())
+    credentials_of(request.head(), request)
 }
 
-fn credentials_of(
-    head: &RequestHead,
-    certificate: Option<&PeerCertificate>,
-    scheme: Option<&Scheme>,
-) -> Result<Credentials, Error> {
-    let header = head.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
+fn credentials_of(head: &RequestHead, request: &impl OnConnection) -> Result<Credentials, Error> {
+    let certificate = request.of_connection::<PeerCertificate>();
+    let header = head.headers.get(TOKEN).or_else(|| head.headers.get(AUTHORIZATION));
+    let header = header.map(HeaderValue::as_bytes);
     let key = idempotency(&head.headers)
         .map_err(|failure| Error::new(Code::InvalidArgument, failure.message))?;
     Ok(Credentials {
@@ -52,7 +51,7 @@ fn credentials_of(
         certificate_name: certificate.and_then(|certificate| common_name(&certificate.0)),
         requires_leader: head.headers.get(HAS_LEADER).is_some_and(|value| value == "true"),
         from: head.peer_addr.map(|address| address.ip()),
-        is_encrypted: matches!(scheme, Some(Scheme("https"))),
+        is_encrypted: matches!(request.of_connection(), Some(Scheme("https"))),
         idempotency: Some(key).filter(|(session, _)| *session != 0),
     })
 }
@@ -64,7 +63,7 @@ fn refusal(error: &Error) -> HttpResponse {
         .into()
 }
 
-/// The response if too many connections are open. Its code makes clients try another node.
+/// The response if the node takes no call on this connection. Its code makes clients try another node.
 pub(crate) fn overloaded(why: &str) -> HttpResponse {
     let mut response = refusal(&Error::new(Code::Unavailable, format!("quorate: {why}")));
     response.head_mut().set_connection_type(ConnectionType::Close);

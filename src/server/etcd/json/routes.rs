@@ -6,7 +6,7 @@ use actix_web::http::header::{ALLOW, HeaderValue};
 use actix_web::http::{self, StatusCode};
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
 
-use super::{credentials, plain, refusal, streams, unary, websocket};
+use super::{credentials, overloaded, plain, refusal, streams, unary, websocket};
 use crate::etcd::Api;
 use crate::etcd::methods::{Handler, Method};
 
@@ -26,6 +26,10 @@ async fn serve(request: HttpRequest, body: web::Payload, api: web::Data<Rc<Api>>
     let Some(method) = Method::at(request.path()) else {
         return plain(StatusCode::NOT_FOUND, "Not Found\n");
     };
+    // HTTP/1.1 has no `GOAWAY`, so a refusal sends its client to another node.
+    if api.gateway.view.departure.is_leaving() && request.version() != http::Version::HTTP_2 {
+        return overloaded("this node is stopping: nothing was done, go to another one");
+    }
     if websocket::is_requested(&request) {
         let upgraded = websocket::serve(api, method, &request, body).await;
         return upgraded.unwrap_or_else(|error| refusal(&error));

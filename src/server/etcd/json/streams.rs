@@ -37,14 +37,19 @@ pub(super) async fn serve(
         Ok(stream::iter(first.map(Ok)).chain(responses))
     };
     let timer = method.start(&api);
+    let mut handled = method.count(&api);
     let started = started.await;
     timer.finish(started.as_ref().err().map(nearest_code));
     match started {
         Ok(responses) => {
-            let lines = responses.map(move |response| line(&api, response));
+            let lines = responses.map(move |response| {
+                handled.set(response.as_ref().err());
+                line(&api, response)
+            });
             chunked::response(request.version(), lines)
         }
         Err(error) => {
+            handled.set(Some(&error));
             api.count_error(&error);
             refusal(&error)
         }

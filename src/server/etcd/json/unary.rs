@@ -10,7 +10,7 @@ use futures_util::future::LocalBoxFuture;
 use quorate_etcd::Error;
 
 use super::{body, credentials_of, refusal, response};
-use crate::accept::Counted;
+use crate::accept::OnConnection;
 use crate::etcd::call::nearest_code;
 use crate::etcd::methods::{Handler, Method, Unary};
 use crate::etcd::{Api, Credentials, Encoding};
@@ -30,11 +30,12 @@ impl Shortcut {
         if method.waits
             || request.method() != http::Method::POST
             || request.head().headers.contains_key(ORIGIN)
-            || request.conn_data().and_then(Counted::surplus).is_some()
+            || request.surplus().is_some()
+            || self.0.gateway.view.departure.is_leaving()
         {
             return None;
         }
-        let credentials = credentials_of(request.head(), request.conn_data(), request.conn_data());
+        let credentials = credentials_of(request.head(), request);
         let api = Rc::clone(&self.0);
         let length = announced_length(request.head());
         Some(Box::pin(serve(api, method, handler, credentials, (request.take_payload(), length))))
@@ -52,6 +53,7 @@ pub(super) async fn serve(
     credentials: Result<Credentials, Error>,
     (payload, length): (Payload, Option<usize>),
 ) -> Response<BoxBody> {
+    let _begun = api.shared.unfinished.begin();
     let answer = async {
         let call = method.authenticate(&api, credentials?).await?;
         // Anybody can send a late request of an open call, so it holds no slot meanwhile.
@@ -64,7 +66,9 @@ pub(super) async fn serve(
         handler(call, Encoding::Json, request).await
     };
     let timer = method.start(&api);
+    let mut handled = method.count(&api);
     let answer = answer.await;
+    handled.set(answer.as_ref().err());
     timer.finish(answer.as_ref().err().map(nearest_code));
     match answer {
         Ok(json) => response(StatusCode::OK, json),

@@ -19,7 +19,6 @@ use tokio::time::timeout;
 
 use super::{body, credentials, split, streams};
 use crate::etcd::call::nearest_code;
-use crate::etcd::credentials::Token;
 use crate::etcd::encoding::Messages;
 use crate::etcd::methods::{Handler, Method};
 use crate::etcd::outgoing::{Outgoing, PIECE_BYTES};
@@ -37,7 +36,7 @@ pub(super) async fn serve(
     body: web::Payload,
 ) -> Result<HttpResponse, Error> {
     let mut credentials = credentials(request)?;
-    credentials.token = protocol_token(request).map(Token::Bare).or(credentials.token);
+    credentials.token = protocol_token(request).or(credentials.token);
     let timer = method.start(&api);
     let call = method.admit(&api, credentials).await;
     let is_known = call.as_ref().is_ok_and(|call| call.client.caller().is_ok());

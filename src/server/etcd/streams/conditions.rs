@@ -3,7 +3,6 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_actors::runtime::tasks;
@@ -11,10 +10,9 @@ use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::{Instant, sleep};
 
 use crate::etcd::Api;
+use crate::etcd::leader::ELECTION_TIMEOUTS;
 
 const INTERVAL: Duration = Duration::from_millis(100);
-/// A node lacks a leader after this many election timeouts. An ordinary failover takes fewer.
-const ELECTION_TIMEOUTS: u32 = 3;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Conditions {
@@ -54,7 +52,7 @@ async fn run(api: Rc<Api>) {
             had_leader = Instant::now();
         }
         let now = Conditions {
-            is_stopping: view.stopping.load(Ordering::Relaxed),
+            is_stopping: view.departure.is_leaving(),
             lacks_leader: had_leader.elapsed() >= patience,
             token_changes: view.access.changes(),
         };

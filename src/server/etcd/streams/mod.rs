@@ -28,11 +28,8 @@ pub(super) struct OpenStream {
 }
 
 impl OpenStream {
-    /// Refuses the call if the node has too many streams, or cannot serve this one.
+    /// Refuses the call if the node has too many streams.
     pub(super) fn new(call: Call) -> Result<Self, Error> {
-        if call.requires_leader && call.gateway().view.leader().is_none() {
-            return Err(Error::NO_LEADER);
-        }
         let most = call.api.settings.queues.watches.watches;
         let one_more = |open| (open < most).then_some(open + 1);
         let is_stranger = call.client.caller().is_err();
@@ -53,7 +50,14 @@ impl OpenStream {
             return Err(Error::STOPPED);
         }
         if conditions.lacks_leader && self.call.requires_leader {
-            return Err(Error::NO_LEADER);
+            // Clients give a watch up after `no leader`, although another node could serve it.
+            let text = "quorate: this node cannot keep up with its leader";
+            let has_leader = self.call.gateway().view.leader().is_some();
+            return Err(if has_leader {
+                Error::new(Code::Unavailable, text)
+            } else {
+                Error::NO_LEADER
+            });
         }
         Ok(())
     }

@@ -1,14 +1,15 @@
 //! Runs a [`WatchStream`] between a client and the node's watches.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, Fuse, StreamExt};
 use quorate_actors::messages::WatchEnd;
 use quorate_core::wire::client::ErrorCode;
-use quorate_etcd::Error;
 use quorate_etcd::messages::Response;
 use quorate_etcd::watch::{Message, WatchStream};
+use quorate_etcd::{Code, Error};
 use tokio::time::{Instant, sleep_until};
 
 use super::{OpenStream, Subscription};
@@ -18,6 +19,11 @@ use crate::etcd::outgoing::{Outgoing, Responses};
 
 /// How long a stream without a valid token stays open, so that its client can read the refusals.
 const STRANGER_TIME: Duration = Duration::from_secs(5);
+
+const LOGIN_ENDED: Error = Error {
+    code: Code::Unavailable,
+    message: Cow::Borrowed("quorate: the login of this stream has ended: log in again"),
+};
 
 /// Serves a watch stream. It goes on after its requests have ended.
 pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, requests: Messages) -> Responses {
@@ -97,13 +103,18 @@ impl Watching {
     /// A stream without watches needs no token: as in etcd, each of its watches is refused instead.
     fn check_rights(&mut self) -> Result<(), Error> {
         let call = &self.open.call;
-        if self.stream.watches().next().is_none() {
+        if !self.stream.has_watches() {
             return Ok(());
         }
-        call.authenticate()?;
-        let changes = call.gateway().view.access.changes();
+        let access = &call.gateway().view.access;
+        if let Err(error) = call.authenticate() {
+            // A user's client logs in again if its stream breaks, but takes other errors as final.
+            let has_users = access.get().is_some_and(|(access, _)| access.users().is_enabled);
+            return Err(if has_users { LOGIN_ENDED } else { error });
+        }
+        let changes = access.changes();
         if std::mem::replace(&mut self.token_changes, changes) != changes {
-            self.stream.watches().try_for_each(|watch| call.client.may_watch(watch))?;
+            self.stream.keep_permitted(|watch| Ok(call.client.may_watch(watch)?));
         }
         Ok(())
     }
@@ -119,6 +130,7 @@ impl Watching {
 fn reason(error: &Error) -> WatchEnd {
     match nearest_code(error) {
         _ if *error == Error::STOPPED => WatchEnd::Stopping,
+        _ if *error == LOGIN_ENDED => WatchEnd::Rights,
         ErrorCode::NoLeader => WatchEnd::Leader,
         ErrorCode::Unauthenticated | ErrorCode::PermissionDenied => WatchEnd::Rights,
         _ => WatchEnd::Closed,

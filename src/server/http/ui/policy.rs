@@ -7,7 +7,7 @@ use actix_web::http::uri::Authority;
 use actix_web::{HttpRequest, HttpResponseBuilder};
 use quorate_actors::view::View;
 
-use crate::accept::Scheme;
+use crate::accept::{OnConnection, Scheme};
 
 pub(super) fn add_headers(response: &mut HttpResponseBuilder, request: &HttpRequest, view: &View) {
     response.insert_header((CONTENT_SECURITY_POLICY, content_policy(request)));
@@ -22,7 +22,7 @@ pub(super) fn add_headers(response: &mut HttpResponseBuilder, request: &HttpRequ
 /// Connections are limited by scheme only. A list of members would be fixed when the page loads,
 /// and the policy's grammar has no IPv6 addresses.
 fn content_policy(request: &HttpRequest) -> String {
-    let is_encrypted = matches!(request.conn_data(), Some(Scheme("https")));
+    let is_encrypted = matches!(request.of_connection(), Some(Scheme("https")));
     let schemes = if is_encrypted { "https: wss:" } else { "http: https: ws: wss:" };
     format!(
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; \

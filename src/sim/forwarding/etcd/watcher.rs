@@ -154,7 +154,12 @@ impl Watcher {
 
 impl Watch {
     fn advance(&mut self, revision: i64, events: &[Event], timeline: &Timeline) -> Checked {
-        let expected = self.events_until(revision, timeline);
+        let mut expected = self.events_until(revision, timeline);
+        // An event lacks its previous entry if that was compacted before the event was sent.
+        for (event, wanted) in events.iter().zip(&mut expected) {
+            let at = event.kv.as_ref().map_or(0, |entry| entry.mod_revision);
+            wanted.prev_kv.take_if(|_| event.prev_kv.is_none() && at <= timeline.now().compacted);
+        }
         if revision + 1 < self.next || events != expected {
             let Self { request, next, .. } = self;
             let what = format!(

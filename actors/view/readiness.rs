@@ -1,0 +1,39 @@
+//! Decides whether a node is ready for clients.
+
+use std::sync::atomic::Ordering;
+
+use quorate_core::raft::RoleKind;
+
+use super::View;
+
+impl View {
+    /// Why this node is not ready; `None` when it knows a leader and has caught up.
+    pub fn not_ready(&self) -> Option<String> {
+        if let Some(why) = self.first_start.why_waiting() {
+            return Some(why);
+        }
+        let raft = self.lock();
+        if self.departure.is_announced() {
+            return Some("the node is stopping".to_owned());
+        }
+        if raft.lacks_state {
+            return Some("the state was lost, and a snapshot has not come yet".to_owned());
+        }
+        if raft.leader.is_none() {
+            return Some(format!("no leader is known ({})", raft.role.as_str()));
+        }
+        if raft.role == RoleKind::Leader && !raft.settled {
+            return Some("the leader has not committed in its term yet".to_owned());
+        }
+        if raft.role != RoleKind::Leader && raft.leader_contact.is_none() {
+            return Some("the leader has not been heard of yet".to_owned());
+        }
+        if self.backup_revision().is_some() {
+            return Some("the restored store has no revision of its own yet".to_owned());
+        }
+        let offered = self.offered.load(Ordering::Relaxed);
+        let committed = raft.known_commit.0.max(offered);
+        (!raft.caught_up || raft.applied.0 < offered)
+            .then(|| format!("applied {} of {committed} committed", raft.applied))
+    }
+}

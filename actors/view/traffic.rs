@@ -1,0 +1,43 @@
+//! Counts what the Raft connections to each peer carry.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use quorate_core::types::NodeId;
+
+/// The counters of all peers.
+#[derive(Debug, Default)]
+pub struct Traffic(Mutex<BTreeMap<NodeId, PeerTraffic>>);
+
+/// The counters of one peer, which clones share.
+#[derive(Clone, Debug)]
+pub struct PeerTraffic {
+    /// Bytes of Raft messages to the peer.
+    pub sent_bytes: Counter,
+    /// Bytes of Raft messages from the peer.
+    pub received_bytes: Counter,
+    /// Connections to the peer that broke, or could not be opened.
+    pub failures: Counter,
+    /// The round trips of pings.
+    pub round_trip_seconds: Histogram,
+}
+
+impl Traffic {
+    /// The counters of this peer.
+    pub fn of(&self, peer: NodeId) -> PeerTraffic {
+        let new = || PeerTraffic {
+            sent_bytes: Counter::default(),
+            received_bytes: Counter::default(),
+            failures: Counter::default(),
+            round_trip_seconds: Histogram::new(exponential_buckets(0.000_1, 2.0, 16)),
+        };
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(peer)
+            .or_insert_with(new)
+            .clone()
+    }
+}

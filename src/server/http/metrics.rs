@@ -1,0 +1,59 @@
+//! `/metrics`: the actors' metrics, and those that only the server knows.
+
+use std::rc::Rc;
+use std::sync::atomic::AtomicU64;
+
+use actix_web::http::header::CONTENT_TYPE;
+use actix_web::{HttpRequest, HttpResponse, web};
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use quorate_actors::gateway::Gateway;
+use quorate_core::wire::client::{ErrorCode, Failure, Op};
+
+use super::body::nothing;
+use super::{Web, exposition, respond};
+use crate::etcd::Api;
+
+pub(super) async fn serve(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    api: web::Data<Rc<Api>>,
+    body: web::Payload,
+    is_open: bool,
+) -> HttpResponse {
+    let Gateway { metrics, view, settings, .. } = &*web.gateway;
+    let answer = async {
+        nothing(&request, body).await?;
+        if !settings.metrics {
+            return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));
+        }
+        if !is_open {
+            web.client(request.head()).await?.may(&Op::Status).await?;
+        }
+        let status = web.gateway.figures();
+        let mut registry = Registry::default();
+        register_limits(&mut registry, &web, &api);
+        if settings.web.etcd {
+            api.register_series(&mut registry, &status);
+        }
+        let text = metrics.text(&status, view, (settings.process)(), registry);
+        let (kind, text) = exposition::negotiated(&request, text);
+        Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, kind)).body(text))
+    };
+    respond(&request, answer.await)
+}
+
+fn register_limits(registry: &mut Registry, web: &Web, api: &Api) {
+    let Gateway { metrics, settings, .. } = &*web.gateway;
+    // The limit on watches is also that on etcd's streams.
+    let watches = (metrics.watches.get() as f64).max(api.open_streams() as f64);
+    let used = Family::<[(&str, &str); 1], Gauge<f64, AtomicU64>>::default();
+    for (limit, ratio) in [
+        ("limits.connections", web.connections.used()),
+        ("limits.watches", watches / settings.queues.watches.watches as f64),
+    ] {
+        used.get_or_create(&[("limit", limit)]).set(ratio);
+    }
+    registry.register("quorate_limit_used_ratio", "The share of a limit that is in use", used);
+}
