@@ -53,9 +53,9 @@ impl Watches {
         self.send(Attention::Asked(id, op, Arc::clone(&self.listener)));
     }
 
-    /// Sends a stream's request.
-    pub fn ask_for_stream(&self, op: StreamOp) {
-        self.send(Attention::Streamed(op, Arc::clone(&self.listener)));
+    /// Sends a stream's request. `why` is the reason if that ends a watch.
+    pub fn ask_for_stream(&self, op: StreamOp, why: WatchEnd) {
+        self.send(Attention::Streamed(op, Arc::clone(&self.listener), why));
     }
 
     fn send(&self, what: Attention) {

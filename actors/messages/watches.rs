@@ -24,7 +24,7 @@ pub(crate) enum Attention {
     /// A websocket's request, with its id.
     Asked(u64, WatchOp, Arc<Listener>),
     /// A request from a stream of etcd's API.
-    Streamed(StreamOp, Arc<Listener>),
+    Streamed(StreamOp, Arc<Listener>, WatchEnd),
     /// Events have been handed to the socket.
     Taken {
         /// The number of replies that carried events.

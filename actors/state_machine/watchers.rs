@@ -56,7 +56,10 @@ impl Watchers {
 
     fn attend(&mut self, Watching { connection, what }: Watching) {
         let before = self.publisher.count();
-        let why = if let Attention::Ended(why) = what { why } else { WatchEnd::Cancelled };
+        let why = match what {
+            Attention::Ended(why) | Attention::Streamed(_, _, why) => why,
+            Attention::Asked(..) | Attention::Taken { .. } => WatchEnd::Cancelled,
+        };
         let now = self.view.clock.now();
         let notices = match what {
             Attention::Taken { events, bytes } => {
@@ -67,7 +70,7 @@ impl Watchers {
                 self.listeners.remove(&connection);
                 Notices::default()
             }
-            Attention::Streamed(op, to) => {
+            Attention::Streamed(op, to, _) => {
                 self.listeners.entry(connection).or_insert(to);
                 self.publisher.stream_request(connection, op, now, &mut self.view.state.write())
             }
@@ -147,7 +150,7 @@ impl StateMachineActor {
     fn open_history(&mut self, what: &Attention) {
         let (watch, is_stream) = match what {
             Attention::Asked(_, WatchOp::Begin(begin), _) => (&begin.watch, false),
-            Attention::Streamed(StreamOp::Begin(_, watch), _) => (watch, true),
+            Attention::Streamed(StreamOp::Begin(_, watch), ..) => (watch, true),
             _ => return,
         };
         let state = self.view.state.read();

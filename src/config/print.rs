@@ -114,6 +114,7 @@ fn described(key: &Key, name: &str) -> String {
             out.push_str(&format!("{name} = {default}\n"));
         }
         (_, Some(default)) => out.push_str(&format!("# {name} = {default}\n")),
+        ("metrics.address", _) => out.push_str("# address = \"127.0.0.1:7301\"\n"),
         (_, None) => out.push_str(&format!("# {name} = \"peer.secret\"\n")),
     }
     out

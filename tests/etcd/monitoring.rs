@@ -103,6 +103,7 @@ fn the_address_for_probes_has_those_and_the_metrics_without_a_token_and_nothing_
     let cluster = start(1, &format!("[metrics]\naddress = \"{address}\"\n"));
     cluster.quorate(&["auth", "init"]).success();
     let probes = Gateway::at(&address);
+    wait_until("a ready node", || probes.get("/readyz").0 == 200);
     for path in ["/metrics", "/health", "/livez", "/readyz", "/readyz?verbose", "/healthz"] {
         assert_eq!(probes.get(path).0, 200, "{path}");
     }

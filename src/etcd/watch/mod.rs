@@ -85,8 +85,9 @@ impl WatchStream {
         !self.watches.is_empty() || matches!(self.pending, Some(Pending::Create(..)))
     }
 
-    /// Cancels each watch that `permit` refuses.
-    pub fn keep_permitted(&mut self, permit: impl Fn(&Watch) -> Result<(), Error>) {
+    /// Cancels each watch that `permit` refuses, and returns how many those are.
+    pub fn keep_permitted(&mut self, permit: impl Fn(&Watch) -> Result<(), Error>) -> usize {
+        let before = self.abandoned.len();
         let refusal =
             |active: &Active| Some(translate::cancel_reason(&permit(&active.watch).err()?));
         if let Some(Pending::Create(id, active)) = &self.pending
@@ -102,6 +103,7 @@ impl WatchStream {
             self.abandoned.push(id);
         }
         self.outbox.seal();
+        self.abandoned.len() - before
     }
 
     /// The watch that a request would create, for a caller whose check of rights has to wait.

@@ -37,7 +37,7 @@ pub(super) fn range_stream(call: Call, encoding: Encoding, requests: Messages) -
     })
 }
 
-/// The texts are etcd's (`server/etcdserver/api/v3rpc/key.go`).
+/// The texts are etcd's (`etcd:server/etcdserver/api/v3rpc/key.go`).
 fn check(request: &RangeRequest) -> Result<(), Error> {
     let refuse =
         |what| Err(Error::new(Code::Unimplemented, format!("RangeStream does not support {what}")));

@@ -55,6 +55,8 @@ calls! {
     "/maintenance/status" StatusRequest StatusResponse
     "/maintenance/alarm" AlarmRequest AlarmResponse
     "/maintenance/hash" HashRequest HashResponse
+    "/maintenance/hashkv" HashKvRequest HashKvResponse
+    "/maintenance/downgrade" DowngradeRequest DowngradeInfo
     "/maintenance/defragment" DefragmentRequest DefragmentResponse
     "/maintenance/transfer-leadership" MoveLeaderRequest MoveLeaderResponse
     "/maintenance/snapshot" SnapshotRequest SnapshotResponse

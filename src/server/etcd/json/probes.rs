@@ -1,5 +1,5 @@
 //! `/version`, `/health`, `/livez` and etcd's form of `/readyz`. They reveal no data, so they need no
-//! token. The checks and their output follow `server/etcdserver/api/etcdhttp/health.go` of etcd 3.6.
+//! token. The checks and their output follow `etcd:server/etcdserver/api/etcdhttp/health.go` of etcd 3.6.
 
 use std::fmt::Write;
 use std::rc::Rc;

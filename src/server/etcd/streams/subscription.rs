@@ -1,6 +1,7 @@
 //! A stream's connection to the node's watches.
 
 use quorate_actors::gateway::Watches;
+use quorate_actors::messages::WatchEnd;
 use quorate_actors::messages::{Inbox, Noticed};
 use quorate_core::watch::{Notice, StreamNotice, StreamOp};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -31,7 +32,7 @@ impl Subscription {
 
     /// Sends a request. The caller has checked the rights.
     pub(crate) fn ask(&self, op: StreamOp) {
-        self.watches.ask_for_stream(op);
+        self.watches.ask_for_stream(op, WatchEnd::Cancelled);
     }
 
     /// Waits for notices. This call declares the earlier ones as sent, so the node pauses the

@@ -33,6 +33,7 @@ pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, requests: Messages)
             subscription: Subscription::new(&open.call),
             requests: requests.fuse(),
             token_changes: 0,
+            denied: 0,
             opened: Instant::now(),
             encoding,
             open,
@@ -54,6 +55,8 @@ struct Watching {
     subscription: Subscription,
     /// The tokens' change counter when the rights to all watches were last checked.
     token_changes: u64,
+    /// How many watches have lost their right, and are still to be ended at the node.
+    denied: usize,
     opened: Instant,
 }
 
@@ -66,7 +69,9 @@ impl Watching {
                 return self.encode(message).await;
             }
             if let Some(op) = self.stream.own_request() {
-                self.subscription.ask(op);
+                let why = if self.denied > 0 { WatchEnd::Rights } else { WatchEnd::Cancelled };
+                self.denied = self.denied.saturating_sub(1);
+                self.subscription.watches.ask_for_stream(op, why);
             }
             let is_stranger = self.open.call.client.caller().is_err();
             tokio::select! {
@@ -114,7 +119,7 @@ impl Watching {
         }
         let changes = access.changes();
         if std::mem::replace(&mut self.token_changes, changes) != changes {
-            self.stream.keep_permitted(|watch| Ok(call.client.may_watch(watch)?));
+            self.denied += self.stream.keep_permitted(|watch| Ok(call.client.may_watch(watch)?));
         }
         Ok(())
     }
