@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use quorate_core::kv::WriteOp;
+use quorate_core::kv::copy::CopyOp;
 use quorate_core::types::Index;
 use quorate_core::wire::client::Failure;
 use quorate_core::wire::client::rights::told;
@@ -12,6 +13,11 @@ pub(crate) fn describe(op: &WriteOp) -> Option<String> {
     match op {
         WriteOp::Access(access) => Some(told(access)),
         WriteOp::Compact { revision } => Some(format!("compact {revision}")),
+        WriteOp::Copy(op) => match &**op {
+            CopyOp::Begin(begin) => Some(format!("migrate from cluster {:x}", begin.source)),
+            CopyOp::Step(..) => op.finishes().then(|| "migrate --finish".to_owned()),
+            CopyOp::Raise(revision) => Some(format!("raise the revision above {revision}")),
+        },
         WriteOp::Put { .. }
         | WriteOp::Append { .. }
         | WriteOp::Update { .. }

@@ -123,7 +123,9 @@ impl Client {
                 format!("{BACKUPS} backups are being taken from this node: retry after a pause");
             Failure::new(ErrorCode::Overloaded, text)
         })?;
-        Ok((self.gateway.state().await?, slot))
+        let state = self.gateway.state().await?;
+        state.require_keys()?;
+        Ok((state, slot))
     }
 
     /// Waits until this node has applied all that the cluster has committed.

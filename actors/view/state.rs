@@ -7,6 +7,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use quorate_core::kv::copy::CopyState;
 use quorate_core::kv::{Counts, Reach, StateMachine, Summary};
 use quorate_core::types::{Index, StoreId};
 use quorate_core::wire::client::{ErrorCode, Failure};
@@ -31,6 +32,7 @@ pub(crate) struct Mark {
     pub(crate) summary: Summary,
     pub(crate) history: Reach,
     pub(crate) store: StoreId,
+    pub(crate) copy: Option<CopyState>,
     /// See [`StateMachine::answerable`].
     pub(crate) answerable: Index,
     /// See [`StateMachine::awaits_revision`].
@@ -45,6 +47,7 @@ impl Mark {
             summary: state.summary(),
             history: state.history().reach(),
             store: state.store(),
+            copy: state.copy(),
             answerable: state.answerable(),
             awaits_revision: state.awaits_revision(),
             is_above_floor,

@@ -2,11 +2,13 @@
 
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_core::health::report;
+use quorate_core::kv::copy::{CopyState, Stage};
 use quorate_core::raft::Status;
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{self, Leader, PeerStatus, StateHash};
+use quorate_core::wire::client::{self, CopyStatus, Leader, PeerStatus, StateHash};
 
 use super::View;
 use super::space::LOW_SPACE;
@@ -27,7 +29,7 @@ impl View {
 
     /// The complete answer to `status`.
     pub fn status(&self) -> client::Status {
-        let Mark { summary, history, .. } = self.state.mark();
+        let Mark { summary, history, copy, .. } = self.state.mark();
         let mut raft = report(&self.raft(), self.clock.now());
         self.show_snapshots(&mut raft.peers);
         raft.disconnected.extend(self.round_trips.silent());
@@ -56,6 +58,7 @@ impl View {
             oldest_revision: history.oldest.min(summary.revision),
             history_ms: history.seconds * 1_000,
             history_bytes: history.bytes,
+            copy: copy.and_then(|copy| copy_status(copy, summary.revision)),
             revision: summary.revision,
             keys: summary.keys,
             sessions: summary.sessions,
@@ -71,6 +74,16 @@ impl View {
             ..raft
         }
     }
+}
+
+fn copy_status(copy: CopyState, revision: u64) -> Option<CopyStatus> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    (copy.stage != Stage::Done).then(|| CopyStatus {
+        has_keys: copy.stage == Stage::Changes,
+        source_revision: copy.source_revision.max(revision),
+        lag: copy.source_revision.saturating_sub(revision),
+        silent_seconds: (copy.seen_at > 0).then(|| now.saturating_sub(copy.seen_at)),
+    })
 }
 
 pub(super) fn leader_of(raft: &Status, id: NodeId) -> Option<Leader> {

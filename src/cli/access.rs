@@ -149,7 +149,7 @@ fn of_config(config: &Config, own: Option<Pair>) -> Result<Security, Failed> {
     of_files(ca, own, config.tls.mode == "accept")
 }
 
-fn of_files(ca: PathBuf, own: Option<Pair>, or_clear: bool) -> Result<Security, Failed> {
+pub(super) fn of_files(ca: PathBuf, own: Option<Pair>, or_clear: bool) -> Result<Security, Failed> {
     let hint = if ca.exists() { "" } else { ". Specify the file with the nodes' CA certificate" };
     let keyring = Keyring::open(Files { ca, own }, Role::Client)
         .map_err(|why| Failed::new(exit::CONFIG, "certificates", why + hint))?;

@@ -21,6 +21,8 @@ pub(super) struct BufferedRecord {
     pub(super) record: Record,
     /// The offset in the input just after this record.
     pub(super) read: u64,
+    /// See [`Records::etcd_revision`].
+    pub(super) etcd_revision: u64,
     _room: OwnedSemaphorePermit,
 }
 
@@ -40,7 +42,12 @@ pub(super) fn read(mut records: Records) -> RecordReceiver {
             let held = record.map(|record| {
                 let bytes = record.key.len() + record.value.len() + OVERHEAD_BYTES;
                 let read = records.read;
-                BufferedRecord { record, read, _room: take(&room, &runtime, bytes.min(MOST_BYTES)) }
+                BufferedRecord {
+                    record,
+                    read,
+                    etcd_revision: records.etcd_revision(),
+                    _room: take(&room, &runtime, bytes.min(MOST_BYTES)),
+                }
             });
             let wrong = held.is_err();
             if sender.send(held).is_err() || wrong {

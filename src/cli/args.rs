@@ -97,6 +97,7 @@ impl Common {
 
 mod bench;
 mod bulk;
+mod migrate;
 mod operator;
 mod playground;
 mod range;
@@ -106,8 +107,10 @@ mod tokens;
 
 pub use bench::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, FsyncArgs, word};
 pub use bulk::{CellArgs, ExportArgs, ImportArgs, VerifyArgs};
+pub use migrate::MigrateArgs;
 pub use operator::{
-    AddArgs, BackupCommand, LeaderCommand, MemberCommand, RecoverArgs, ReplaceArgs, RestoreArgs,
+    AddArgs, BackupCommand, BackupFormat, LeaderCommand, MemberCommand, RecoverArgs, ReplaceArgs,
+    RestoreArgs,
 };
 pub use playground::{Chaos, MAX_NODES, PlaygroundArgs};
 #[cfg(test)]
@@ -212,8 +215,10 @@ pub enum Command {
         #[command(subcommand)]
         command: BackupCommand,
     },
-    /// Create the data directories of a new cluster from a backup
+    /// Create the data directories of a new cluster from a backup, or from a snapshot of etcd
     Restore(RestoreArgs),
+    /// Copy a running etcd into this cluster, with its revisions, leases and users
+    Migrate(MigrateArgs),
     /// Make a backup from one node's data directory after the cluster is lost
     Recover(RecoverArgs),
     /// Diagnose the running cluster or a data directory

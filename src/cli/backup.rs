@@ -1,12 +1,14 @@
 //! `backup`: saves the state of a running cluster to a file that `restore` can read.
 
-mod spool;
+pub(super) mod etcd;
+mod for_etcd;
+pub(super) mod spool;
 pub(super) mod verified;
 
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, IntoInnerError, Read, Write};
+use std::io::{self, BufReader, BufWriter, IntoInnerError, Read, Write};
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::time::Duration;
@@ -14,10 +16,12 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use quorate_core::kv::backup::{Head, MAGIC, Reader, Writer};
 use quorate_core::kv::{Outline, StateMachine};
+use quorate_etcd::file::is_etcds;
 use serde_json::json;
 
+use self::etcd::{Input, Snapshot};
 use self::spool::Spool;
-use super::args::{BackupCommand, Common};
+use super::args::{BackupCommand, BackupFormat, Common};
 use super::connect::http_get;
 use super::connect::refusal::{plain, refused};
 use super::connect::sieve::Sieve;
@@ -32,22 +36,32 @@ use super::say::say;
 /// If no node answers, or the file cannot be read or written, or is damaged (76).
 pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
     match command {
-        BackupCommand::Save { file } => save(common, file),
-        BackupCommand::Verify { file } => {
-            let verified = copy_verified(common, unpacked(file, open(file)?)?, io::sink());
-            let (head, _) = verified.map_err(|error| error.of(file))?;
-            print_summary(
-                common,
-                &head,
-                "whole: every checksum and the state's hash are right",
-                false,
-            )
-        }
-        BackupCommand::Show { file } => {
-            let reader = Reader::new(exact_reader(unpacked(file, open(file)?)?));
-            print_summary(common, &reader.map_err(|what| damaged(file, &what))?.head, "", false)
-        }
+        BackupCommand::Save { file, format: BackupFormat::Quorate } => save(common, file),
+        BackupCommand::Save { file, format: BackupFormat::Etcd } => for_etcd::save(common, file),
+        BackupCommand::Verify { file } => inspect(common, file, true),
+        BackupCommand::Show { file } => inspect(common, file, false),
     }
+}
+
+fn inspect(common: &Common, path: &Path, verifies: bool) -> Result<(), Failed> {
+    let file = open(path)?;
+    let mut verdict = "whole: every checksum and the state's hash are right";
+    let head = match recognized(path, &file)? {
+        // etcd's files have no head, so only reading them shows what they hold.
+        (true, from) => {
+            let input = Input::of(path, &file, from, &std::env::temp_dir())?;
+            let (snapshot, outline) = Snapshot::read(common, path, input, 0)?;
+            if !snapshot.file.has_checksum {
+                verdict = "its structure is whole, but it has no checksum that would show a damaged value";
+            }
+            snapshot.head(&outline)
+        }
+        (false, from) if verifies => {
+            copy_verified(common, from, io::sink()).map_err(|error| error.of(path))?.0
+        }
+        (false, from) => Reader::new(exact_reader(from)).map_err(|what| damaged(path, &what))?.head,
+    };
+    print_summary(common, &head, if verifies { verdict } else { "" }, false)
 }
 
 /// Prints a line to standard output, or to standard error if standard output carries the backup.
@@ -108,7 +122,8 @@ fn was_copied_as_text(file: &Path) -> bool {
     let read = || super::connect::read_bounded(File::open(file)?, 1 << 20);
     let Some(Ok(bytes)) = file.is_file().then(read) else { return false };
     let mut line_ends = bytes.windows(2).filter(|pair| pair[1] == b'\n').peekable();
-    bytes.starts_with(MAGIC) && line_ends.peek().is_some() && line_ends.all(|pair| pair[0] == b'\r')
+    let is_backup = bytes.starts_with(MAGIC) || is_etcds(&bytes);
+    is_backup && line_ends.peek().is_some() && line_ends.all(|pair| pair[0] == b'\r')
 }
 
 fn damaged(file: &Path, what: &str) -> Failed {
@@ -135,14 +150,16 @@ fn open(file: &Path) -> Result<File, Failed> {
     opened.map_err(|error| Failed::file(&file.to_string_lossy(), &error))
 }
 
-/// Refuses compressed input.
-fn unpacked<R: Read>(file: &Path, from: R) -> Result<BufReader<R>, Failed> {
-    let mut source = BufReader::new(from);
-    if let Some((kind, command)) = source.fill_buf().ok().and_then(packer) {
+/// Returns whether the input is in etcd's format, and a reader of all of it. Refuses compressed input.
+fn recognized<R: Read>(file: &Path, mut from: R) -> Result<(bool, impl Read + use<R>), Failed> {
+    let mut start = Vec::new();
+    let read = from.by_ref().take(512).read_to_end(&mut start);
+    read.map_err(|error| damaged(file, &error.to_string()))?;
+    if let Some((kind, command)) = packer(&start) {
         let what = format!("it is {kind}: unpack it, as in `{command} FILE | quorate restore -`");
         return Err(damaged(file, &what));
     }
-    Ok(source)
+    Ok((is_etcds(&start), io::Cursor::new(start).chain(BufReader::new(from))))
 }
 
 /// Why a backup was not copied.

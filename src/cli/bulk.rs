@@ -6,12 +6,15 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate_client::{Client, Error, Limits, Pending};
+use quorate_core::kv::copy::CopyOp;
 use quorate_core::wire::client::{Get, Op, Put, Success};
+use quorate_etcd::Code;
 use serde_json::{Value, json};
 
 use super::ahead::{self, BufferedRecord};
 use super::args::{CellArgs, Common, ImportArgs, VerifyArgs};
 use super::connect::builder;
+use super::migrate::Target;
 use super::output::{Failed, escape, exit, print_line};
 use super::records::{Cells, Record, Records};
 
@@ -88,21 +91,49 @@ fn open(file: &str, cells: CellArgs) -> Result<Records, Failed> {
 }
 
 /// Validates a whole file before anything is written, so that a bad record does not leave a partial
-/// import. Pipes are skipped, because they can be read only once.
-async fn validate_file(file: &str, cells: CellArgs, limits: Limits) -> Result<(), Failed> {
+/// import. Pipes are skipped, because they can be read only once. Returns the file's revision in etcd.
+async fn validate_file(file: &str, cells: CellArgs, limits: Limits) -> Result<u64, Failed> {
     if !std::fs::metadata(file).is_ok_and(|metadata| metadata.is_file()) {
-        return Ok(());
+        return Ok(0);
     }
-    let records = open(file, cells)?.silent().within(limits);
+    let mut records = open(file, cells)?.silent().within(limits);
     // Read on another thread to keep the session alive.
     let read = tokio::task::spawn_blocking(move || {
-        records.into_iter().find_map(Result::err).map_or(Ok(()), Err)
+        records.find_map(Result::err).map_or_else(|| Ok(records.etcd_revision()), Err)
     });
     let read = read.await.unwrap_or_else(|error| Err(Failed::file("the records", &error.into())));
     read.map_err(|failed| {
         let message = format!("{}. Nothing was written", failed.message);
         Failed { message, ..failed }
     })
+}
+
+/// Raises the store's revision above that of an export, so that etcd's clients never see it fall.
+struct Raising<'a> {
+    common: &'a Common,
+    above: u64,
+}
+
+impl Raising<'_> {
+    async fn above(&mut self, revision: u64) -> Result<(), Failed> {
+        if revision <= self.above {
+            return Ok(());
+        }
+        self.above = revision;
+        let cluster = Target::new(self.common)?;
+        let Err(refused) = cluster.execute(&CopyOp::Raise(revision)).await else { return Ok(()) };
+        // Older nodes, and tokens for some keys, could always import.
+        if !refused.is(Code::Unimplemented) && !refused.is_about_rights() {
+            return Err(cluster.failed(&refused));
+        }
+        self.above = u64::MAX;
+        let text = format!(
+            "the revision was not raised above etcd's {revision}, so restart all of etcd's clients. That \
+             takes an operator's token for all keys, and version 0.4.0 with etcd.enabled ({refused})"
+        );
+        super::output::warn(self.common.json(), &text);
+        Ok(())
+    }
 }
 
 /// Runs `quorate import`. Each record is a separate put in a single session, so the puts are
@@ -118,7 +149,8 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
         .connect()
         .await?;
     let limits = client.connection().await?.limits;
-    validate_file(&args.file, args.cells, limits).await?;
+    let mut raising = Raising { common, above: 0 };
+    raising.above(validate_file(&args.file, args.cells, limits).await?).await?;
     let records = records.within(limits);
     let mut pass = Pass::new("importing", records.total, common.quiet || common.json());
     let mut incoming = Some(ahead::read(records));
@@ -128,6 +160,7 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
         let more = incoming.as_mut().filter(|_| waiting.len() < args.outstanding.max(1));
         match next(more, waiting.front_mut()).await {
             Next::Received(Ok(held)) => {
+                raising.above(held.etcd_revision).await?;
                 let Record { key, value } = held.record.clone();
                 let put = Put { key, value, ..Put::default() };
                 waiting.push_back((held, client.submit(Op::Put(put), None)));

@@ -37,7 +37,7 @@ pub fn endpoints(common: &Common) -> Result<Vec<String>, Failed> {
 
 /// The [`endpoints`], and the name of their cluster: `--cluster` (or its variable), else the name
 /// in the configuration that lists them.
-fn target(common: &Common) -> Result<(Vec<String>, Option<String>), Failed> {
+pub(super) fn target(common: &Common) -> Result<(Vec<String>, Option<String>), Failed> {
     let named = common.named_cluster().map(str::to_owned);
     if !common.endpoints.is_empty() {
         let written: Result<Vec<_>, _> =

@@ -36,7 +36,10 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ),
     (
         "Care and repair",
-        &["doctor", "backup", "restore", "recover", "snapshot", "compact", "bench", "fsync"],
+        &[
+            "doctor", "backup", "restore", "migrate", "recover", "snapshot", "compact", "bench",
+            "fsync",
+        ],
     ),
     ("Help", &["help", "man", "completions", "version"]),
 ];

@@ -18,12 +18,14 @@ pub mod connect;
 pub mod doctor;
 pub mod export;
 pub mod fsync;
+mod grpc;
 mod help;
 pub mod keys;
 pub mod lease;
 pub mod lock;
 pub mod meant;
 pub mod members;
+pub mod migrate;
 pub mod node;
 mod out_file;
 pub mod output;
@@ -118,6 +120,7 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Snapshot => block_on(members::snapshot(common)),
         Command::Backup { command } => backup::backup(common, &command),
         Command::Restore(args) => restore::restore(common, &args),
+        Command::Migrate(args) => block_on(migrate::migrate(common, &args)),
         Command::Recover(args) => recover::recover(common, &args),
         Command::Doctor { directory: Some(directory) } => doctor::directory(common, &directory),
         Command::Doctor { directory: None } => block_on(doctor::cluster(common)),

@@ -146,6 +146,12 @@ impl Records {
         Self { limits: Some(limits), ..self }
     }
 
+    /// The highest revision of etcd that the input has named so far; 0 for none.
+    #[must_use]
+    pub fn etcd_revision(&self) -> u64 {
+        if let Text::Objects(objects) = &self.form { objects.revision() } else { 0 }
+    }
+
     fn wrong(&self, what: &str) -> Failed {
         let text = format!("{}:{}: {what}", self.name, self.line);
         Failed::new(exit::USAGE, "bad_record", text)

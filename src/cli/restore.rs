@@ -1,18 +1,19 @@
-//! `restore`: creates the data directories of a new cluster from a backup.
+//! `restore`: creates the data directories of a new cluster from a backup, or from one of etcd's files.
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_core::kv::backup::Head;
-use quorate_core::kv::{Jump, Outline, first_revision, longest_jump};
+use quorate_core::kv::{Jump, Outline, Record, first_revision, longest_jump};
 use quorate_core::levels::V0_4;
 use quorate_core::store::StoreError;
 use quorate_core::types::{ClusterId, HardState, NodeId};
 use quorate_core::wal::Keep;
 use quorate_node::founding::lock_if_unused;
-use quorate_node::settings::{cluster_id, membership};
+use quorate_node::settings::{cluster_id, membership, quota_bytes};
 
 use super::args::{Common, RestoreArgs};
+use super::backup::etcd::Snapshot;
 use super::backup::verified::Verified;
 use super::config_file::load;
 use super::output::{Failed, exit, print_line, warn};
@@ -37,9 +38,17 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
         nodes.iter().try_for_each(|node| must_be_free(node))?;
     }
     let first_dir = nodes.first().map_or(Path::new("."), |node| &node.data_dir);
-    let (backup, state) = Verified::read(common, &args.file, first_dir)?;
-    let jump = jump(args.revision_jump, state.summary().revision)?;
-    let state = state.restored(membership(&config), jump);
+    let asked = if args.planned_move { Some(0) } else { args.revision_jump };
+    let history_bytes = if asked == Some(0) { config.storage.history_bytes } else { 0 };
+    let (backup, state) = Verified::read(common, &args.file, first_dir, history_bytes)?;
+    let jump = jump(asked, state.summary().revision)?;
+    if let Some(snapshot) = backup.of_etcd() {
+        check_etcds(common, args, &config, snapshot, &state)?;
+    }
+    let state = match jump {
+        Jump::By(0) => state.continued(membership(&config)),
+        Jump::By(_) | Jump::ToClock => state.restored(membership(&config), jump),
+    };
     let state = if args.without_tokens { state.without_tokens() } else { state };
     let keys = state.summary().keys;
     let revision = state.summary().revision;
@@ -65,6 +74,32 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
         warn_of_wrong_clock(common, revision);
     }
     print_line("start the nodes: they are a new cluster, and the old one's sessions are gone")
+}
+
+/// Checks that one of etcd's files fits, and that the operator has chosen what becomes of its revision.
+fn check_etcds(
+    common: &Common,
+    args: &RestoreArgs,
+    config: &Config,
+    snapshot: &Snapshot,
+    state: &Outline,
+) -> Result<(), Failed> {
+    let limits = [config.limits.key_bytes, config.limits.value_bytes, quota_bytes(config)];
+    snapshot.check_fits(state, limits)?;
+    if !args.planned_move && !args.after_loss && args.revision_jump.is_none() {
+        return Err(Failed::usage(format!(
+            "this file is etcd's, at revision {}. If etcd took no write after that, add --planned-move: \
+             clients then go on where they were. If it did, or you are not sure, add --after-loss: the \
+             revision rises, and clients read everything again. Nothing was written",
+            state.summary().revision
+        )));
+    }
+    if args.planned_move && !snapshot.file.has_checksum {
+        let text = "a member's db lacks the last writes if the member was killed or lagged: check that \
+                    the revision below is etcd's last one before you start the nodes";
+        warn(common.json(), text);
+    }
+    Ok(())
 }
 
 /// The jump that `--revision-jump` asks for, from the backup's revision.
@@ -174,7 +209,9 @@ fn fill(
     let (checkpoints, _) = SledCheckpoints::open(&dir.join("state"), CACHE_BYTES)
         .map_err(|error| nothing_restored(&error))?;
     let state_bytes = state.summary().state_bytes;
-    backup.with_keys(|keys| checkpoints.fill(state.records(keys), state_bytes).map_err(disk))?;
+    backup.with_keys(|keys: &mut dyn Iterator<Item = Record>| {
+        checkpoints.fill(state.records(keys), state_bytes).map_err(disk)
+    })?;
     let options = config.storage.log_options(data.log_owner());
     let begin = || {
         let (mut log, _) = logs::open(dir, &config.storage.log, options, Keep::ALL)?;
@@ -183,7 +220,8 @@ fn fill(
         log.sync()
     };
     begin().map_err(disk)?;
-    if state.awaits_revision() {
+    if state.awaits_revision() || backup.of_etcd().is_some() || state.access().users().has_bcrypt()
+    {
         // An older version would take the checkpoint for damaged.
         data.require_level(V0_4).map_err(|error| nothing_restored(&error))?;
     }

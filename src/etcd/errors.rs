@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use quorate_core::kv::copy::is_copying;
 use quorate_core::kv::is_reused_id;
 use quorate_core::wire::client::{ErrorCode, Failure};
 
@@ -128,6 +129,7 @@ impl Error {
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         let is_reused = is_reused_id(&failure);
+        let is_copying = is_copying(&failure);
         let explained = |code| Self::new(code, failure.message);
         match failure.code {
             ErrorCode::NotLeader | ErrorCode::NoLeader => Self::NO_LEADER,
@@ -142,6 +144,8 @@ impl From<Failure> for Error {
             ErrorCode::SessionExpired | ErrorCode::StaleRequest => {
                 explained(Code::FailedPrecondition)
             }
+            // A client would remember `Unimplemented`.
+            ErrorCode::Unsupported if is_copying => explained(Code::FailedPrecondition),
             ErrorCode::Unsupported => explained(Code::Unimplemented),
             ErrorCode::Internal => explained(Code::Internal),
         }

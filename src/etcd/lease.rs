@@ -12,10 +12,10 @@ use crate::messages::{
 use crate::store::{Store, mismatch, write};
 
 /// etcd raises a shorter time to live to this one.
-const MIN_TTL_SECONDS: i64 = 2;
+pub(crate) const MIN_TTL_SECONDS: i64 = 2;
 
 /// etcd refuses a longer time to live.
-const MAX_TTL_SECONDS: i64 = 9_000_000_000;
+pub(crate) const MAX_TTL_SECONDS: i64 = 9_000_000_000;
 
 /// Creates a lease.
 ///

@@ -6,6 +6,7 @@
 //! the rest.
 
 mod errors;
+pub mod file;
 pub mod json;
 mod keys;
 pub mod kv;

@@ -18,6 +18,13 @@ const READABLE_BYTES: u64 = MESSAGE_BYTES - (128 << 10);
 /// The largest range page that fits in a message, allowing for each entry's encoding overhead.
 const PAGE_BYTES: u64 = MESSAGE_BYTES / 4 * 3;
 
+/// The quota that a node with this configuration would have on this machine.
+#[must_use]
+pub fn quota_bytes(config: &Config) -> u64 {
+    let fitted = crate::memory::fitted(config, crate::open_files::Share::All);
+    crate::memory::room(&fitted).capacity.quota_bytes
+}
+
 /// The members as the configuration lists them, in order of their ids.
 #[must_use]
 pub fn membership(config: &Config) -> Membership {

@@ -24,6 +24,7 @@
 //! | Test the simulator itself | [`canary`], [`coverage`], `bugs/` |
 //! | Forward calls, drive etcd's API, check timers | [`forwarding`] |
 //! | Check users and roles | [`users`] |
+//! | Check the copy of another store | [`copy`] |
 //! | Check streams on a short history | [`streams`] |
 //! | Try every interleaving of a small cluster | [`search`] |
 //! | Run campaigns and record their results | `bin/sim/`, [`ledger`] |
@@ -54,6 +55,7 @@
 pub mod bank;
 pub mod canary;
 pub mod chance;
+pub mod copy;
 pub mod coverage;
 pub mod explorer;
 pub mod facts;

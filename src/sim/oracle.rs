@@ -224,7 +224,9 @@ impl Oracle {
             WriteOp::GrantLease { lease, ttl_ms } => self.grant(lease, ttl_ms),
             WriteOp::RevokeLease { lease } => self.revoke(lease, index),
             WriteOp::Compact { revision } => self.compact(revision, index),
-            WriteOp::Users(_) => unreachable!("users have a simulation of their own"),
+            WriteOp::Users(_) | WriteOp::Copy(_) => {
+                unreachable!("these have their own simulations")
+            }
             WriteOp::Access(op) => self.access(*op, index),
         }
     }
@@ -321,6 +323,7 @@ fn op_of(op: &WriteOp) -> Op {
         | WriteOp::RevokeLease { .. }
         | WriteOp::Access(_)
         | WriteOp::Users(_)
+        | WriteOp::Copy(_)
         | WriteOp::Compact { .. } => Op::Transaction(Transaction::default()),
     }
 }

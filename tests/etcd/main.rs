@@ -26,6 +26,7 @@ mod maintenance;
 mod members;
 mod memory;
 mod monitoring;
+mod moving;
 mod one_moment;
 mod one_trip;
 mod planned_stop;

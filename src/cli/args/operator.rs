@@ -102,6 +102,9 @@ pub enum BackupCommand {
     Save {
         /// The file to write; `-` is standard output
         file: PathBuf,
+        /// Which tools must read it
+        #[arg(long, value_enum, default_value_t)]
+        format: BackupFormat,
     },
     /// Read a whole backup and verify its checksums
     Verify {
@@ -115,18 +118,35 @@ pub enum BackupCommand {
     },
 }
 
+/// The formats of a backup.
+#[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
+pub enum BackupFormat {
+    /// `quorate restore`
+    #[default]
+    Quorate,
+    /// Also `etcdutl snapshot restore`, for the way back to etcd
+    Etcd,
+}
+
 /// The arguments of `restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// The backup; `-` is standard input
+    /// The backup, etcd's snapshot, or the `member/snap/db` of a stopped etcd; `-` is standard input
     pub file: PathBuf,
     /// Restore only this node's directory [default: all; this machine's if they have one `data_dir`]
     #[arg(long, value_parser = node_id)]
     pub id: Option<u64>,
     /// Raise the revision by exactly this much [default: to the Unix time in microseconds, which is
     /// above the old cluster's revisions]
-    #[arg(long)]
+    #[arg(long, group = "revision")]
     pub revision_jump: Option<u64>,
+    /// The old cluster took no write after this file was made, so keep the revision
+    #[arg(long, group = "revision")]
+    pub planned_move: bool,
+    /// The old cluster may have taken later writes, so raise the revision [default, except for etcd's
+    /// files]
+    #[arg(long, group = "revision")]
+    pub after_loss: bool,
     /// Drop the backup's tokens and turn authentication off. By default both are restored
     #[arg(long)]
     pub without_tokens: bool,

@@ -2,11 +2,12 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 /// Bytes that can be read more than once. They are kept in a private file without a name, which
 /// disappears however the process ends. What the disk does not accept is kept in memory.
-pub(super) struct Spool {
+pub(in crate::cli) struct Spool {
     file: Option<File>,
     file_bytes: u64,
     rest: Vec<u8>,
@@ -14,8 +15,21 @@ pub(super) struct Spool {
 
 impl Spool {
     /// Creates an empty spool on the file system of `dir`.
-    pub(super) fn new(dir: &Path) -> Self {
+    pub(in crate::cli) fn new(dir: &Path) -> Self {
         Self { file: tempfile::tempfile_in(dir).ok(), file_bytes: 0, rest: Vec::new() }
+    }
+
+    pub(super) fn size(&self) -> u64 {
+        self.file_bytes + self.rest.len() as u64
+    }
+
+    /// Fills `buffer` with the bytes at `offset`.
+    pub(super) fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        let in_file = usize::try_from(self.file_bytes.saturating_sub(offset)).unwrap_or(usize::MAX);
+        let (first, second) = buffer.split_at_mut(in_file.min(buffer.len()));
+        self.file.iter().try_for_each(|file| file.read_exact_at(first, offset))?;
+        let skipped = usize::try_from(offset.saturating_sub(self.file_bytes)).unwrap_or(usize::MAX);
+        self.rest.get(skipped..).unwrap_or_default().read_exact(second)
     }
 
     /// Reads everything from the start. Nothing may be written afterwards.

@@ -21,13 +21,24 @@ pub(super) struct Objects {
     in_answer: bool,
     /// Whether a limit cut the latest etcd response short.
     partial: bool,
+    /// The highest revision in the header of an etcd response.
+    revision: u64,
 }
 
 const CUT_SHORT: &str = "the JSON ends in the middle: was the file cut short?";
 
 impl Objects {
     pub(super) fn new(source: Source) -> Self {
-        Self { source, lines: 1, line: 1, read: 0, open: 0, in_answer: false, partial: false }
+        Self {
+            source,
+            lines: 1,
+            line: 1,
+            read: 0,
+            open: 0,
+            in_answer: false,
+            partial: false,
+            revision: 0,
+        }
     }
 
     /// The line in which the newest object began.
@@ -43,6 +54,18 @@ impl Objects {
     /// Whether the latest etcd response says that more keys follow it.
     pub(super) fn is_partial(&self) -> bool {
         self.partial
+    }
+
+    /// The highest revision that an etcd response has named so far; 0 for none.
+    pub(super) fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// etcdctl writes a number, and the JSON gateway a string.
+    fn note_revision(&mut self, header: &Value) {
+        let named = header.get("revision");
+        let revision = named.and_then(|it| it.as_u64().or_else(|| it.as_str()?.parse().ok()));
+        self.revision = self.revision.max(revision.unwrap_or(0));
     }
 
     /// How many bytes were read.
@@ -89,7 +112,9 @@ impl Objects {
             while let Some(name) = self.name(&mut text)? {
                 match &name[..] {
                     b"\"header\"" => {
-                        self.value(&mut Vec::new())?;
+                        let mut header = Vec::new();
+                        self.value(&mut header)?;
+                        self.note_revision(&serde_json::from_slice(&header).unwrap_or_default());
                         // Drop the name of the skipped field.
                         text.truncate(1);
                         self.in_answer = true;
@@ -127,6 +152,7 @@ impl Objects {
         let mut text = br#"{"kvs":[]"#.to_vec();
         self.rest(&mut text, 1)?;
         let fields: Value = serde_json::from_slice(&text).unwrap_or_default();
+        self.note_revision(fields.get("header").unwrap_or(&Value::Null));
         self.partial = fields.get("more") == Some(&Value::Bool(true));
         Ok(())
     }

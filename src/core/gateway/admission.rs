@@ -119,6 +119,12 @@ fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failur
         WriteOp::Transaction(transaction) => {
             return transaction.writes().try_for_each(|op| check_sizes(op, limits, depth - 1));
         }
+        WriteOp::Copy(op) => {
+            return op.versions().iter().try_for_each(|version| {
+                check_size("key", &version.key, limits.key_bytes)?;
+                check_size("value", &version.value, limits.value_bytes)
+            });
+        }
         WriteOp::CompareAndSwap { value: None, .. }
         | WriteOp::Update { value: None, .. }
         | WriteOp::Delete { .. }
@@ -198,5 +204,6 @@ fn adds_data(op: &WriteOp) -> bool {
         WriteOp::Transaction(transaction) => transaction.writes().any(adds_data),
         WriteOp::Access(op) => matches!(**op, AccessOp::Create { .. }),
         WriteOp::Users(op) => op.adds(),
+        WriteOp::Copy(op) => op.versions().iter().any(|version| !version.is_removal()),
     }
 }

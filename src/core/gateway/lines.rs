@@ -62,6 +62,7 @@ pub(super) fn require_leases(op: &WriteOp) -> Result<(), Failure> {
         | WriteOp::RevokeLease { .. }
         | WriteOp::Access(_)
         | WriteOp::Users(_)
+        | WriteOp::Copy(_)
         | WriteOp::Compact { .. } => Ok(()),
     }
 }

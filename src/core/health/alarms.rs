@@ -6,6 +6,9 @@ use super::{election_timeout, too_far};
 use crate::capacity::in_words;
 use crate::wire::client::{CERTIFICATE_ENDS, DISK_HANGS, LACKS_STATE, LOW_SPACE, Status};
 
+/// `quorate migrate` reports every second, by its own clock.
+const SILENT_SECONDS: u64 = 10;
+
 /// Explains each of a node's alarms, with advice.
 #[must_use]
 pub fn alarms(status: &Status) -> Vec<String> {
@@ -39,7 +42,24 @@ pub fn alarms(status: &Status) -> Vec<String> {
         };
         format!("n{node} has {left} MiB of disk left, less than storage.min_free_bytes; {means}")
     });
-    [quota(status), low, hangs, lacks, ends, slow_link(status)].into_iter().flatten().collect()
+    let all = [copy(status), quota(status), low, hangs, lacks, ends, slow_link(status)];
+    all.into_iter().flatten().collect()
+}
+
+/// How far the copy of an etcd has got. All nodes have the same, so the leader reports it.
+fn copy(status: &Status) -> Option<String> {
+    let copy = status.copy.filter(|_| status.role == "leader" || status.leader.is_none())?;
+    let progress = match copy.has_keys {
+        true => format!("{} revisions behind its revision {}", copy.lag, copy.source_revision),
+        false => format!("{} keys so far", status.keys),
+    };
+    let silent = copy.silent_seconds.filter(|seconds| copy.has_keys && *seconds >= SILENT_SECONDS);
+    let silent = silent.map_or(String::new(), |seconds| {
+        format!(", but that was {seconds} s ago: does quorate migrate still run and reach etcd?")
+    });
+    Some(format!(
+        "writes are refused until quorate migrate --finish. Copying etcd: {progress}{silent}"
+    ))
 }
 
 /// A warning from four fifths of the quota on. All nodes have the same data, so the leader gives it.

@@ -65,6 +65,12 @@ impl Access {
         &self.users
     }
 
+    /// This table with the users and roles of another store.
+    #[must_use]
+    pub fn with_users(&self, users: Users) -> Self {
+        Self { users, ..self.clone() }.with_digest()
+    }
+
     /// The name of the user whose login token has this hash.
     #[must_use]
     pub fn user_with_token(&self, hash: &TokenHash) -> Option<&String> {
@@ -142,7 +148,9 @@ impl Access {
         by: &Grant,
         op: UserOp,
     ) -> Result<(), Failure> {
-        may(by, &Grant::all())?;
+        if !op.is_rehash() {
+            may(by, &Grant::all())?;
+        }
         if op == UserOp::Disable {
             self.may_disable_users().map_err(Refusal::failure)?;
         }

@@ -10,6 +10,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::copy::CopyState;
 use super::record::{HistoryHead, encode};
 use crate::types::{Membership, StoreId};
 use crate::wire::client::{Failure, KeyValue, OpResult, Success};
@@ -24,6 +25,7 @@ mod kind {
     pub(super) const LEASE: u64 = 6;
     pub(super) const HISTORY: u64 = 7;
     pub(super) const OWNER: u64 = 8;
+    pub(super) const COPY: u64 = 9;
     pub(super) const EMPTY: u64 = 16;
     pub(super) const PUT: u64 = 17;
     pub(super) const APPEND: u64 = 18;
@@ -101,6 +103,11 @@ pub(super) fn lease(numbers: [u64; 3]) -> u64 {
 /// state awaits its revision.
 pub(super) fn store(number: StoreId, awaits_revision: bool) -> u64 {
     if number.is_known() || awaits_revision { row([kind::STORE, number.0]) } else { 0 }
+}
+
+/// The hash of a copy's state. Without one it is 0, to match older versions.
+pub(super) fn copy(copy: Option<CopyState>) -> u64 {
+    copy.map_or(0, |copy| row([kind::COPY, xxh3_64(&encode(&copy))]))
 }
 
 /// The hash of a history's metadata. It is not part of the state hash.

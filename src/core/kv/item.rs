@@ -48,7 +48,7 @@ impl Item {
         Self { value: self.value.with(Value::copied), ..*self }.hashed(key)
     }
 
-    fn hashed(mut self, key: &[u8]) -> Self {
+    pub(super) fn hashed(mut self, key: &[u8]) -> Self {
         let numbers = [self.create_revision, self.mod_revision, self.version, self.lease];
         self.hash = digest::entry(key, [self.value.len() as u64, self.value.hash()], numbers);
         self

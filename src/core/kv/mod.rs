@@ -29,6 +29,7 @@
 //! | `value/` | a value, which is in memory or in a file |
 //! | `record.rs` | the stored form of each part of the state |
 //! | `command/` | the commands in the log and their encoding; writes that must not enter the log |
+//! | `copy/` | the commands that copy another store with its revisions |
 //! | `access.rs`, `users/` | the table of tokens; etcd's users and roles |
 //! | `pacemaker.rs` | decides when the leader advances the cluster clock |
 //! | `budget.rs`, `keyed/` | bounds the work of a read; a map that is cheap to clone |
@@ -74,6 +75,7 @@ mod access;
 mod budget;
 mod changes;
 mod command;
+pub mod copy;
 mod data;
 mod digest;
 mod history;
@@ -105,10 +107,12 @@ pub use read::{ReadOp, Summary};
 pub use record::{Record, RecordError};
 pub(crate) use record::{decode_reply, encode_reply};
 pub use sessions::request_hash::{is_reused_id, lease_of_attempt};
+pub use snapshot::assembler::Assembler;
 pub use snapshot::builder::Builder;
 pub use snapshot::checkpoint::{Change, Changed, CheckpointStore};
 pub use snapshot::outline::Outline;
 pub use snapshot::restored::{Jump, first_revision, longest_jump};
+pub use snapshot::versions::Versions;
 pub use snapshot::{Chunk, backup};
 pub use state::StateMachine;
 pub use state::authorize::newest_access;

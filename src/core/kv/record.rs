@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::access::Access;
 use super::command::write::is_zero;
+use super::copy::CopyState;
 use super::history::stored::RetainedHead;
 use crate::types::{Membership, NodeId, Position, StoreId};
 use crate::wire::client::{ErrorCode, Failure, KeyValue, Leader, Lease, OpResult, Success};
@@ -154,9 +155,12 @@ pub(super) struct HeaderExtension {
     pub(super) history: HistoryHead,
     #[serde(default)]
     pub(super) access: Access,
-    /// Set only between a restore and its first leader, so that version 0.3.0 reads other states.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) awaits_revision: bool,
+    /// True only between a restore and its first leader. Version 0.3.0 cannot read it, so otherwise
+    /// it is stored only if a later field is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) awaits_revision: Option<bool>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) copy: Option<CopyState>,
 }
 
 impl HeaderExtension {

@@ -84,6 +84,7 @@ pub fn of_write(op: &WriteOp) -> u64 {
         | WriteOp::Compact { revision: _ } => V0_2,
         WriteOp::Update { key: _, value: _, lease: _, return_previous: _ } => V0_3,
         WriteOp::Users(op) => of_users(op),
+        WriteOp::Copy(_) => V0_4,
         WriteOp::Access(access) => match **access {
             AccessOp::Create { token: _, hash: _ } | AccessOp::Revoke(_) | AccessOp::Set(_) => V0_2,
         },
@@ -98,6 +99,7 @@ fn of_users(op: &UserOp) -> u64 {
         | UserOp::User(_, UserChange::Grant(_) | UserChange::Revoke(_))
         | UserOp::Role(_, RoleChange::Add | RoleChange::Delete)
         | UserOp::Role(_, RoleChange::Grant(_, _) | RoleChange::Revoke(_)) => V0_3,
+        UserOp::User(_, UserChange::Rehash(_)) => V0_4,
     }
 }
 

@@ -37,8 +37,8 @@ pub use lease::{Lease, LeaseOp, Resolved};
 pub use range::{DeleteRange, KeyRange, Range};
 pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success, told_store};
 pub use status::{
-    CERTIFICATE_ENDS, Conflict, DISK_HANGS, LACKS_STATE, LOW_SPACE, MemberInfo, MemberLevel,
-    PeerStatus, QUOTA_REACHED, RoundTrip, StateHash, Status, Successor,
+    CERTIFICATE_ENDS, Conflict, CopyStatus, DISK_HANGS, LACKS_STATE, LOW_SPACE, MemberInfo,
+    MemberLevel, PeerStatus, QUOTA_REACHED, RoundTrip, StateHash, Status, Successor,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};

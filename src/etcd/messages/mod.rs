@@ -6,6 +6,7 @@
 
 mod auth;
 mod cluster;
+mod copy;
 mod election;
 mod enums;
 mod header;
@@ -17,6 +18,7 @@ mod watch;
 
 pub use auth::*;
 pub use cluster::*;
+pub use copy::*;
 pub use election::*;
 pub use enums::*;
 pub use header::*;

@@ -42,10 +42,23 @@ pub enum Security {
 /// # Errors
 /// See [`connect`]. If a certificate is rejected, the error says why and how to fix it.
 pub async fn dial(address: &str, turn: usize, security: &Security) -> io::Result<Stream> {
+    dial_for(address, turn, security, None).await
+}
+
+/// Like [`dial`], and asks a TLS server for an application protocol, such as `h2`.
+///
+/// # Errors
+/// See [`dial`].
+pub async fn dial_for(
+    address: &str,
+    turn: usize,
+    security: &Security,
+    protocol: Option<&str>,
+) -> io::Result<Stream> {
     let tcp = connect(address, turn).await?;
     tcp.set_nodelay(true)?;
     let Security::Tls { keyring, or_clear } = security else { return Ok(Stream::Clear(tcp)) };
-    match encrypt(tcp, address, keyring).await {
+    match encrypt(tcp, address, keyring, protocol).await {
         Err(error) if *or_clear && speaks_no_tls(&error) => {
             let tcp = connect(address, turn).await?;
             tcp.set_nodelay(true)?;
@@ -56,9 +69,18 @@ pub async fn dial(address: &str, turn: usize, security: &Security) -> io::Result
     }
 }
 
-async fn encrypt(tcp: TcpStream, address: &str, keyring: &Keyring) -> io::Result<Stream> {
+async fn encrypt(
+    tcp: TcpStream,
+    address: &str,
+    keyring: &Keyring,
+    protocol: Option<&str>,
+) -> io::Result<Stream> {
     let name = name_of(address)?;
-    let stream = TlsConnector::from(keyring.client()).connect(name, tcp).await?;
+    let mut config = keyring.client();
+    if let Some(protocol) = protocol {
+        Arc::make_mut(&mut config).alpn_protocols = vec![protocol.into()];
+    }
+    let stream = TlsConnector::from(config).connect(name, tcp).await?;
     Ok(Stream::Tls(Box::new(stream.into())))
 }
 

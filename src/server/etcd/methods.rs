@@ -17,8 +17,8 @@ use super::outgoing::{Outgoing, Responses};
 use super::range_stream::range_stream;
 use super::series::Handled;
 use super::{
-    Api, Call, Credentials, Encoding, alarms, auth, kv, leases, maintenance, members, snapshot,
-    streams,
+    Api, Call, Credentials, Encoding, alarms, auth, copy, kv, leases, maintenance, members,
+    snapshot, streams,
 };
 
 /// A row for `async fn(&Call, Request) -> Result<Response, Error>`.
@@ -132,6 +132,8 @@ pub(super) static METHODS: &[Method] = &[
     unary!("/auth/role/grant", "/etcdserverpb.Auth/RoleGrantPermission", auth::grant_permission),
     unary!("/auth/role/revoke", "/etcdserverpb.Auth/RoleRevokePermission", auth::revoke_permission),
     unary!("/auth/role/delete", "/etcdserverpb.Auth/RoleDelete", auth::delete_role),
+    unary!("", "/quorate.Copy/Step", copy::step),
+    unary!("", "/quorate.Copy/Report", copy::report).counted("status").open(),
 ];
 
 /// Answers an encoded request with an encoded response.

@@ -16,6 +16,7 @@ use tokio::sync::Semaphore;
 mod alarms;
 mod auth;
 mod call;
+mod copy;
 mod credentials;
 mod encoding;
 pub(crate) mod grpc;

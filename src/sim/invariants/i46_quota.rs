@@ -77,7 +77,7 @@ fn adds_data(command: &Command) -> Option<bool> {
             WriteOp::Transaction(it) => {
                 it.success.iter().chain(&it.failure).any(is_put).then_some(true)
             }
-            WriteOp::Access(_) | WriteOp::Users(_) => None,
+            WriteOp::Access(_) | WriteOp::Users(_) | WriteOp::Copy(_) => None,
         },
         _ => Some(false),
     }

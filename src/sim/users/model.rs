@@ -119,6 +119,7 @@ impl Model {
         let is_needed = self.is_enabled && name == "root";
         match change {
             UserChange::Add(_) | UserChange::SetPassword(_) => _ = self.logins.insert(name, index),
+            UserChange::Rehash(_) => {}
             UserChange::Delete if is_needed => return false,
             UserChange::Delete => _ = self.logins.remove(&name),
             UserChange::Grant(role) if role != "root" && !self.roles.contains(role) => {

@@ -21,6 +21,7 @@ pub(super) fn change(chance: &mut Chance) -> WriteOp {
         passes: 1,
         salt: [0; 16],
         token_hash: crate::warden::hash(chance.draw()),
+        bcrypt: None,
     };
     let (key, end) = range(chance);
     let range_end = if chance.percent(40) { "" } else { end.unwrap_or("\0") };

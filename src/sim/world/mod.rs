@@ -92,6 +92,8 @@ const FORWARDING_EVERY: u64 = 4;
 const USERS_EVERY: u64 = 4;
 /// One in this many seeds also runs the [`streams`] simulation.
 const STREAMS_EVERY: u64 = 4;
+/// One seed in this many also runs the simulation of a copy of another store.
+const COPY_EVERY: u64 = 4;
 
 /// The result of a run.
 pub struct Run {
@@ -224,6 +226,11 @@ impl World {
             && let Err(what) = users::run(self.plan.seed)
         {
             self.observer.violated(users::ID, what);
+        }
+        if self.plan.seed % COPY_EVERY == 2
+            && let Err(what) = crate::copy::run(self.plan.seed)
+        {
+            self.observer.violated(crate::copy::ID, what);
         }
         if self.plan.seed.is_multiple_of(STREAMS_EVERY)
             && let Err(what) = streams::run(self.plan.seed, &mut self.observer.coverage)

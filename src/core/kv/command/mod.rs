@@ -206,6 +206,7 @@ impl Command {
             | WriteOp::RevokeLease { .. }
             | WriteOp::Access(_)
             | WriteOp::Users(_)
+            | WriteOp::Copy(_)
             | WriteOp::Compact { .. } => return false,
         };
         pack::map(out, 1);

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::kv::copy::CopyOp;
 use crate::kv::users::UserOp;
 use crate::wire::client::{
     self, AccessOp, Compare, Expect, KeyRange, LeaseOp, Op, Range, Relation, Target,
@@ -109,6 +110,9 @@ pub enum WriteOp {
     /// Changes the users or roles.
     #[serde(rename = "s")]
     Users(Box<UserOp>),
+    /// Copies from another store.
+    #[serde(rename = "y")]
+    Copy(Box<CopyOp>),
 }
 
 /// The log's encoding of the protocol's [`Expect`].
@@ -194,12 +198,14 @@ impl WriteOp {
             | WriteOp::RevokeLease { .. }
             | WriteOp::Access(_)
             | WriteOp::Users(_)
+            | WriteOp::Copy(_)
             | WriteOp::Compact { .. } => None,
         }
     }
 
     pub(crate) fn changes_access(&self) -> bool {
         matches!(self, WriteOp::Access(_) | WriteOp::Users(_))
+            || matches!(self, WriteOp::Copy(op) if op.finishes())
     }
 
     pub(crate) fn payload_bytes(&self) -> usize {
@@ -215,6 +221,7 @@ impl WriteOp {
             WriteOp::Delete { key, .. } | WriteOp::Increment { key, .. } => key.len(),
             WriteOp::GrantLease { .. } | WriteOp::RevokeLease { .. } | WriteOp::Compact { .. } => 0,
             WriteOp::Access(_) | WriteOp::Users(_) => 0,
+            WriteOp::Copy(op) => op.versions().iter().map(|it| it.key.len() + it.value.len()).sum(),
             WriteOp::Update { key, value, .. } => key.len() + value.as_ref().map_or(0, Bytes::len),
             WriteOp::CompareAndSwap { key, expect, value } => {
                 let expected = if let Expect::Value(value) = expect { value.len() } else { 0 };

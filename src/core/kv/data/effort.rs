@@ -5,6 +5,7 @@ use super::Data;
 use crate::kv::budget::Budget;
 use crate::kv::command::Command;
 use crate::kv::command::write::{Step, WriteOp};
+use crate::kv::copy::{CopyOp, CopyStep};
 use crate::wire::client::KeyRange;
 
 /// A command that may visit this many keys takes long: about a millisecond.
@@ -39,6 +40,10 @@ impl Data {
             self.visit_range(keys, budget);
         } else if let WriteOp::RevokeLease { lease } = op {
             budget.spend(self.leases.key_count(*lease));
+        } else if let WriteOp::Copy(op) = op {
+            let is_brief =
+                matches!(**op, CopyOp::Step(_, CopyStep::Changes { .. } | CopyStep::Seen { .. }));
+            budget.spend(if is_brief { op.versions().len() as u64 } else { BRIEF_KEYS });
         } else if let WriteOp::Transaction(transaction) = op {
             for compare in transaction.upfront.iter().flatten() {
                 self.visit_range(&compare.keys, budget);

@@ -155,7 +155,8 @@ impl Leases {
             ttl_ms,
             deadline_ms: DEADLINE_PENDING,
             queued_ms: NOT_QUEUED,
-            keys: 0,
+            // A copy may bring keys before their lease.
+            keys: self.keys_of(number).count() as u64,
             period,
         };
         self.tally.add(lease.tally(number));
@@ -175,6 +176,20 @@ impl Leases {
             lease.set_deadline(number, DEADLINE_PENDING, &mut self.tally);
             lease.queued_ms = NOT_QUEUED;
         }
+    }
+
+    /// Like [`Self::restart_all`] for some leases, which may have just expired.
+    pub(in crate::kv) fn restart(&mut self, numbers: &[u64], changes: &mut Changes) {
+        self.renew(numbers, changes);
+        for number in numbers {
+            let Some(lease) = self.map.get_mut(number) else { continue };
+            self.queue.remove(&(std::mem::replace(&mut lease.queued_ms, NOT_QUEUED), *number));
+        }
+    }
+
+    /// The number of each lease, and its time to live in milliseconds.
+    pub(in crate::kv) fn times(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.map.iter().map(|(number, lease)| (*number, lease.ttl_ms))
     }
 
     /// Restarts the time to live of these leases at the next clock advance. Leases that no longer

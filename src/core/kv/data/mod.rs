@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::changes::Changes;
 use super::command::write::WriteOp;
+use super::copy::CopyState;
 use super::digest::Tally;
 use super::item::{FIRST_REVISION, Item};
 use super::keyed::Keyed;
@@ -18,6 +19,7 @@ use crate::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Succes
 use leases::{Leases, no_lease};
 
 mod conditions;
+mod copying;
 mod effort;
 mod leases;
 pub(super) mod ranges;
@@ -38,6 +40,8 @@ pub(super) struct Data {
     pub(super) leases: Leases,
     revision: u64,
     tally: Tally,
+    /// The latest copy of another store.
+    pub(super) copy: Option<CopyState>,
 }
 
 impl Default for Data {
@@ -45,7 +49,7 @@ impl Default for Data {
         let map = Keyed::default();
         let leases = Leases::default();
         let tally = Tally::default();
-        Self { map, leases, revision: FIRST_REVISION, tally }
+        Self { map, leases, revision: FIRST_REVISION, tally, copy: None }
     }
 }
 
@@ -142,6 +146,7 @@ impl Data {
         index: Index,
         changes: &mut Changes,
     ) -> OpResult {
+        self.require_open()?;
         self.check_lease_room(&op)?;
         self.execute_unlimited(op, value_bytes, index, changes)
     }
@@ -194,8 +199,8 @@ impl Data {
                 let previous = None;
                 Ok(Success::Delete { revision, index, deleted, previous })
             }
-            WriteOp::Access(_) | WriteOp::Users(_) => {
-                Err(Failure::new(ErrorCode::Internal, "a token operation is not a data write"))
+            WriteOp::Access(_) | WriteOp::Users(_) | WriteOp::Copy(_) => {
+                Err(Failure::new(ErrorCode::Internal, "this write cannot be in a transaction"))
             }
             WriteOp::Compact { revision } => {
                 let oldest = changes.history.compact(revision, self.revision)?;

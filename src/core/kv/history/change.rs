@@ -55,6 +55,11 @@ impl KeyChange {
         self.before.as_ref()
     }
 
+    /// The item that the change wrote, if the history is open from its revision on.
+    pub(in crate::kv) fn after(&self) -> Option<&Item> {
+        self.now.as_deref()
+    }
+
     /// Converts the change to a watch event. This may read its values from files.
     ///
     /// # Panics

@@ -150,18 +150,29 @@ impl History {
     /// starts empty after `revision`.
     pub(super) fn share(&mut self, bound: u64, revision: u64) {
         if !self.is_shared || self.bound == 0 {
-            // Continue the numbering after any chunks that a checkpoint holds.
-            self.first = self.chunk_numbers().1;
-            self.weight = Weight::default();
-            self.large_weight = Weight::default();
+            self.evict_all(revision);
             self.is_shared = true;
-            self.evicted = self.chunks.len();
-            self.complete_after = begun_after(revision);
-            self.begun_after = self.complete_after;
-            self.forgotten = Forgotten::after(self.complete_after);
         }
         self.bound = bound.min(LARGEST);
         self.shorten();
+    }
+
+    /// Starts anew after `revision`, to which the store has jumped. Watches from before it end.
+    pub(super) fn restart_after(&mut self, revision: u64, compacted: u64) {
+        self.evict_all(revision);
+        self.here_after = self.complete_after;
+        self.compacted = self.compacted.max(Some(compacted).filter(|compacted| *compacted > 0));
+    }
+
+    fn evict_all(&mut self, revision: u64) {
+        // Continue the numbering after any chunks that a checkpoint holds.
+        self.first = self.chunk_numbers().1;
+        self.weight = Weight::default();
+        self.large_weight = Weight::default();
+        self.evicted = self.chunks.len();
+        self.complete_after = begun_after(revision);
+        self.begun_after = self.complete_after;
+        self.forgotten = Forgotten::after(self.complete_after);
     }
 
     /// Evicts the changes before `revision`. Returns the oldest retained revision.
@@ -256,12 +267,21 @@ impl History {
     /// Records the removal of `key`. `ended` is the lease whose end caused it, or 0.
     pub(super) fn removed(&mut self, key: &[u8], revision: u64, before: &Item, ended: u64) {
         self.note_replaced(before);
+        self.add_removal(key, revision, Some(before), ended);
+    }
+
+    /// Records the removal of a key whose item another store had compacted already.
+    pub(super) fn removed_unknown(&mut self, key: &[u8], revision: u64) {
+        self.add_removal(key, revision, None, 0);
+    }
+
+    fn add_removal(&mut self, key: &[u8], revision: u64, before: Option<&Item>, ended: u64) {
         if self.bound == 0 {
             return self.passed(revision);
         }
         let kind = EventKind::Delete;
         let key = SmallBytes::copied(key);
-        let before = Some(before.clone());
+        let before = before.cloned();
         let change =
             KeyChange { revision, kind, second: self.second, ended, key, before, now: None };
         self.removing.add(&change);

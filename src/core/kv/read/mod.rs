@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::command::write::Scan;
+use super::copy::{Stage, lacks_keys};
 use super::data::ranges::{COUNTED, Page, Scanned};
 use super::keyed::PREFETCH_MIN_KEYS;
 use super::pacemaker::Timed;
@@ -228,8 +229,23 @@ impl StateMachine {
         Ok(self.past(revision)?.map_or(self.data.tally(), |past| past.tally()).hash)
     }
 
+    /// Checks that the state has all keys of its revision.
+    ///
+    /// # Errors
+    /// At the start of a copy of another store.
+    pub fn require_keys(&self) -> Result<(), Failure> {
+        let lacks = self.data.copy.is_some_and(|copy| copy.stage == Stage::Keys);
+        if lacks { Err(lacks_keys()) } else { Ok(()) }
+    }
+
+    /// The number of each lease, and its time to live in milliseconds.
+    pub fn lease_times(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.data.leases.times()
+    }
+
     /// A view of the data at `revision`, or `None` if `revision` is 0 or the current one.
     fn past(&self, revision: u64) -> Result<Option<Past<'_>>, Failure> {
+        self.require_keys()?;
         let now = self.revision();
         let oldest = self.history().oldest();
         if revision == 0 || revision == now {
@@ -250,7 +266,8 @@ impl StateMachine {
     /// # Errors
     /// If the requested revision does not exist yet, or was compacted.
     pub fn get(&self, get: &Get) -> OpResult {
-        let found = match self.past(get.revision)? {
+        let catches_up = get.key.is_empty() && get.revision == 0;
+        let found = match if catches_up { None } else { self.past(get.revision)? } {
             None => self.data.map().get(&get.key),
             Some(past) => past.get(&get.key),
         };

@@ -183,7 +183,9 @@ impl Builder {
         self.loader.flush()?;
         let header = self.header.ok_or_else(|| RecordError("there is no header".to_owned()))?;
         let Header { applied, membership, keys, sessions, replies, hash, later, .. } = header;
-        let HeaderExtension { store, leases, history, access, awaits_revision } = later;
+        let HeaderExtension { store, leases, history, access, awaits_revision, copy } = later;
+        let awaits_revision = awaits_revision.unwrap_or(false);
+        self.data.copy = copy;
         let access = Arc::new(access.with_digest());
         let data = self.data;
         let changes = Changes::with_history(data.revision(), self.history);

@@ -4,11 +4,13 @@
 //! entries. A checkpoint stores them, and a snapshot sends them in [chunks](StateMachine::chunk). A
 //! [`Builder`](builder::Builder) loads and verifies them.
 
+pub(super) mod assembler;
 pub mod backup;
 pub(super) mod builder;
 pub(super) mod checkpoint;
 pub(super) mod outline;
 pub(super) mod restored;
+pub(super) mod versions;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -53,7 +55,8 @@ impl StateMachine {
     /// Removes the store's number and history, so that a new store can start from this state.
     /// Version 0.1.0 can read the result if it has no leases and no tokens.
     #[must_use]
-    pub fn nameless(self) -> Self {
+    pub fn nameless(mut self) -> Self {
+        self.data.copy = None;
         let changes = Changes::since(self.data.revision());
         Self { store: StoreId::UNKNOWN, awaits_revision: false, changes, ..self }
     }
@@ -197,7 +200,9 @@ impl StateMachine {
                 leases: self.data.leases.len(),
                 history: self.history().head(),
                 access: Access::clone(&self.access),
-                awaits_revision: self.awaits_revision,
+                awaits_revision: Some(self.awaits_revision)
+                    .filter(|awaits| *awaits || self.data.copy.is_some()),
+                copy: self.data.copy,
             },
         };
         Record { name: record::header_name(), value: record::encode(&header) }

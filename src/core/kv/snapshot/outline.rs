@@ -1,6 +1,7 @@
 //! A verified state whose keys are not in memory, for backups of any size.
 
 use super::restored::Jump;
+use crate::kv::access::Access;
 use crate::kv::record::{self, Record};
 use crate::kv::state::{REMOVAL_BYTES, StateMachine};
 use crate::types::{Membership, Position};
@@ -18,6 +19,36 @@ impl Outline {
     #[must_use]
     pub fn restored(self, membership: Membership, jump: Jump) -> Self {
         Self { state: self.state.restored(membership, jump), ..self }
+    }
+
+    /// Like [`restored`](Self::restored) for a store that has stopped at exactly this state, so that
+    /// the revision and the history can stay.
+    #[must_use]
+    pub fn continued(mut self, membership: Membership) -> Self {
+        let history = std::mem::take(&mut self.state.changes.history);
+        let mut outline = self.restored(membership, Jump::By(0));
+        outline.state.changes.history = history;
+        outline
+    }
+
+    /// The tokens and users.
+    #[must_use]
+    pub fn access(&self) -> &Access {
+        self.state.access()
+    }
+
+    /// See [`StateMachine::keys_hash`].
+    #[must_use]
+    pub fn keys_hash(&self) -> u64 {
+        self.state.data.tally().hash
+    }
+
+    /// The oldest revision that can be read.
+    #[must_use]
+    pub fn oldest_revision(&self) -> u64 {
+        let history = self.state.history();
+        let revision = self.state.revision();
+        if history.is_kept() { history.oldest().min(revision) } else { revision }
     }
 
     /// See [`StateMachine::without_tokens`].

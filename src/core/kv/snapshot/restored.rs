@@ -63,6 +63,7 @@ impl StateMachine {
         if let Jump::By(jump) = jump {
             data.set_revision(data.revision() + jump);
         }
+        data.copy = None;
         data.leases.restart_all();
         let changes = Changes::since(data.revision());
         Self {

@@ -57,6 +57,7 @@ impl StateMachine {
             | WriteOp::GrantLease { .. }
             | WriteOp::Access(_)
             | WriteOp::Users(_)
+            | WriteOp::Copy(_)
             | WriteOp::Compact { .. } => Ok(()),
         }
     }

@@ -6,6 +6,7 @@ use super::access::Access;
 use super::changes::Changes;
 use super::command::write::WriteOp;
 use super::command::{Command, CommandError};
+use super::copy::CopyState;
 use super::data::Data;
 use super::digest::{self, Tally};
 use super::keyed::PREFETCH_MIN_KEYS_FOR_WRITES;
@@ -72,7 +73,7 @@ fn read(entry: &Entry) -> Option<Result<Command, CommandError>> {
     }
 }
 
-/// The result of a change to tokens or users. It makes no new revision.
+/// The result of a change to tokens or users, or of a step of a copy.
 fn access_changed(data: &Data, index: Index) -> Success {
     Success::Put { revision: data.revision(), index: index.0, previous: None }
 }
@@ -292,7 +293,15 @@ impl StateMachine {
                         Arc::make_mut(access).change(index.0, by, *op)?;
                         Ok(access_changed(data, index))
                     }
+                    (WriteOp::Copy(op), _) => {
+                        let has_users = !access.users().is_unused();
+                        if let Some(users) = data.execute_copy(*op, has_users, changes)? {
+                            *access = Arc::new(access.with_users(users));
+                        }
+                        Ok(access_changed(data, index))
+                    }
                     (WriteOp::Users(op), Some(by)) => {
+                        data.require_open()?;
                         Arc::make_mut(access).change_users(index.0, by, *op)?;
                         Ok(access_changed(data, index))
                     }
@@ -310,7 +319,12 @@ impl StateMachine {
     fn advance(&mut self, advance_ms: u64, renewed: &[u64]) {
         self.data.leases.renew(renewed, &mut self.changes);
         self.sessions.advance(advance_ms, &mut self.changes);
-        for lease in self.data.leases.advance(self.sessions.clock_ms(), &mut self.changes) {
+        let expired = self.data.leases.advance(self.sessions.clock_ms(), &mut self.changes);
+        if self.data.copying().is_some() {
+            // Their holders renew them at the source.
+            return self.data.leases.restart(&expired, &mut self.changes);
+        }
+        for lease in expired {
             self.data.end_lease(lease, &mut self.changes);
         }
     }
@@ -320,6 +334,12 @@ impl StateMachine {
     #[must_use]
     pub fn store(&self) -> StoreId {
         self.store
+    }
+
+    /// The latest copy of another store, which may be done.
+    #[must_use]
+    pub fn copy(&self) -> Option<CopyState> {
+        self.data.copy
     }
 
     /// The access mode and all tokens.
@@ -367,6 +387,7 @@ impl StateMachine {
         let members = digest::membership(self.membership.as_ref());
         let items = tally.hash.wrapping_add(digest::store(self.store, self.awaits_revision));
         let items = items.wrapping_add(self.access.digest());
+        let items = items.wrapping_add(digest::copy(self.data.copy));
         digest::state([items, index.0, term.0, members, revision, clock_ms])
     }
 

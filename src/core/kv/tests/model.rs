@@ -240,7 +240,9 @@ impl Model {
             }
             WriteOp::RevokeLease { lease } => self.end_lease(lease),
             WriteOp::Update { .. } => unreachable!("`etcd.rs` has those"),
-            WriteOp::Access(_) | WriteOp::Users(_) => unreachable!("`access.rs` has those"),
+            WriteOp::Access(_) | WriteOp::Users(_) | WriteOp::Copy(_) => {
+                unreachable!("tested elsewhere")
+            }
             WriteOp::Compact { .. } if !self.keeps_history => Err(ErrorCode::Unsupported),
             WriteOp::Compact { revision } if revision > self.revision => Err(ErrorCode::BadRequest),
             // The model does not track how much history is kept.

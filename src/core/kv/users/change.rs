@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Permissions, ROOT, Refusal, RoleChange, User, UserChange, UserOp, Users};
+use super::{Password, Permissions, ROOT, Refusal, RoleChange, User, UserChange, UserOp, Users};
 
 /// The size limit of the stored table, which every checkpoint writes whole. Replicas must agree on
 /// the limit, so it must never change.
@@ -12,6 +12,7 @@ impl Users {
     /// The table as it is after `op`, which is the log entry at `index`.
     pub(in crate::kv) fn after(&self, index: u64, op: UserOp) -> Result<Self, Refusal> {
         let adds = op.adds();
+        let is_rehash = op.is_rehash();
         let mut next = self.clone();
         match op {
             UserOp::Enable => next.enable()?,
@@ -21,13 +22,15 @@ impl Users {
         }
         // As in etcd, enabling does not count as a change.
         let enables = next.is_enabled && !self.is_enabled;
-        next.changes += u64::from(next != *self && !enables);
-        require(!adds || next.stored_bytes() <= MAX_BYTES, Refusal::Full)?;
+        next.changes += u64::from(next != *self && !enables && !is_rehash);
+        require(!adds || next.fits(), Refusal::Full)?;
         Ok(next)
     }
 
-    fn stored_bytes(&self) -> usize {
-        rmp_serde::to_vec(self).expect("writes into memory cannot fail").len()
+    /// Whether the table is within its size limit of 1 MiB.
+    #[must_use]
+    pub fn fits(&self) -> bool {
+        rmp_serde::to_vec(self).is_ok_and(|stored| stored.len() <= MAX_BYTES)
     }
 
     fn enable(&mut self) -> Result<(), Refusal> {
@@ -55,6 +58,13 @@ impl Users {
                 user.password = Some(password);
                 // Commands that were sent with the old login token carry the old number.
                 user.number = index;
+            }
+            UserChange::Rehash(password) => {
+                let is_same =
+                    |old: &&mut Password| old.bcrypt.is_some() && old.salt == password.salt;
+                if let Some(old) = user?.password.as_mut().filter(is_same) {
+                    *old = password;
+                }
             }
             UserChange::Grant(role) => {
                 let user = user?;

@@ -48,6 +48,15 @@ pub struct User {
 }
 
 impl Users {
+    /// The number of the first user that another store brings. No log index gets this high.
+    pub const FIRST_COPIED: u64 = 1 << 48;
+
+    /// Whether a user still has the password hash that etcd made.
+    #[must_use]
+    pub fn has_bcrypt(&self) -> bool {
+        self.users.values().filter_map(|user| user.password.as_ref()).any(|it| it.bcrypt.is_some())
+    }
+
     pub(super) fn is_unused(&self) -> bool {
         *self == Self::default()
     }
@@ -68,7 +77,8 @@ impl Users {
     /// The users' names, by the hashes of their login tokens.
     pub(super) fn logins(&self) -> BTreeMap<TokenHash, String> {
         let login = |(name, user): (&String, &User)| {
-            Some((user.password.as_ref()?.token_hash, name.clone()))
+            let password = user.password.as_ref().filter(|it| it.bcrypt.is_none())?;
+            Some((password.token_hash, name.clone()))
         };
         self.users.iter().filter_map(login).collect()
     }

@@ -42,6 +42,10 @@ pub enum UserChange {
     /// Takes a role from the user.
     #[serde(rename = "r")]
     Revoke(String),
+    /// Replaces the bcrypt hash that has this password's salt, if the user still has it. A node
+    /// sends this in the user's name, once it has verified the password.
+    #[serde(rename = "h")]
+    Rehash(Password),
 }
 
 /// A change to one role.
@@ -108,6 +112,10 @@ pub struct Password {
     pub salt: [u8; 16],
     /// The hash of the login token.
     pub token_hash: TokenHash,
+    /// The hash that etcd had of the password, until the user's first login here. So long there is
+    /// no login token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bcrypt: Option<String>,
 }
 
 impl fmt::Debug for Password {
@@ -117,6 +125,12 @@ impl fmt::Debug for Password {
 }
 
 impl UserOp {
+    /// Whether this is a [`UserChange::Rehash`], which needs no right.
+    #[must_use]
+    pub fn is_rehash(&self) -> bool {
+        matches!(self, Self::User(_, UserChange::Rehash(_)))
+    }
+
     /// Whether the operation adds a user, a role or a right.
     #[must_use]
     pub fn adds(&self) -> bool {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::{
     AccessOp, ErrorCode, Failure, Grant, KeyRange, Lease, LeaseOp, Op, Role, WatchOp, Watched,
 };
+use crate::kv::copy::CopyOp;
 use crate::kv::{ReadOp, Step, Transaction, WriteOp};
 
 mod held;
@@ -120,8 +121,15 @@ fn add_write(op: &WriteOp, all: &mut Vec<Need>) {
         WriteOp::Compact { .. } => all.push(Need::Role(Role::Operator)),
         // Which tokens this admin may manage is checked when the command is applied.
         WriteOp::Access(_) => all.push(Need::Role(Role::Admin)),
-        // A user can be given any key.
-        WriteOp::Users(_) => all.extend([Need::Role(Role::Admin), Need::Write(KeyRange::all())]),
+        WriteOp::Users(op) if op.is_rehash() => {}
+        // As with a compaction, the history of all keys ends.
+        WriteOp::Copy(op) if matches!(**op, CopyOp::Raise(_)) => {
+            all.extend([Need::Role(Role::Operator), Need::Write(KeyRange::all())]);
+        }
+        // A user can be given any key, and a copy brings users.
+        WriteOp::Users(_) | WriteOp::Copy(_) => {
+            all.extend([Need::Role(Role::Admin), Need::Write(KeyRange::all())]);
+        }
     }
 }
 

@@ -118,6 +118,22 @@ pub struct Status {
     pub history_ms: u64,
     /// The size of the history.
     pub history_bytes: u64,
+    /// The copy of an etcd, while one is under way.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy: Option<CopyStatus>,
+}
+
+/// How far `quorate migrate` has got.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct CopyStatus {
+    /// Whether all keys are here, so that the store can be read.
+    pub has_keys: bool,
+    /// The source's newest known revision.
+    pub source_revision: u64,
+    /// How many of the source's revisions are missing here.
+    pub lag: u64,
+    /// How many seconds ago the command last reported the source's revision.
+    pub silent_seconds: Option<u64>,
 }
 
 /// A voter that is ready to take over because of its priority.

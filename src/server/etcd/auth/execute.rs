@@ -95,6 +95,7 @@ fn describe(op: &UserOp) -> String {
             UserChange::Add(_) => format!("user add {name:?}"),
             UserChange::Delete => format!("user delete {name:?}"),
             UserChange::SetPassword(_) => format!("user passwd {name:?}"),
+            UserChange::Rehash(_) => format!("user rehash {name:?}"),
             UserChange::Grant(role) => format!("user grant-role {name:?} {role:?}"),
             UserChange::Revoke(role) => format!("user revoke-role {name:?} {role:?}"),
         },

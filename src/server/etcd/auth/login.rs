@@ -1,4 +1,4 @@
-//! Exchanges a name and a password for a token. It writes nothing to the log.
+//! Exchanges a name and a password for a token. It writes nothing to the log, except for `rehash.rs`.
 
 use quorate_actors::access::caller::Caller;
 use quorate_actors::access::login_token;
@@ -7,6 +7,7 @@ use quorate_core::wire::client::Mode;
 use quorate_etcd::Error;
 use quorate_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 
+use super::rehash::rehash;
 use super::{Call, newest, passwords};
 
 pub(in crate::etcd) async fn authenticate(
@@ -60,5 +61,11 @@ async fn log_in(
     let stored = stored.unwrap_or(passwords::NO_MATCH);
     // Waiting logins must not use up the slots of clients that are logged in.
     call.client.release_slot();
-    call.api.shared.passwords.verify(call, &request.name, request.password, stored).await
+    let hashing = &call.api.shared.passwords;
+    match hashing.verify(call, &request.name, request.password, stored.clone()).await? {
+        Some(token) if stored.bcrypt.is_some() => {
+            Ok(rehash(call, &request.name, &stored, &token).await?.then_some(token))
+        }
+        token => Ok(token),
+    }
 }

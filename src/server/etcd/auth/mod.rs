@@ -13,6 +13,7 @@ mod hashing;
 mod login;
 mod lookups;
 mod passwords;
+mod rehash;
 
 pub(super) use changes::{
     add_role, add_user, change_password, delete_role, delete_user, disable, enable,

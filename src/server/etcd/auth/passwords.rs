@@ -21,6 +21,7 @@ pub(super) const NO_MATCH: Password = Password {
     passes: Params::DEFAULT_T_COST,
     salt: [0; 16],
     token_hash: [0; 32],
+    bcrypt: None,
 };
 
 /// The stored form of a new password, for a request with this `Idempotency-Key`. `None` if the system
@@ -31,12 +32,20 @@ pub(super) fn stored_form(password: &str, key: Option<(u64, u64)>) -> Option<Pas
         Some(key) => stored.salt = *bytes_for(key).last_chunk()?,
         None => getrandom::fill(&mut stored.salt).ok()?,
     }
-    stored.token_hash = Sha256::digest(derive_token(password, &stored)?).into();
-    Some(stored)
+    Some(with_token(stored.salt, &derive_token(password, &stored)?))
 }
 
-/// The login token, if the password is right.
+/// The stored form of the password from which `token` was derived, at the cost of new passwords.
+pub(super) fn with_token(salt: [u8; 16], token: &str) -> Password {
+    Password { salt, token_hash: Sha256::digest(token).into(), ..NO_MATCH }
+}
+
+/// The login token, if the password is right. That of a bcrypt hash is not valid until it is stored.
 pub(super) fn verify(password: &str, stored: &Password) -> Option<String> {
+    if let Some(hash) = &stored.bcrypt {
+        let is_right = bcrypt::verify(password, hash).unwrap_or(false);
+        return is_right.then(|| derive_token(password, &with_token(stored.salt, "")))?;
+    }
     let token = derive_token(password, stored)?;
     bool::from(Sha256::digest(&token).ct_eq(&stored.token_hash)).then_some(token)
 }

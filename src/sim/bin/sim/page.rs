@@ -201,7 +201,7 @@ fn claims() -> String {
     }
     for id in [
         "L1", "L2", "L3", "L4", "L5", "L6", "H1", "H2", "F1", "F2", "E1", "E2", "E3", "T1", "T2",
-        "U1",
+        "U1", "M1",
     ] {
         writeln!(out, "| {id} | {} |", crate::replay::claim(id)).expect("writes into memory");
     }

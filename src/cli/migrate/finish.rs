@@ -1,0 +1,189 @@
+//! `migrate --finish`: compares the copy with an etcd that stands still, and opens it for writes.
+
+use std::time::Duration;
+
+use quorate_core::kv::copy::{CopyState, CopyStep, Stage, leases_digest};
+use quorate_core::kv::users::Users;
+use quorate_etcd::messages::AlarmAction;
+
+use super::compare::{KeysHash, different};
+use super::{Halt, Migration, unreadable};
+use crate::cli::backup::etcd::Snapshot;
+use crate::cli::output::{Failed, exit, warn};
+
+/// Without `--freeze`, etcd's revision must stand still for this long before the comparison starts.
+const QUIET: Duration = Duration::from_secs(2);
+/// How long either side may be unreachable. etcd may be frozen meanwhile.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// A `migrate` that still runs may change the leases at the last moment.
+const ATTEMPTS: usize = 3;
+
+impl Migration<'_> {
+    pub(super) async fn finish(&self, freezes: bool) -> Result<(), Failed> {
+        match self.report().await?.1 {
+            Some(copy) if copy.stage == Stage::Done => return self.finished(copy).await,
+            Some(copy) if copy.stage == Stage::Changes => self.set_patience(PATIENCE),
+            Some(_) | None => {
+                let text = "the copy does not have all keys yet: run this command without --finish, \
+                            until it says that it is following etcd";
+                return Err(not_opened(Failed::new(exit::NO, "not_copied", text)));
+            }
+        }
+        let alarm = self.source.missing_alarm().await.map_err(not_opened)?;
+        let still =
+            if freezes || alarm.is_none() { None } else { Some(self.stands_still().await?) };
+        let snapshot = self.compared().await.map_err(not_opened)?;
+        let mut hash = KeysHash::new(self, &snapshot);
+        // What was written meanwhile should not lengthen the pause.
+        self.catch_up(&mut hash).await.map_err(not_opened)?;
+        let alarm = alarm.filter(|_| freezes);
+        let switched = async {
+            if let Some(alarm) = &alarm {
+                self.source.change(alarm, AlarmAction::Activate).await.map_err(not_opened)?;
+            }
+            self.switch(&mut hash, snapshot.file.access.users(), still).await
+        };
+        match (switched.await, alarm) {
+            (Ok(copy), _) => self.finished(copy).await,
+            (Err(failed), Some(alarm)) if failed.exit != exit::UNKNOWN => {
+                let thawed = self.source.change(&alarm, AlarmAction::Deactivate).await;
+                let end = thawed.map_or(
+                    "may still be frozen: run etcdctl alarm disarm",
+                    |()| "takes writes again",
+                );
+                Err(Failed { message: format!("{}, and etcd {end}", failed.message), ..failed })
+            }
+            (Err(failed), _) => Err(failed),
+        }
+    }
+
+    async fn stands_still(&self) -> Result<u64, Failed> {
+        let revision = self.source.revision().await.map_err(not_opened)?;
+        tokio::time::sleep(QUIET).await;
+        require_still(revision, self.source.revision().await.map_err(not_opened)?)
+            .map_err(not_opened)?;
+        Ok(revision)
+    }
+
+    /// A new snapshot, which the copy equals at its revision. Only a snapshot has the passwords.
+    async fn compared(&self) -> Result<Snapshot, Failed> {
+        let file = self.source.snapshot(self.common).await?;
+        let (snapshot, _) = Snapshot::of(self.common, file, 0).map_err(unreadable)?;
+        let (_, copy) = self.advance(Some(snapshot.scan.revision)).await?;
+        self.compare_keys(&snapshot).await?;
+        snapshot.check_users()?;
+        let leases = &snapshot.file.leases;
+        self.target.set_leases(copy.attempt, leases, &[].into()).await.map_err(Halt::failed)?;
+        self.leases.replace(leases.clone());
+        Ok(snapshot)
+    }
+
+    /// Brings the copy and the hash up to etcd's revision, and returns that.
+    async fn catch_up(&self, hash: &mut KeysHash<'_>) -> Result<u64, Failed> {
+        let revision = self.source.revision().await?;
+        self.advance(Some(revision)).await?;
+        hash.at(self, revision).await.map_err(Halt::failed)?;
+        Ok(revision)
+    }
+
+    /// Opens the copy. etcd must be frozen, or `still` at this revision.
+    async fn switch(
+        &self,
+        hash: &mut KeysHash<'_>,
+        users: &Users,
+        still: Option<u64>,
+    ) -> Result<CopyState, Failed> {
+        let mut refusal = String::new();
+        for _ in 0..ATTEMPTS {
+            let (attempt, revision) = self.verify(hash, users, still).await.map_err(not_opened)?;
+            let leases =
+                leases_digest(self.leases.borrow().iter().map(|(lease, ttl)| (*lease, *ttl)));
+            let step = CopyStep::Finish { revision, leases, users: users.clone() };
+            let sent = self.target.step(attempt, step).await;
+            // After a lost answer, the new users may have refused the retry.
+            match (self.report().await.map(|(_, copy)| copy), sent) {
+                (Ok(Some(copy)), _) if copy.stage == Stage::Done => return Ok(copy),
+                (_, Err(Halt::Refused(why))) => refusal = why,
+                (Err(failed), _) | (_, Err(Halt::Failed(failed))) => return Err(unknown(&failed)),
+                (Ok(_), _) => {}
+            }
+        }
+        Err(not_opened(Halt::Refused(refusal).failed()))
+    }
+
+    /// Checks that the copy equals etcd now. Returns the attempt and the revision.
+    async fn verify(
+        &self,
+        hash: &mut KeysHash<'_>,
+        users: &Users,
+        still: Option<u64>,
+    ) -> Result<(u64, u64), Failed> {
+        let revision = self.catch_up(hash).await?;
+        let (report, copy) = self.advance(Some(revision)).await?;
+        if copy.stage != Stage::Done {
+            self.follow_leases(copy.attempt).await.map_err(Halt::failed)?;
+        }
+        let known = (users.is_enabled, users.changes + 1);
+        if self.source.auth_status().await?.is_some_and(|now| (now.0, now.1.max(1)) != known) {
+            let text = "etcd's users or roles have changed during the comparison: try again";
+            return Err(Failed::new(exit::NO, "source_written", text));
+        }
+        require_still(still.unwrap_or(revision), self.source.revision().await?)?;
+        let wanted = hash.at(self, revision).await.map_err(Halt::failed)?;
+        if copy.stage != Stage::Done && (report.revision, report.keys_hash) != (revision, wanted) {
+            return Err(different("in the hash of all keys", revision));
+        }
+        Ok((copy.attempt, revision))
+    }
+
+    /// Says what to do next, and whether etcd was written after the switch.
+    async fn finished(&self, copy: CopyState) -> Result<(), Failed> {
+        let revision = copy.source_revision;
+        let shortest = self.leases.borrow().values().min().map(|ttl_ms| ttl_ms / 1_000);
+        let soon =
+            shortest.map_or(String::new(), |ttl| format!(" within {ttl} s, the shortest lease"));
+        let text = format!(
+            "Quorate equals etcd at revision {revision}, and is open for writes. Stop etcd, and point its \
+             clients here{soon}"
+        );
+        self.tell("finished", revision, &text)?;
+        self.source.remote.patience.set(Duration::ZERO);
+        match self.source.revision().await {
+            Ok(now) if now > revision => {
+                let text = format!(
+                    "etcd was written after the switch: its revisions {} to {now} are not here",
+                    revision + 1
+                );
+                return Err(Failed::new(exit::NO, "source_written", text));
+            }
+            Ok(_) => {}
+            Err(failed) => {
+                warn(self.common.json(), &format!("not checked again: {}", failed.message))
+            }
+        }
+        Ok(())
+    }
+}
+
+fn require_still(before: u64, now: u64) -> Result<(), Failed> {
+    if before == now {
+        return Ok(());
+    }
+    let text = format!(
+        "etcd is still written: its revision went from {before} to {now}. Stop its writers, or add \
+         --freeze, which also keeps its leases from expiring"
+    );
+    Err(Failed::new(exit::NO, "source_written", text))
+}
+
+fn not_opened(failed: Failed) -> Failed {
+    Failed { message: format!("{}. Quorate was not opened", failed.message), ..failed }
+}
+
+fn unknown(failed: &Failed) -> Failed {
+    let text = format!(
+        "{}. Quorate may be open or not, so let nobody write to etcd, and run this command again",
+        failed.message
+    );
+    Failed::new(exit::UNKNOWN, "unknown_outcome", text)
+}

@@ -1,0 +1,28 @@
+//! Reads and writes etcd's snapshots, as versions 3.4 to 3.7 have them.
+//!
+//! A snapshot is a bbolt file followed by its SHA-256. A member's `snap/db` is that file alone. These
+//! buckets matter (`etcd:server/storage/schema/`):
+//!
+//! | bucket | key | value |
+//! |---|---|---|
+//! | `key` | a revision, and `t` for a removal | a `KeyValue` |
+//! | `meta` | `scheduledCompactRev`, `finishedCompactRev` | a revision |
+//! | `lease` | the id | the id and the time to live |
+//! | `auth`, `authUsers`, `authRoles` | a setting or a name | see `users.rs` |
+//! | `quorate` | `own` | what a node adds for `quorate restore`; etcd ignores it |
+
+mod bolt;
+mod read;
+mod scan;
+mod stored;
+#[cfg(test)]
+mod tests;
+mod users;
+mod write;
+
+pub use bolt::{ReadAt, is_etcds};
+pub use read::{EtcdFile, ttl_ms};
+pub use scan::Scan;
+pub use stored::{Own, version_of};
+pub use users::keeps_logins;
+pub use write::snapshot;

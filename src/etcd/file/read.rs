@@ -1,0 +1,117 @@
+//! Opens one of etcd's files, and reads everything but its keys.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use quorate_core::kv::Access;
+use sha2::{Digest, Sha256};
+
+use super::bolt::{Bolt, ReadAt};
+use super::stored::{COMPACTIONS, Lease, OWN_TRANSACTION, Own, parse_revision};
+use super::users;
+use crate::lease::{MAX_TTL_SECONDS, MIN_TTL_SECONDS};
+
+const DIGEST_BYTES: u64 = 32;
+/// etcd recognizes a checksum by the bytes that follow the last whole block.
+const BLOCK_BYTES: u64 = 512;
+const READ_BYTES: usize = 1 << 20;
+
+/// A snapshot, or the `member/snap/db` of a stopped etcd.
+#[derive(Debug)]
+pub struct EtcdFile<R> {
+    pub(super) bolt: Bolt<R>,
+    /// Whether the file ends with its SHA-256. Without it, damage within a value goes unnoticed.
+    pub has_checksum: bool,
+    /// The revision of the last compaction; 0 for none.
+    pub compacted: u64,
+    /// Each lease's time to live, in milliseconds.
+    pub leases: BTreeMap<u64, u64>,
+    /// The users and roles, and a node's tokens.
+    pub access: Access,
+    /// What a node has added, if the file is its snapshot.
+    pub own: Option<Own>,
+}
+
+impl<R: ReadAt> EtcdFile<R> {
+    /// Verifies the checksum and opens the file. Calls `progress` with the bytes read so far.
+    ///
+    /// # Errors
+    /// If the file is damaged, cut short or cannot be read.
+    pub fn open(from: R, progress: impl FnMut(u64)) -> Result<Self, String> {
+        let bolt = Bolt::open(from)?;
+        let has_checksum = verify(&bolt.from, progress)?;
+        if !bolt.has("key") || !bolt.has("meta") {
+            return Err("it is a bbolt file, but not one of etcd 3".to_owned());
+        }
+        let own = bolt.get("quorate", "own")?.filter(|_| bolt.transaction() == OWN_TRANSACTION);
+        let own = own.map(|bytes| rmp_serde::from_slice::<Own>(&bytes)).transpose();
+        let own = own.map_err(|error| format!("Quorate's part of it is damaged: {error}"))?;
+        let (leases, access) = match &own {
+            Some(own) => (own.leases.iter().copied().collect(), own.access.clone()),
+            None => (leases(&bolt)?, Access::default().with_users(users::read(&bolt)?)),
+        };
+        Ok(Self { has_checksum, compacted: compacted(&bolt)?, leases, access, own, bolt })
+    }
+
+    /// The file itself.
+    pub fn source(&self) -> &R {
+        &self.bolt.from
+    }
+
+    /// The file's length.
+    pub fn size(&self) -> u64 {
+        self.bolt.from.size()
+    }
+
+    /// The version of the cluster, such as `3.6.0`, if the file has it.
+    pub fn cluster_version(&self) -> Option<String> {
+        let version = self.bolt.get("cluster", "clusterVersion").ok()??;
+        Some(version.get(..32).unwrap_or(&version).escape_ascii().to_string())
+    }
+}
+
+/// Returns whether the file has a checksum.
+fn verify(from: &impl ReadAt, mut progress: impl FnMut(u64)) -> Result<bool, String> {
+    let end = match from.size() % BLOCK_BYTES {
+        0 => return Ok(false),
+        DIGEST_BYTES => from.size() - DIGEST_BYTES,
+        _ => return Err("it is cut short, or bytes were added to it".to_owned()),
+    };
+    let mut digest = Sha256::new();
+    let mut buffer = vec![0; READ_BYTES];
+    for offset in (0..end).step_by(READ_BYTES) {
+        buffer.truncate(usize::try_from(end - offset).unwrap_or(READ_BYTES));
+        from.read_at(&mut buffer, offset)?;
+        digest.update(&buffer);
+        progress(offset);
+    }
+    let mut stored = [0; 32];
+    from.read_at(&mut stored, end)?;
+    if digest.finalize()[..] == stored { Ok(true) } else { Err("its checksum is wrong".to_owned()) }
+}
+
+/// A compaction that was only scheduled has begun to drop revisions, so it counts too.
+fn compacted(bolt: &Bolt<impl ReadAt>) -> Result<u64, String> {
+    COMPACTIONS.into_iter().try_fold(0, |newest, name| {
+        let Some(stored) = bolt.get("meta", name)? else { return Ok(newest) };
+        let (revision, _) = parse_revision(&stored).ok_or("its compacted revision is damaged")?;
+        Ok(revision.max(newest))
+    })
+}
+
+fn leases(bolt: &Bolt<impl ReadAt>) -> Result<BTreeMap<u64, u64>, String> {
+    let all = bolt.rows("lease").map(|row| {
+        let row = row?;
+        let is_whole = |lease: &Lease| lease.id != 0 && row.key[..] == lease.id.to_be_bytes();
+        let lease = Lease::decode(&row.value[..]).ok().filter(is_whole);
+        let Lease { id, ttl } = lease.ok_or("a lease is damaged")?;
+        Ok((id.cast_unsigned(), ttl_ms(ttl)))
+    });
+    all.collect()
+}
+
+/// The time to live that a lease of etcd gets here.
+#[must_use]
+pub fn ttl_ms(seconds: i64) -> u64 {
+    seconds.clamp(MIN_TTL_SECONDS, MAX_TTL_SECONDS).cast_unsigned() * 1_000
+}

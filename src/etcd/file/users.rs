@@ -1,0 +1,125 @@
+//! Users and roles as etcd stores them (`etcd:api/authpb/auth.proto`).
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_core::kv::users::{Keys, Password, Permission, Permissions, ROOT, User, Users};
+use sha2::{Digest, Sha256};
+
+use super::bolt::{Bolt, ReadAt, Row};
+use crate::messages::{self, PermissionType, UserAddOptions};
+
+const PERMISSIONS: [(Permission, PermissionType); 3] = [
+    (Permission::Read, PermissionType::Read),
+    (Permission::Write, PermissionType::Write),
+    (Permission::ReadWrite, PermissionType::ReadWrite),
+];
+
+/// Stands for a password that etcd cannot check. It matches none, and can be changed.
+const NO_MATCH: &str = "!";
+
+#[derive(Clone, PartialEq, Message)]
+struct StoredUser {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "2")]
+    password: String,
+    #[prost(string, repeated, tag = "3")]
+    roles: Vec<String>,
+    #[prost(message, optional, tag = "4")]
+    options: Option<UserAddOptions>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct StoredRole {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(message, repeated, tag = "2")]
+    permissions: Vec<messages::Permission>,
+}
+
+pub(super) fn read(bolt: &Bolt<impl ReadAt>) -> Result<Users, String> {
+    let revision = bolt.get("auth", "authRevision")?.and_then(|bytes| bytes[..].try_into().ok());
+    let mut users = Users {
+        is_enabled: bolt.get("auth", "authEnabled")?.is_some_and(|value| value[..] == [1]),
+        changes: revision
+            .map_or(0, |bytes| u64::from_be_bytes(bytes).saturating_sub(1) % (1 << 62)),
+        ..Users::default()
+    };
+    for (row, number) in bolt.rows("authUsers").zip(Users::FIRST_COPIED..) {
+        let StoredUser { name, password, roles, options } = decode(row?)?;
+        let has_password = !options.is_some_and(|options| options.no_password);
+        let password = has_password.then(|| of_bcrypt(&name, password));
+        users.users.insert(name, User { number, password, roles: roles.into_iter().collect() });
+    }
+    for row in bolt.rows("authRoles") {
+        let StoredRole { name, permissions } = decode(row?)?;
+        let permissions = permissions.into_iter().map(permission).collect::<Option<Permissions>>();
+        let unknown = || format!("the role {name:?} has a permission of an unknown kind");
+        let permissions = permissions.ok_or_else(unknown)?;
+        users.roles.insert(name, permissions);
+    }
+    Ok(users)
+}
+
+fn decode<T: Message + Default>(row: Row) -> Result<T, String> {
+    T::decode(&row.value[..]).map_err(|_| {
+        format!(
+            "the user or role \"{}\" is damaged, or its name is not UTF-8",
+            row.key.escape_ascii()
+        )
+    })
+}
+
+/// bcrypt's hash has a random salt, so the salt that is derived from it is as good as a random one.
+/// All nodes must derive the same.
+fn of_bcrypt(name: &str, hash: String) -> Password {
+    let digest: [u8; 32] = Sha256::new().chain_update(&hash).chain_update(name).finalize().into();
+    let salt = digest.first_chunk().copied().unwrap_or_default();
+    Password { memory_kib: 0, passes: 0, salt, token_hash: [0; 32], bcrypt: Some(hash) }
+}
+
+fn permission(stored: messages::Permission) -> Option<(Keys, Permission)> {
+    let (kind, _) = PERMISSIONS.into_iter().find(|(_, kind)| *kind as i32 == stored.perm_type)?;
+    Some((Keys { key: stored.key, range_end: stored.range_end }, kind))
+}
+
+/// Whether etcd will ask for logins. It cannot if nobody could log in as `root`.
+#[must_use]
+pub fn keeps_logins(users: &Users) -> bool {
+    let can_log_in = |root: &User| root.password.as_ref().is_none_or(|it| it.bcrypt.is_some());
+    users.is_enabled && users.users.get(ROOT).is_some_and(can_log_in)
+}
+
+pub(super) fn settings(users: &Users) -> Vec<(Bytes, Bytes)> {
+    vec![
+        ("authEnabled".into(), vec![u8::from(keeps_logins(users))].into()),
+        ("authRevision".into(), (users.changes + 1).to_be_bytes().to_vec().into()),
+    ]
+}
+
+pub(super) fn user_rows(users: &Users) -> Vec<(Bytes, Bytes)> {
+    let row = |(name, user): (&String, &User)| {
+        let hash = user.password.as_ref().map(|it| it.bcrypt.as_deref().unwrap_or(NO_MATCH));
+        let stored = StoredUser {
+            name: name.clone(),
+            password: hash.unwrap_or_default().to_owned(),
+            roles: user.roles.iter().cloned().collect(),
+            options: Some(UserAddOptions { no_password: hash.is_none() }),
+        };
+        (name.clone().into(), stored.encode_to_vec().into())
+    };
+    users.users.iter().map(row).collect()
+}
+
+pub(super) fn role_rows(users: &Users) -> Vec<(Bytes, Bytes)> {
+    let permission = |(keys, kind): (&Keys, &Permission)| {
+        let (_, kind) = PERMISSIONS.into_iter().find(|(own, _)| own == kind)?;
+        let Keys { key, range_end } = keys.clone();
+        Some(messages::Permission { perm_type: kind as i32, key, range_end })
+    };
+    let row = |(name, role): (&String, &Permissions)| {
+        let permissions = role.iter().filter_map(permission).collect();
+        (name.clone().into(), StoredRole { name: name.clone(), permissions }.encode_to_vec().into())
+    };
+    users.roles.iter().map(row).collect()
+}

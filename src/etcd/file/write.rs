@@ -1,0 +1,103 @@
+//! Writes a state as a snapshot that both etcd and `quorate restore` read.
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_core::kv::backup::Head;
+use quorate_core::kv::copy::Version;
+use quorate_core::kv::{Access, StateMachine, Value, Versions};
+use sha2::{Digest, Sha256};
+
+use super::bolt::{self, Rows};
+use super::stored::{COMPACTIONS, Lease, OWN_TRANSACTION, Own, entry_of, revision_key};
+use super::users;
+
+/// How much of the history a snapshot holds. Listing it takes as much memory at most.
+const HISTORY_BYTES: usize = 64 << 20;
+
+/// The size and the pieces of a snapshot of `state`, which `head` describes. This sorts all keys, so it
+/// takes long.
+///
+/// # Panics
+/// If the state [lacks keys](StateMachine::require_keys).
+pub fn snapshot(state: StateMachine, head: Head) -> (u64, impl Iterator<Item = Bytes> + Send) {
+    let access = Access::clone(state.access());
+    let keys_hash = state.keys_hash(0).expect("the state has all its keys");
+    let own = Own { head, access, leases: state.lease_times().collect(), keys_hash };
+    let versions = Versions::of(state, HISTORY_BYTES);
+    let meta = meta(versions.compacted());
+    let encoded = rmp_serde::to_vec_named(&own).expect("writes into memory cannot fail");
+    let small = |rows: Vec<(Bytes, Bytes)>| -> Box<dyn Rows> { Box::new(rows) };
+    let buckets = vec![
+        ("alarm", small(Vec::new())),
+        ("auth", small(users::settings(own.access.users()))),
+        ("authRoles", small(users::role_rows(own.access.users()))),
+        ("authUsers", small(users::user_rows(own.access.users()))),
+        ("cluster", small(Vec::new())),
+        ("key", Box::new(versions)),
+        ("lease", small(own.leases.iter().map(lease).collect())),
+        ("members", small(Vec::new())),
+        ("members_removed", small(Vec::new())),
+        ("meta", small(meta)),
+        ("quorate", small(vec![("own".into(), encoded.into())])),
+    ];
+    let (bytes, pieces) = bolt::write(buckets, OWN_TRANSACTION);
+    (bytes + Sha256::output_size() as u64, with_digest(pieces))
+}
+
+/// From 3.6 on, etcd takes a file with `confState` and `term` for one of 3.5, and upgrades it
+/// (`etcd:server/storage/schema/schema.go`). A restore replaces their values.
+fn meta(compacted: u64) -> Vec<(Bytes, Bytes)> {
+    let one = || Bytes::copy_from_slice(&1_u64.to_be_bytes());
+    let mut rows = vec![
+        ("confState".into(), r#"{"voters":[1],"auto_leave":false}"#.into()),
+        ("consistent_index".into(), one()),
+    ];
+    if compacted > 1 {
+        rows.extend(COMPACTIONS.map(|name| (name.into(), revision_key(compacted, 0, false))));
+    }
+    rows.push(("term".into(), one()));
+    rows
+}
+
+fn lease((lease, ttl_ms): &(u64, u64)) -> (Bytes, Bytes) {
+    let stored = Lease { id: lease.cast_signed(), ttl: ttl_ms.div_ceil(1_000).cast_signed() };
+    (lease.to_be_bytes().to_vec().into(), stored.encode_to_vec().into())
+}
+
+impl Rows for Versions {
+    fn count(&self) -> usize {
+        Versions::count(self)
+    }
+
+    fn key(&self, row: usize) -> Bytes {
+        let (revision, change) = self.revision(row);
+        revision_key(revision, change, self.get(row).1.is_none())
+    }
+
+    fn value_bytes(&self, row: usize) -> usize {
+        let (version, value) = self.get(row);
+        // Protobuf leaves an empty field out, and gives any other a tag and a length.
+        let field = match value.map_or(0, Value::len) {
+            0 => 0,
+            bytes => 1 + prost::length_delimiter_len(bytes) + bytes,
+        };
+        entry_of(version).encoded_len() + field
+    }
+
+    fn value(&self, row: usize) -> Bytes {
+        let (version, value) = self.get(row);
+        let value = value.map(Value::bytes).unwrap_or_default();
+        entry_of(Version { value, ..version }).encode_to_vec().into()
+    }
+}
+
+fn with_digest(mut pieces: impl Iterator<Item = Bytes>) -> impl Iterator<Item = Bytes> {
+    let mut digest = Some(Sha256::new());
+    std::iter::from_fn(move || {
+        let Some(piece) = pieces.next() else {
+            return Some(digest.take()?.finalize().to_vec().into());
+        };
+        digest.as_mut()?.update(&piece);
+        Some(piece)
+    })
+}

@@ -1,0 +1,49 @@
+//! The calls of `quorate migrate`; see [`quorate_core::kv::copy`].
+
+use quorate_core::gateway::is_out_of_space;
+use quorate_core::kv::WriteOp;
+use quorate_core::kv::copy::{CopyOp, Stage};
+use quorate_core::wire::client::{ErrorCode, Mode};
+use quorate_etcd::messages::{CopyReport, CopyRequest, Empty};
+use quorate_etcd::{Code, Error};
+
+use super::Call;
+
+pub(super) async fn step(call: &Call, request: CopyRequest) -> Result<Empty, Error> {
+    let op = rmp_serde::from_slice::<CopyOp>(&request.op).map_err(|error| {
+        Error::new(Code::InvalidArgument, format!("quorate: not a step of a copy: {error}"))
+    })?;
+    match call.execute(WriteOp::Copy(Box::new(op))).await {
+        Ok(_) => Ok(Empty {}),
+        Err(failure) if failure.code == ErrorCode::BadRequest => {
+            Err(Error::new(Code::Aborted, failure.message))
+        }
+        Err(failure) if is_out_of_space(&failure) => {
+            Err(Error::new(Code::FailedPrecondition, failure.message))
+        }
+        Err(failure) => Err(call.error(failure)),
+    }
+}
+
+/// Needs no token, because the users that a copy brings lock out the command that sent them.
+pub(super) async fn report(call: &Call, _: Empty) -> Result<CopyReport, Error> {
+    let gateway = call.gateway();
+    gateway.catch_up().await?;
+    let state = gateway.state().await?;
+    let summary = state.summary();
+    let is_copying = state.copy().is_some_and(|copy| copy.stage == Stage::Changes);
+    let users = state.access().users();
+    Ok(CopyReport {
+        copy: rmp_serde::to_vec(&state.copy()).expect("writes into memory cannot fail").into(),
+        cluster: gateway.view.cluster().to_owned(),
+        cluster_id: call.header(summary.revision).cluster_id,
+        revision: summary.revision,
+        keys_hash: if is_copying { state.keys_hash(0)? } else { 0 },
+        key_bytes: gateway.limits.key_bytes,
+        value_bytes: gateway.limits.value_bytes,
+        request_bytes: gateway.limits.request_bytes,
+        quota_bytes: gateway.figures().quota_bytes,
+        is_open: state.access().mode() != Mode::Require,
+        is_empty: summary.keys + summary.leases + users.changes == 0,
+    })
+}

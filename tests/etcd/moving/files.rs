@@ -1,0 +1,151 @@
+//! etcd's files come in, and a node's snapshots go back.
+
+use bytes::Bytes;
+use quorate_core::raft::Random;
+use quorate_etcd::file::EtcdFile;
+use quorate_harness::{Setup, run_with_input, wait_until};
+use serde_json::json;
+
+use super::etcd::Etcd;
+use super::{add_users, assert_same, contents, everything, fill, log_in, put, restored, revision};
+use crate::{Gateway, b64, quorate, start};
+
+#[test]
+#[ignore = "needs etcd and etcdctl"]
+fn a_snapshot_goes_there_and_back_with_its_revisions_leases_and_users() {
+    let etcd = Etcd::start(1);
+    let compacted = fill(&etcd.gateway());
+    add_users(&etcd.gateway());
+    let original = contents(&log_in(&etcd.gateway(), "root"), compacted);
+    let file = etcd.snapshot(&["--user", "root:root's word"]);
+    let (mut cluster, node) = restored(3, &[file.to_str().unwrap(), "--planned-move"]);
+
+    assert_eq!(node.post("/kv/range", &everything(0)).0, 400);
+    let wrong = json!({"name": "root", "password": "ann's word"});
+    assert_eq!(node.post("/auth/authenticate", &wrong).0, 400);
+    let root = log_in(&node, "root");
+    assert_same(&original, &contents(&root, compacted));
+    assert!(root.post("/kv/range", &everything(compacted - 1)).1.to_string().contains("compacted"));
+    cluster.restart_all();
+    node.wait_until_healthy();
+    assert_same(&original, &contents(&log_in(&node, "root"), compacted));
+
+    let login = json!({"name": "root", "password": "root's word"});
+    let token = cluster.dir.path().join("root.token");
+    std::fs::write(&token, node.ok("/auth/authenticate", &login)["token"].as_str().unwrap())
+        .unwrap();
+    let back = cluster.dir.path().join("back.db");
+    let [back_name, token] = [&back, &token].map(|path| path.to_str().unwrap());
+    let saved =
+        cluster.quorate(&["backup", "save", "--format=etcd", back_name, "--token-file", token]);
+    assert!(
+        saved.err.contains("passwords of [\"root\"]") && saved.err.contains("open to everybody")
+    );
+    let again = Etcd::restored(&back);
+    assert_same(&original, &contents(&again.gateway(), compacted));
+    again.gateway().ok("/auth/user/changepw", &login);
+    again.gateway().ok("/auth/enable", &json!({}));
+    for store in [node, again.gateway()] {
+        let ann = log_in(&store, "ann");
+        assert_eq!(put(&ann, "k/new", "", 0), original["revision"].as_u64().unwrap() + 1);
+        assert_eq!(ann.post("/kv/put", &json!({"key": b64("other")})).0, 403);
+    }
+
+    // The part that the node has added is still in etcd's file, but out of date.
+    let later = again.snapshot(&["--user", "root:root's word"]);
+    let (_cluster, node) = restored(1, &[later.to_str().unwrap(), "--planned-move"]);
+    assert_eq!(revision(&log_in(&node, "root")), original["revision"].as_u64().unwrap() + 1);
+}
+
+#[test]
+#[ignore = "needs etcd and etcdctl"]
+fn a_restore_of_etcds_file_needs_a_choice_and_room_before_it_writes() {
+    let mut etcd = Etcd::start(1);
+    fill(&etcd.gateway());
+    let last = revision(&etcd.gateway());
+    let file = etcd.snapshot(&[]);
+    let name = file.to_str().unwrap();
+    let db = etcd.data_dir(0).join("member/snap/db");
+    let whole = std::fs::read(&file).unwrap();
+    let refusal = |more: &str, args: &[&str], input: &[u8]| {
+        let cluster = Setup::new(quorate(), 1).more(more).prepare();
+        let finished = run_with_input(cluster.command(&[&["restore"], args].concat()), input);
+        assert!(finished.code != Some(0) && !cluster.data_dir(1).exists(), "{args:?}");
+        finished.err
+    };
+    assert!(refusal("", &[name], b"").contains("add --planned-move"));
+    assert!(
+        refusal("", &[db.to_str().unwrap(), "--planned-move"], b"").contains("an etcd that runs")
+    );
+    for (section, setting) in [("limits", "value_bytes"), ("storage", "quota_bytes")] {
+        let bytes = if section == "limits" { 900_000 } else { 1_000_000 };
+        let text =
+            refusal(&format!("[{section}]\n{setting} = {bytes}\n"), &[name, "--after-loss"], b"");
+        assert!(text.contains(&format!("raise {section}.{setting}")), "{text}");
+    }
+    assert!(refusal("", &["-", "--after-loss"], &whole[..whole.len() / 2]).contains("cut short"));
+    let mut changed = whole.clone();
+    changed[whole.len() / 2] ^= 1;
+    assert!(refusal("", &["-", "--after-loss"], &changed).contains("checksum is wrong"));
+
+    let (cluster, node) = restored(1, &[name, "--after-loss"]);
+    assert!(revision(&node) > 1 << 50);
+    let shown = cluster.quorate(&["backup", "verify", name]).success();
+    assert!(shown.contains(&format!("revision {last}")) && shown.contains("whole"), "{shown}");
+    etcd.kill(0);
+    assert_eq!(revision(&restored(1, &[db.to_str().unwrap(), "--planned-move"]).1), last);
+}
+
+#[test]
+#[ignore = "needs etcd and etcdctl"]
+fn no_damage_to_a_file_of_etcd_makes_the_reader_panic_or_loop() {
+    let etcd = Etcd::start(1);
+    fill(&etcd.gateway());
+    add_users(&etcd.gateway());
+    let mut whole = std::fs::read(etcd.snapshot(&["--user", "root:root's word"])).unwrap();
+    whole.truncate(whole.len() - 32);
+    let read = |bytes: Vec<u8>| {
+        let file = EtcdFile::open(Bytes::from(bytes), |_| ())?;
+        file.outline(&file.scan(u64::MAX, 1 << 20, |_| ())?, |_| ()).map(drop)
+    };
+    read(whole.clone()).unwrap();
+    let pages = whole.chunks(4_096).enumerate().filter(|(page, it)| it[..8] == page.to_le_bytes());
+    let pages: Vec<usize> = pages.map(|(page, _)| page * 4_096).collect();
+    let mut random = Random::new(52);
+    let mut below = |bound: usize| usize::try_from(random.below(bound as u64)).unwrap();
+    let refused = (0..1_000).filter(|_| {
+        let mut bytes = whole.clone();
+        for _ in 0..3 {
+            let within = [32, 256, 4_096][below(3)];
+            bytes[pages[below(pages.len())] + below(within)] = [0, 1, 2, 0x7f, 0xff][below(5)];
+        }
+        read(bytes).is_err()
+    });
+    assert!(refused.count() > 100);
+}
+
+#[test]
+fn a_snapshot_in_etcds_format_keeps_what_only_quorate_has() {
+    let cluster = start(1, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    let compacted = fill(&node);
+    cluster.quorate(&["put", "brief", "x", "--ttl", "500500ms"]).success();
+    let original = contents(&node, compacted);
+    let admin = cluster.quorate(&["auth", "init"]).trimmed().success();
+    let token = cluster.dir.path().join("admin.token");
+    std::fs::write(&token, &admin).unwrap();
+    let file = cluster.dir.path().join("snapshot.db");
+    let [file, token] = [&file, &token].map(|path| path.to_str().unwrap());
+    let saved = cluster.quorate(&["backup", "save", "--format=etcd", file, "--token-file", token]);
+    assert!(
+        saved.code == Some(0) && saved.err.contains("no place for the tokens"),
+        "{}",
+        saved.err
+    );
+
+    let (_moved, node) = restored(1, &[file, "--planned-move"]);
+    assert_ne!(node.post("/kv/range", &everything(0)).0, 200);
+    assert_same(&original, &contents(&node.with("Authorization", &admin), compacted));
+    let (_after_a_loss, node) = restored(1, &[file, "--without-tokens"]);
+    wait_until("a raised revision", || revision(&node) > 1 << 50);
+}

@@ -1,0 +1,186 @@
+//! `quorate migrate`. A second cluster of Quorate stands in for etcd where it can.
+
+use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use quorate_harness::{Cluster, Finished, Running, wait_until};
+use serde_json::json;
+
+use super::etcd::Etcd;
+use super::{add_users, assert_same, contents, fill, log_in, put, revision};
+use crate::{Gateway, b64, start};
+
+fn follow(cluster: &Cluster, from: &str, more: &[&str]) -> Running {
+    let mut command = cluster.command(&[&["migrate", "--from", from], more].concat());
+    Running::start(command.stdout(Stdio::null()))
+}
+
+fn finish(cluster: &Cluster, from: &str, more: &[&str]) -> Finished {
+    cluster.quorate(&[&["migrate", "--finish", "--from", from], more].concat())
+}
+
+fn wait_for_revision(node: &Gateway, wanted: u64) {
+    wait_until("a copy that has caught up", || {
+        let answer = node.send("POST", "/v3/kv/range", &json!({"key": b64("none")}).to_string());
+        answer.is_ok_and(|(_, found)| super::number(&found["header"]["revision"]) >= wanted)
+    });
+}
+
+/// Puts keys at any member until `is_done`, and ignores failures.
+fn write_until(is_done: &AtomicBool, addresses: &[String]) {
+    let members = addresses.iter().map(|address| Gateway::at(address)).cycle().enumerate();
+    for (count, member) in members.take(20_000).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+        let request =
+            json!({"key": b64(format!("w/{}", count % 50)), "value": b64(count.to_string())});
+        drop(member.send("POST", "/v3/kv/put", &request.to_string()));
+        std::thread::sleep(std::time::Duration::from_millis(5));
+    }
+}
+
+#[test]
+fn a_copy_refuses_writes_and_opens_only_once_its_source_stands_still() {
+    let source = start(1, "");
+    let from = source.endpoint(1);
+    let original = Gateway::at(from);
+    let compacted = fill(&original);
+    let cluster = start(3, "");
+    let node = Gateway::at(cluster.endpoint(2));
+    assert!(finish(&cluster, from, &[]).err.contains("does not have all keys yet"));
+    let mut following = follow(&cluster, from, &[]);
+    wait_for_revision(&node, put(&original, "later", "1", 8));
+
+    let refusal = "takes no other writes until `quorate migrate --finish`";
+    assert!(node.post("/kv/put", &json!({"key": b64("a")})).1.to_string().contains(refusal));
+    assert!(node.post("/lease/grant", &json!({"TTL": 9})).1.to_string().contains(refusal));
+    assert!(node.send("PUT", "/v1/kv/a", "1").is_ok_and(|(status, _)| status >= 300));
+    assert!(cluster.quorate(&["put", "a", "1"]).err.contains(refusal));
+    assert!(cluster.quorate(&["status"]).text().contains("Copying etcd: 0 revisions behind"));
+
+    let is_done = AtomicBool::new(false);
+    let refused = std::thread::scope(|scope| {
+        scope.spawn(|| write_until(&is_done, &[from.to_owned()]));
+        let refused = finish(&cluster, from, &[]);
+        is_done.store(true, Ordering::Relaxed);
+        refused
+    });
+    assert!(refused.code == Some(1) && refused.err.contains("still written"), "{}", refused.err);
+    assert!(cluster.quorate(&["put", "a", "1"]).err.contains(refusal));
+
+    finish(&cluster, from, &[]).success();
+    assert!(following.wait().unwrap().success());
+    assert_same(&contents(&original, compacted), &contents(&node, compacted));
+    assert_eq!(put(&node, "a", "1", 7), revision(&original) + 1);
+    put(&original, "too late", "1", 0);
+    assert!(finish(&cluster, from, &[]).err.contains("written after the switch"));
+}
+
+#[test]
+fn a_copy_needs_an_empty_cluster_that_has_room() {
+    let source = start(1, "");
+    let from = source.endpoint(1);
+    fill(&Gateway::at(from));
+    assert!(source.quorate(&["migrate", "--from", from]).err.contains("this cluster itself"));
+    let cluster = start(1, "[limits]\nvalue_bytes = 900_000\n");
+    let refusal = || cluster.quorate(&["migrate", "--from", from]).err;
+    assert!(refusal().contains("raise limits.value_bytes"));
+    cluster.quorate(&["put", "a", "1"]).success();
+    assert!(refusal().contains("must be empty"));
+}
+
+#[test]
+fn a_copy_that_differs_from_its_source_is_not_opened() {
+    let mut source = start(1, "");
+    let from = source.endpoint(1).to_owned();
+    let original = Gateway::at(&from);
+    let cluster = start(1, "");
+    let following = follow(&cluster, &from, &[]);
+    wait_for_revision(&Gateway::at(cluster.endpoint(1)), put(&original, "account", "1", 0));
+    drop(following);
+    source.kill(1);
+    source.wipe(1);
+    source.start_node(1);
+    original.wait_until_healthy();
+    put(&original, "account", "2", 0);
+    let refused = finish(&cluster, &from, &[]).err;
+    assert!(
+        refused.contains("in the key \"account\"") && refused.contains("not opened"),
+        "{refused}"
+    );
+    assert_ne!(cluster.quorate(&["put", "a", "1"]).code, Some(0));
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn a_move_outlives_kills_failovers_and_a_compaction_and_keeps_a_lock() {
+    let mut etcd = Etcd::start(3);
+    let from = etcd.addresses.join(",");
+    fill(&etcd.gateway());
+    let lock = json!({"name": b64("mutex"), "lease": 8});
+    let held = etcd.gateway().ok("/lock/lock", &lock)["key"].take();
+    let mut cluster = start(3, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    let following = follow(&cluster, &from, &[]);
+    wait_for_revision(&node, revision(&etcd.gateway()));
+    drop(following);
+    put(&etcd.gateway(), "missed", "1", 0);
+    let compacted = put(&etcd.gateway(), "missed", "2", 0);
+    etcd.gateway().ok("/kv/compaction", &json!({"revision": compacted, "physical": true}));
+
+    let is_done = AtomicBool::new(false);
+    let addresses = etcd.addresses.clone();
+    let leader = cluster.leader().await;
+    std::thread::scope(|scope| {
+        scope.spawn(|| write_until(&is_done, &addresses));
+        let _following = follow(&cluster, &from, &[]);
+        wait_for_revision(&node, compacted + 20);
+        for member in [etcd.leader(), 0] {
+            let at = revision(&etcd.gateway());
+            etcd.kill(member);
+            cluster.kill(leader);
+            wait_for_revision(&Gateway::at(cluster.endpoint(leader % 3 + 1)), at + 20);
+            etcd.start_member(member);
+            cluster.start_node(leader);
+            Gateway::at(&addresses[member]).wait_until_healthy();
+        }
+        let finished = finish(&cluster, &from, &["--freeze"]);
+        is_done.store(true, Ordering::Relaxed);
+        finished.success();
+    });
+    assert!(
+        etcd.gateway().post("/kv/put", &json!({"key": b64("a")})).1.to_string().contains("corrupt")
+    );
+    node.wait_until_healthy();
+    assert_same(&contents(&etcd.gateway(), compacted), &contents(&node, compacted));
+    assert_eq!(node.ok("/lock/lock", &lock)["key"], held);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_move_brings_the_users_and_removals_that_exceed_a_request() {
+    let etcd = Etcd::start(1);
+    let from = &etcd.addresses[0];
+    add_users(&etcd.gateway());
+    let root = log_in(&etcd.gateway(), "root");
+    let cluster = start(1, "[limits]\nvalue_bytes = 10_000\nrequest_bytes = 100_000\n");
+    let node = Gateway::at(cluster.endpoint(1));
+    let refused = cluster.quorate(&["migrate", "--from", from]);
+    assert!(refused.code == Some(77) && refused.err.contains("--from-user"), "{}", refused.err);
+    let password = cluster.dir.path().join("password");
+    std::fs::write(&password, "\u{feff}root's word\r\n").unwrap();
+    let login = ["--from-user", "root", "--from-password-file", password.to_str().unwrap()];
+    let _following = follow(&cluster, from, &login);
+    wait_for_revision(&node, put(&root, "first", "", 0));
+
+    root.ok("/lease/grant", &json!({"ID": 7, "TTL": 600}));
+    for batch in 0..30 {
+        let key = |at| b64(format!("k/{batch:02}/{at:0100}"));
+        let puts = (0..100).map(|at| json!({"request_put": {"key": key(at), "lease": at % 2 * 7}}));
+        root.ok("/kv/txn", &json!({"success": puts.collect::<Vec<_>>()}));
+    }
+    root.ok("/lease/revoke", &json!({"ID": 7}));
+    root.ok("/kv/deleterange", &json!({"key": b64("k/"), "range_end": b64("k0")}));
+    finish(&cluster, from, &login).success();
+    assert_ne!(node.post("/kv/range", &json!({"key": b64("first")})).0, 200);
+    assert_same(&contents(&root, 2), &contents(&log_in(&node, "root"), 2));
+    put(&log_in(&node, "ann"), "k/new", "", 0);
+}
