@@ -2,10 +2,12 @@
 
 import itertools
 import threading
+import time
 from http import HTTPStatus
 from typing import NamedTuple
 
 from api import Api, RequestError
+from machine import Machine
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 # Enough that each node has requests in progress when it is stopped.
@@ -68,6 +70,7 @@ class Writer(threading.Thread):
         self.acknowledged: list[Change] = []
         self.failures: list[str] = []
         self.rounds = 0
+        self.times: list[float] = []
         self._servers = [server.keep_alive() for server in servers]
         self._finished = finished
 
@@ -85,41 +88,55 @@ class Writer(threading.Thread):
         first, second = self._servers
         path = f"{CONFIG_MAPS}/{name}"
         first.call("POST", CONFIG_MAPS, {"metadata": {"name": name}})
-        self.acknowledged.append(Change("ADDED", name))
+        self._record(Change("ADDED", name))
         second.call("PATCH", path, {"data": {"state": "changed"}})
-        self.acknowledged.append(Change("MODIFIED", name))
+        self._record(Change("MODIFIED", name))
         first.call("GET", path)
         second.call("DELETE", path)
-        self.acknowledged.append(Change("DELETED", name))
+        self._record(Change("DELETED", name))
+
+    def _record(self, change: Change) -> None:
+        self.acknowledged.append(change)
+        self.times.append(time.monotonic())
 
 
 class Clients:
-    """One watcher for each API server, and writers that use both servers."""
+    """Writers that use both API servers, and watchers."""
 
-    def __init__(self, servers: list[Api]) -> None:
+    def __init__(self, servers: list[Api], writers: int = WRITERS) -> None:
         self._api = servers[0]
         self._stop_writing = threading.Event()
         self._stop_watching = threading.Event()
-        version = int(self._api.call("GET", CONFIG_MAPS)["metadata"]["resourceVersion"])
-        self.watchers = [Watcher(server, version, self._stop_watching) for server in servers]
+        self._version = int(self._api.call("GET", CONFIG_MAPS)["metadata"]["resourceVersion"])
+        self.watchers: list[Watcher] = []
         self.writers = [
             Writer(f"w{number}", servers[::-1] if number % 2 else servers, self._stop_writing)
-            for number in range(WRITERS)
+            for number in range(writers)
         ]
-        self._all: list[Watcher | Writer] = [*self.watchers, *self.writers]
+
+    def watch(self, server: Api) -> None:
+        """Starts a watcher. However late that is, it asks for all events since the first write."""
+        self.watchers.append(Watcher(server, self._version, self._stop_watching))
+        self.watchers[-1].start()
 
     def start(self) -> None:
-        """Starts all clients."""
-        for client in self._all:
-            client.start()
+        """Starts the writers."""
+        for writer in self.writers:
+            writer.start()
 
     def failures(self) -> list[str]:
         """Returns the requests and watches that have failed so far."""
-        return [failure for client in self._all for failure in client.failures]
+        clients: list[Watcher | Writer] = [*self.watchers, *self.writers]
+        return [failure for client in clients for failure in client.failures]
 
     def acknowledged(self) -> list[Change]:
         """Returns the writes that have succeeded so far."""
         return [change for writer in self.writers for change in writer.acknowledged]
+
+    def longest_pause(self) -> float:
+        """Returns the most seconds that have passed between two acknowledged writes."""
+        times = sorted(moment for writer in self.writers for moment in writer.times)
+        return max(later - earlier for earlier, later in itertools.pairwise(times))
 
     def finish(self) -> None:
         """Stops the writers, and makes the last change."""
@@ -132,3 +149,9 @@ class Clients:
         """Lets each client end after its current request."""
         self._stop_writing.set()
         self._stop_watching.set()
+
+
+def wait_for_writes(machine: Machine, clients: Clients) -> None:
+    """Waits until each writer has finished its current round, and succeeded in several more."""
+    goals = [(writer, writer.rounds + 5) for writer in clients.writers]
+    machine.wait_for("writes", lambda: all(writer.rounds >= goal for writer, goal in goals))

@@ -6,6 +6,7 @@ import ssl
 from pathlib import Path
 
 from api import Api
+from etcd import Etcd
 from machine import Machine, find_kubernetes, flags
 from store import Store
 
@@ -18,9 +19,8 @@ LEADER_ELECTION = flags(leader_elect_lease_duration="150s", leader_elect_renew_d
 class ControlPlane:
     """Kubernetes' servers. All clients share one administrator's token."""
 
-    def __init__(self, machine: Machine, store: Store, certificates: Path) -> None:
+    def __init__(self, machine: Machine, certificates: Path) -> None:
         self._machine = machine
-        self._store = store
         self._certificates = certificates
         self._token = secrets.token_hex(16)
         (machine.directory / "tokens.csv").write_text(f"{self._token},admin,1,system:masters\n")
@@ -28,12 +28,12 @@ class ControlPlane:
         headers = {"Authorization": f"Bearer {self._token}"}
         self.servers = [Api(name, next(machine.ports), tls, headers) for name in ("api1", "api2")]
 
-    def start(self) -> None:
+    def start(self, store: Store | Etcd) -> None:
         """Starts all four programs, and waits for the API servers."""
         first, second = self.servers
-        self._start_api_server(first, watch_cache=True)
-        # Without the cache, each list and watch of a client goes to Quorate.
-        self._start_api_server(second, watch_cache=False)
+        for server in self.servers:
+            self._start_api_server(server, store)
+            self._wait_until_ready(server)
         manager_flags = flags(
             root_ca_file=self._certificates / "ca.crt",
             service_account_private_key_file=self._certificates / "sa.key",
@@ -44,13 +44,25 @@ class ControlPlane:
         self._start_controller("kube-controller-manager", first, manager_flags)
         self._start_controller("kube-scheduler", second, [])
 
-    def _start_api_server(self, server: Api, *, watch_cache: bool) -> None:
+    def kill_api_servers(self) -> None:
+        """Ends the API servers at once. They have no state, and SIGTERM waits for open watches."""
+        for server in self.servers:
+            self._machine.kill(server.name)
+
+    def start_api_servers(self, store: Store | Etcd) -> None:
+        """Starts the API servers on a store that has the cluster's data, and waits for them."""
+        for server in self.servers:
+            self._start_api_server(server, store)
+        for server in self.servers:
+            self._wait_until_ready(server)
+
+    def _start_api_server(self, server: Api, store: Store | Etcd) -> None:
         # These are the only flags that concern Quorate.
         store_flags = flags(
-            etcd_servers=",".join(self._store.urls()),
-            etcd_cafile=self._store.ca,
-            etcd_certfile=self._store.client_cert,
-            etcd_keyfile=self._store.client_key,
+            etcd_servers=",".join(store.urls()),
+            etcd_cafile=store.ca,
+            etcd_certfile=store.client_cert,
+            etcd_keyfile=store.client_key,
         )
         other_flags = flags(
             bind_address="127.0.0.1",
@@ -66,10 +78,13 @@ class ControlPlane:
             service_account_issuer="https://kubernetes.default.svc",
             service_account_key_file=self._certificates / "sa.pub",
             service_account_signing_key_file=self._certificates / "sa.key",
-            watch_cache=watch_cache,
+            # Without the cache, each list and watch of a client goes to the store.
+            watch_cache=server is self.servers[0],
         )
         command = [find_kubernetes("kube-apiserver"), *store_flags, *other_flags]
         self._machine.start(server.name, command)
+
+    def _wait_until_ready(self, server: Api) -> None:
         self._machine.wait_for(f"{server.name} to be ready", lambda: server.answers("/readyz"))
 
     def _start_controller(self, program: str, server: Api, own_flags: list[str]) -> None:

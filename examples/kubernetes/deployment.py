@@ -34,6 +34,15 @@ class Deployment:
         """Starts a rolling update."""
         self._api.call("PATCH", f"{DEPLOYMENTS}/web", {"spec": {"template": template(version)}})
 
+    def scale(self, replicas: int) -> None:
+        """Changes the number of pods."""
+        self._api.call("PATCH", f"{DEPLOYMENTS}/web", {"spec": {"replicas": replicas}})
+
+    def pods(self) -> set[tuple[str, str]]:
+        """Returns the UID and the resource version of each pod."""
+        pods = self._api.call("GET", PODS)["items"]
+        return {(pod["metadata"]["uid"], pod["metadata"]["resourceVersion"]) for pod in pods}
+
     def advance(self) -> bool:
         """Reports scheduled pods as running. Returns whether the rollout is complete."""
         # A pod may be deleted between the list and the patch. The next call lists them again.
@@ -63,4 +72,4 @@ def is_complete(deployment: Json) -> bool:
     status = deployment["status"]
     counts = [status.get(name) for name in ("replicas", "updatedReplicas", "availableReplicas")]
     is_current = status.get("observedGeneration") == deployment["metadata"]["generation"]
-    return is_current and all(count == REPLICAS for count in counts)
+    return is_current and all(count == deployment["spec"]["replicas"] for count in counts)

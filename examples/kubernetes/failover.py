@@ -1,32 +1,17 @@
 #!/usr/bin/env python3
 """Runs Kubernetes on Quorate, restarts every node, kills the leader, and checks every event."""
 
-import argparse
-import shutil
-import signal
 import sys
-import tempfile
-import time
 from contextlib import ExitStack
-from pathlib import Path
 
 from checks import check_events, check_no_failure
-from clients import Clients
-from control_plane import PROGRAMS, ControlPlane
+from clients import Clients, wait_for_writes
+from control_plane import ControlPlane
 from deployment import NODES, REPLICAS, Deployment
 from kubeadm import Kubeadm
-from machine import ExampleError, Machine, NotInstalledError, find_kubernetes
+from machine import Machine
+from runner import main, say
 from store import Store
-
-STARTED = time.monotonic()
-STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-# The exit code by which Automake and Meson know a skipped test.
-SKIPPED = 77
-
-
-def say(text: str) -> None:
-    """Prints a line of the timeline."""
-    print(f"{time.monotonic() - STARTED:5.1f} s  {text}", flush=True)
 
 
 def start(machine: Machine, store: Store) -> ControlPlane:
@@ -37,16 +22,10 @@ def start(machine: Machine, store: Store) -> ControlPlane:
     kubeadm.check_external_etcd()
     say(f"the preflight of kubeadm {kubeadm.version} accepts Quorate as an external etcd")
     kubeadm.create_certificates()
-    control_plane = ControlPlane(machine, store, kubeadm.certificates)
-    control_plane.start()
+    control_plane = ControlPlane(machine, kubeadm.certificates)
+    control_plane.start(store)
     say("two API servers are ready; the controller manager and the scheduler start")
     return control_plane
-
-
-def wait_for_writes(machine: Machine, clients: Clients) -> None:
-    """Waits until each writer has finished its current round, and succeeded in several more."""
-    goals = [(writer, writer.rounds + 5) for writer in clients.writers]
-    machine.wait_for("writes", lambda: all(writer.rounds >= goal for writer, goal in goals))
 
 
 def restart_each_node(machine: Machine, store: Store, clients: Clients) -> None:
@@ -87,6 +66,8 @@ def run_steps(machine: Machine, cleanup: ExitStack) -> None:
 
     clients = Clients(servers)
     cleanup.callback(clients.abandon)
+    for server in servers:
+        clients.watch(server)
     clients.start()
     wait_for_writes(machine, clients)
     check_no_failure(clients, "before any node was stopped")
@@ -106,49 +87,7 @@ def run_steps(machine: Machine, cleanup: ExitStack) -> None:
     say(f"a rolling update replaced all {REPLICAS} pods")
 
 
-def run(directory: Path) -> None:
-    """Runs the example, and stops every process however it ends."""
-    for program in ("kubeadm", *PROGRAMS):
-        find_kubernetes(program)
-    machine = Machine(directory)
-    with ExitStack() as cleanup:
-        cleanup.callback(machine.kill_all)
-        try:
-            run_steps(machine, cleanup)
-        finally:
-            # A second Ctrl-C must not interrupt the cleanup.
-            for number in STOP_SIGNALS:
-                signal.signal(number, signal.SIG_IGN)
-
-
-def main() -> int:
-    """Returns the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--keep", action="store_true", help="keep the configurations and logs")
-    keep = parser.parse_args().keep
-    for number in STOP_SIGNALS:
-        signal.signal(number, signal.default_int_handler)
-    directory = Path(tempfile.mkdtemp(prefix="quorate-kubernetes-"))
-    try:
-        run(directory)
-        say("OK: no request failed at a planned stop, and no event was missed")
-        return 0
-    except NotInstalledError as error:
-        print(f"skipped: {error}; see examples/kubernetes/README.md", file=sys.stderr)
-        return SKIPPED
-    except KeyboardInterrupt:
-        say("interrupted; all servers are stopped")
-        return 130
-    except (ExampleError, OSError) as error:
-        print(f"failed: {error}", file=sys.stderr)
-        keep = keep or any(directory.glob("*.log"))
-        return 1
-    finally:
-        if keep:
-            print(f"the configurations and logs are in {directory}", file=sys.stderr)
-        else:
-            shutil.rmtree(directory)
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(
+        main(__doc__, run_steps, "no request failed at a planned stop, and no event was missed")
+    )

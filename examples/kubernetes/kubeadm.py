@@ -2,16 +2,27 @@
 
 import json
 
+from api import Json
 from machine import ExampleError, Machine, find_kubernetes
 from store import Store
 
 API_VERSION = "kubeadm.k8s.io/v1beta4"
 
 
-class Kubeadm:
-    """kubeadm, with Quorate as its external etcd."""
+def external_etcd(store: Store) -> Json:
+    """Returns how kubeadm reaches Quorate."""
+    return {
+        "endpoints": store.urls(),
+        "caFile": str(store.ca),
+        "certFile": str(store.client_cert),
+        "keyFile": str(store.client_key),
+    }
 
-    def __init__(self, machine: Machine, store: Store) -> None:
+
+class Kubeadm:
+    """kubeadm, with Quorate as its external etcd. Without a store, it makes etcd's certificates."""
+
+    def __init__(self, machine: Machine, store: Store | None) -> None:
         self._machine = machine
         self._program = find_kubernetes("kubeadm")
         self.version = machine.run(self._program, "version", "--output=short").strip()
@@ -20,14 +31,7 @@ class Kubeadm:
             "apiVersion": API_VERSION,
             "kind": "ClusterConfiguration",
             # This is the only part that concerns Quorate.
-            "etcd": {
-                "external": {
-                    "endpoints": store.urls(),
-                    "caFile": str(store.ca),
-                    "certFile": str(store.client_cert),
-                    "keyFile": str(store.client_key),
-                }
-            },
+            "etcd": {"external": external_etcd(store)} if store else {"local": {}},
             # Without a version, kubeadm asks the internet for the newest one.
             "kubernetesVersion": self.version,
             "certificatesDir": str(self.certificates),

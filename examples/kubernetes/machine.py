@@ -21,7 +21,7 @@ class ExampleError(Exception):
 
 
 class NotInstalledError(Exception):
-    """One of Kubernetes' programs is missing."""
+    """One of Kubernetes' or etcd's programs is missing."""
 
 
 def find_quorate() -> str:
@@ -69,6 +69,7 @@ class Machine:
         # The user's settings must not point these programs at a proxy or a real installation.
         self._environment = {"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C"}
         self._servers: dict[str, subprocess.Popen[bytes]] = {}
+        self._may_exit: set[str] = set()
 
     def run(self, *command: str, **environment: str) -> str:
         """Runs a command to its end, and returns its output. Fails if the command does."""
@@ -107,10 +108,17 @@ class Machine:
 
     def stop(self, name: str) -> None:
         """Sends SIGTERM to a server, and checks that it exits with 0."""
-        server = self._servers[name]
-        server.terminate()
+        self._servers[name].terminate()
+        self.wait_for_exit(name)
+
+    def allow_exit(self, name: str) -> None:
+        """From now on, it is no failure if this server exits by itself."""
+        self._may_exit.add(name)
+
+    def wait_for_exit(self, name: str) -> None:
+        """Checks that a server exits with 0."""
         try:
-            code = server.wait(TIMEOUT_SECONDS)
+            code = self._servers[name].wait(TIMEOUT_SECONDS)
         except subprocess.TimeoutExpired as error:
             raise ExampleError(f"waited {TIMEOUT_SECONDS} s for {name} to stop") from error
         if code != 0:
@@ -132,14 +140,18 @@ class Machine:
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while not (result := check()):
             for name, server in self._servers.items():
-                if server.poll() is not None:
+                if server.poll() is not None and name not in self._may_exit:
                     raise self._exit_error(name)
             if time.monotonic() > deadline:
                 raise ExampleError(f"waited {TIMEOUT_SECONDS} s for {what}")
             time.sleep(0.2)
         return result
 
+    def log(self, name: str) -> str:
+        """Returns what a server has printed."""
+        return (self.directory / f"{name}.log").read_text(errors="replace")
+
     def _exit_error(self, name: str) -> ExampleError:
         code = self._servers[name].returncode
-        last_lines = (self.directory / f"{name}.log").read_text(errors="replace").splitlines()[-8:]
+        last_lines = self.log(name).splitlines()[-8:]
         return ExampleError("\n".join([f"{name} has exited with {code}:", *last_lines]))

@@ -14,9 +14,10 @@ from machine import (
     ENVIRONMENT,
     Process,
     database_user,
-    find_patroni,
     find_postgres,
+    find_program,
     request,
+    run,
     wait_for,
 )
 
@@ -45,7 +46,7 @@ class Server:
         self.port = next(ports)
         self._api_port = next(ports)
         self._directory = directory
-        command = [find_patroni(), "patroni.yml"]
+        command = [find_program("patroni"), "patroni.yml"]
         self.patroni = Process(command, directory / "patroni.log", database_user())
 
     def configure(self, store_addresses: list[str], password: str) -> None:
@@ -76,12 +77,17 @@ class Server:
                 "pg_hba": ["host all,replication all 127.0.0.1/32 md5"],
             },
         }
-        self._directory.mkdir(mode=0o700)
+        self._directory.mkdir(mode=0o700, exist_ok=True)
         file = self._directory / "patroni.yml"
         file.write_text(json.dumps(config, indent=2))
         if user := database_user():
             for path in (file, self._directory):
                 os.chown(path, user.pw_uid, user.pw_gid)
+
+    def patronictl(self, command: str, *arguments: str) -> None:
+        """Runs patronictl with this server's configuration."""
+        program = [find_program("patronictl"), "--config-file=patroni.yml"]
+        run([*program, command, *arguments], self._directory / f"{command}.log")
 
     def status(self, role: str) -> dict[str, Any]:
         """Returns Patroni's status if the server has this role, or else an empty one."""
@@ -111,6 +117,10 @@ class Database:
         self._password = secrets.token_hex(16)
         self._psql = find_postgres() / "psql"
         self.servers = [Server(directory / f"pg{number}", ports) for number in (1, 2, 3)]
+        self.configure(store_addresses)
+
+    def configure(self, store_addresses: list[str]) -> None:
+        """Writes each Patroni's configuration. A reload would ignore new addresses."""
         for server in self.servers:
             server.configure(store_addresses, self._password)
 

@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 
 T = TypeVar("T")
 
-INSTALL = "on Debian or Ubuntu: apt-get install postgresql patroni python3-etcd"
+INSTALL = "on Debian or Ubuntu: apt-get install postgresql patroni python3-etcd etcd-server"
 TIMEOUT_SECONDS = 120
 # The user's settings must not point these servers at a real installation.
 ENVIRONMENT = {"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C"}
@@ -40,11 +40,11 @@ def find_quorate() -> str:
     return os.path.abspath(found)
 
 
-def find_patroni() -> str:
-    """Returns the path of Patroni."""
-    found = shutil.which("patroni")
+def find_program(name: str) -> str:
+    """Returns the path of one of Patroni's or etcd's programs."""
+    found = shutil.which(name)
     if found is None:
-        raise ExampleError(f"patroni is not on the PATH; {INSTALL}")
+        raise ExampleError(f"{name} is not on the PATH; {INSTALL}")
     return os.path.abspath(found)
 
 
@@ -73,11 +73,11 @@ def free_ports() -> Iterator[int]:
         yield port
 
 
-def request(method: str, port: int, path: str) -> dict[str, Any]:
+def request(method: str, port: int, path: str, body: str | None = None) -> dict[str, Any]:
     """Returns the JSON answer of a local server, or an empty one if the request fails."""
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=5)) as server:
         try:
-            server.request(method, path)
+            server.request(method, path, body)
             response = server.getresponse()
             return dict(json.load(response)) if response.status == 200 else {}
         except (OSError, ValueError, http.client.HTTPException):
@@ -92,6 +92,17 @@ def wait_for(what: str, check: Callable[[], T | None]) -> T:
             raise ExampleError(f"waited {TIMEOUT_SECONDS} s for {what}")
         time.sleep(0.2)
     return result
+
+
+def run(command: list[str], log: Path) -> str:
+    """Runs a command to its end, and returns its output. Fails if the command does."""
+    process = Process(command, log)
+    try:
+        process.start()
+        process.wait_for_exit()
+    finally:
+        process.kill()
+    return process.output()
 
 
 class Process:
@@ -109,7 +120,7 @@ class Process:
         """Starts the server in a session of its own, so that Ctrl-C reaches only the example."""
         with self._log.open("ab") as output:
             # Descendants inherit the lock with the file. See `has_descendants`.
-            fcntl.flock(output, fcntl.LOCK_EX)
+            fcntl.flock(output, fcntl.LOCK_SH)
             self._child = subprocess.Popen(
                 self._command,
                 cwd=self._log.parent,
@@ -123,11 +134,31 @@ class Process:
                 extra_groups=[] if self._user else None,
             )
 
+    def output(self) -> str:
+        """Returns what the server has printed."""
+        return self._log.read_text(errors="replace")
+
     def check(self) -> None:
         """Fails with the end of the log if the server has exited by itself."""
         if self._child is not None and self._child.poll() is not None:
-            last_lines = self._log.read_text(errors="replace").splitlines()[-8:]
-            raise ExampleError("\n".join([f"{self._command[0]} has exited:", *last_lines]))
+            raise self._exit_error()
+
+    def terminate(self) -> None:
+        """Sends SIGTERM to the server alone."""
+        if self._child is not None:
+            self._child.terminate()
+
+    def wait_for_exit(self) -> None:
+        """Checks that the server exits with 0."""
+        if child := self._child:
+            wait_for(f"{self._log.stem} to exit", lambda: child.poll() is not None)
+            if child.returncode != 0:
+                raise self._exit_error()
+            self._child = None
+
+    def _exit_error(self) -> ExampleError:
+        last_lines = self.output().splitlines()[-8:]
+        return ExampleError("\n".join([f"{self._command[0]} has exited:", *last_lines]))
 
     def kill(self) -> None:
         """Sends SIGKILL to the server's process group."""
