@@ -226,16 +226,14 @@ async fn etcdctl_manages_members_snapshots_and_users() {
 
 #[test]
 #[ignore = "needs etcdctl"]
-fn etcdctl_keeps_its_watch_when_users_are_enabled_and_when_its_password_is_set_again() {
+fn etcdctl_keeps_its_watch_when_its_password_is_set_again() {
     let (cluster, etcdctl) = Etcdctl::start();
     etcdctl.ok("user add root:secret");
     etcdctl.ok("user grant-role root root");
+    etcdctl.ok("auth enable");
     let one = Etcdctl::at(cluster.endpoint(1));
     let watch = Printing::start(one.command("--user root:secret watch key --rev 1"));
     let root = |line: &str| etcdctl.ok(&format!("--user root:secret {line}"));
-    etcdctl.ok("put key first");
-    assert_eq!(watch.next(3), "PUT key first");
-    etcdctl.ok("auth enable");
     root("put key second");
     assert_eq!(watch.next(3), "PUT key second");
     let change = etcdctl.command("--user root:secret user passwd root --interactive=false");

@@ -134,6 +134,7 @@ fn refusal(text: &str) -> Answer {
     let meanings = [
         ("permission denied", Answer::Denied),
         ("invalid auth token", Answer::Denied),
+        ("login of this stream has ended", Answer::Denied),
         ("request is too large", Answer::TooLarge),
         ("bytes in a key", Answer::TooLarge),
         ("only promote a learner", Answer::Done),
