@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::gateway::{ReadRoute, WriteRoute};
+use quorate_core::kv::copy::{Stage, takes_no_writes};
 use quorate_core::kv::{Command, ReadOp, WriteOp};
 use quorate_core::order::Place;
 use quorate_core::types::Moment;
@@ -118,6 +119,10 @@ impl<'a> Batch<'a> {
         let op = Op::Lease(LeaseOp::KeepAlive(lease));
         if let Err(failure) = self.client.admit(|admission| admission.other(&op)) {
             return reply.fail(failure);
+        }
+        // Only the source of a copy can extend a lease.
+        if self.client.gateway.view.state.mark().copy.is_some_and(|it| it.stage != Stage::Done) {
+            return reply.fail(takes_no_writes());
         }
         match self.client.way().write_route() {
             WriteRoute::Direct | WriteRoute::Tunnel => {

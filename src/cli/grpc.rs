@@ -200,9 +200,9 @@ impl Remote {
         body.put_uint(request.encoded_len() as u64, 4);
         request.encode(&mut body).map_err(Refused::broken)?;
         let head = head.body(()).map_err(Refused::broken)?;
-        let mut ready = requests.ready().await.map_err(Refused::broken)?;
-        let (response, mut sending) = ready.send_request(head, false).map_err(Refused::broken)?;
-        sending.send_data(body.into(), is_last).map_err(Refused::broken)?;
+        let mut ready = requests.ready().await?;
+        let (response, mut sending) = ready.send_request(head, false)?;
+        sending.send_data(body.into(), is_last)?;
         Ok(Responses::new(response, sending))
     }
 }

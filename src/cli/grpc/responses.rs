@@ -78,7 +78,7 @@ impl Responses {
                 return T::decode(message).map(Some).map_err(Refused::broken);
             }
             let Some(body) = &mut self.body else {
-                let (head, body) = (&mut self.head).await.map_err(not_grpc)?.into_parts();
+                let (head, body) = (&mut self.head).await?.into_parts();
                 if head.headers.contains_key("grpc-status") || !head.status.is_success() {
                     return status(&head.headers).map(|()| None);
                 }
@@ -103,9 +103,20 @@ impl Responses {
     }
 }
 
-fn not_grpc(error: h2::Error) -> Refused {
-    let hint = "the connection was closed. Is it a client address, and does it expect TLS or a certificate?";
-    if error.is_io() { Refused::broken(format!("{error}: {hint}")) } else { Refused::broken(error) }
+fn not_served() -> Refused {
+    let message = "it does not answer in gRPC: is it a client address, and does it expect TLS?";
+    Refused { code: Code::Unimplemented.number(), message: message.to_owned() }
+}
+
+impl From<h2::Error> for Refused {
+    fn from(error: h2::Error) -> Self {
+        // The first bytes of an answer in HTTP/1 or TLS read as a huge length.
+        if error.is_library() && error.reason() == Some(h2::Reason::FRAME_SIZE_ERROR) {
+            return not_served();
+        }
+        let hint = if error.is_io() { " (does it expect TLS, or a certificate?)" } else { "" };
+        Self::broken(format!("{error}{hint}"))
+    }
 }
 
 fn status(headers: &HeaderMap) -> Result<(), Refused> {
@@ -113,10 +124,7 @@ fn status(headers: &HeaderMap) -> Result<(), Refused> {
     match text("grpc-status").and_then(|code| code.parse().ok()) {
         Some(0) => Ok(()),
         Some(code) => Err(Refused { code, message: decoded(text("grpc-message").unwrap_or("")) }),
-        None => {
-            let message = "it does not serve etcd's API by gRPC".to_owned();
-            Err(Refused { code: Code::Unimplemented.number(), message })
-        }
+        None => Err(not_served()),
     }
 }
 

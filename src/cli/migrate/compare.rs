@@ -58,7 +58,13 @@ impl Migration<'_> {
             revision: revision.cast_signed(),
             ..Default::default()
         };
-        let found: RangeResponse = self.target.call(RANGE, &request).await?;
+        let found: RangeResponse =
+            self.target.call(RANGE, &request).await.map_err(|mut failed| {
+                if failed.message.contains("has been compacted") {
+                    failed.message += ". Raise storage.history_bytes, or stop etcd's writers first";
+                }
+                failed
+            })?;
         let found: Vec<Version> = found.kvs.into_iter().map(version_of).collect();
         let same = wanted.iter().zip(&found).take_while(|(one, other)| one == other).count();
         let first = wanted.get(same).into_iter().chain(found.get(same)).map(|it| &it.key).min();
@@ -84,15 +90,11 @@ impl<'a> KeysHash<'a> {
     }
 
     /// The hash at `revision` or, if etcd is still written, at a later one.
-    pub(super) async fn at(
-        &mut self,
-        migration: &Migration<'_>,
-        revision: u64,
-    ) -> Result<u64, Halt> {
+    pub(super) async fn at(&mut self, revision: u64) -> Result<u64, Halt> {
         while self.events.revision < revision {
             let changes = self.events.next(Duration::from_secs(1)).await?;
             if changes.is_empty() {
-                migration.source.revision().await?;
+                self.events.newest().await?;
             }
             changes.iter().try_for_each(|change| self.add(change)).map_err(unreadable)?;
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_core::kv::copy::{CopyState, CopyStep, Stage, leases_digest};
 use quorate_core::kv::users::Users;
-use quorate_etcd::messages::AlarmAction;
+use quorate_etcd::messages::{AlarmAction, AlarmRequest};
 
 use super::compare::{KeysHash, different};
 use super::{Halt, Migration, unreadable};
@@ -17,44 +17,57 @@ const QUIET: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(20);
 /// A `migrate` that still runs may change the leases at the last moment.
 const ATTEMPTS: usize = 3;
+const STAYS_FROZEN: &str = "etcd may still be frozen: `etcdctl alarm disarm` ends that";
 
 impl Migration<'_> {
     pub(super) async fn finish(&self, freezes: bool) -> Result<(), Failed> {
-        match self.report().await?.1 {
-            Some(copy) if copy.stage == Stage::Done => return self.finished(copy).await,
-            Some(copy) if copy.stage == Stage::Changes => self.set_patience(PATIENCE),
-            Some(_) | None => {
-                let text = "the copy does not have all keys yet: run this command without --finish, \
-                            until it says that it is following etcd";
-                return Err(not_opened(Failed::new(exit::NO, "not_copied", text)));
+        let copy = self.report().await?.1.filter(|copy| copy.stage != Stage::Keys);
+        let text = "the copy does not have all keys yet: run this command without --finish, until it \
+                    says that it is following etcd";
+        let copy = copy.ok_or_else(|| not_opened(Failed::new(exit::NO, "not_copied", text)))?;
+        self.set_patience(PATIENCE);
+        let alarm = self.source.missing_alarm().await?;
+        let switched = match (copy.stage, alarm) {
+            (Stage::Done, Some(alarm)) if freezes => self.freeze(&alarm).await.map(|()| copy),
+            (Stage::Done, _) => Ok(copy),
+            (_, None) => {
+                self.compare_and_switch(None, None).await.map_err(|it| and(it, STAYS_FROZEN))
             }
-        }
-        let alarm = self.source.missing_alarm().await.map_err(not_opened)?;
-        let still =
-            if freezes || alarm.is_none() { None } else { Some(self.stands_still().await?) };
+            (_, Some(alarm)) if freezes => self.compare_and_switch(Some(&alarm), None).await,
+            (_, Some(_)) => self.compare_and_switch(None, Some(self.stands_still().await?)).await,
+        };
+        self.finished(switched?).await
+    }
+
+    /// Raises `alarm` for the switch. Without one, etcd must be frozen already or stand `still`.
+    async fn compare_and_switch(
+        &self,
+        alarm: Option<&AlarmRequest>,
+        still: Option<u64>,
+    ) -> Result<CopyState, Failed> {
         let snapshot = self.compared().await.map_err(not_opened)?;
+        let users = snapshot.file.access.users();
         let mut hash = KeysHash::new(self, &snapshot);
         // What was written meanwhile should not lengthen the pause.
         self.catch_up(&mut hash).await.map_err(not_opened)?;
-        let alarm = alarm.filter(|_| freezes);
+        let Some(alarm) = alarm else { return self.switch(&mut hash, users, still).await };
         let switched = async {
-            if let Some(alarm) = &alarm {
-                self.source.change(alarm, AlarmAction::Activate).await.map_err(not_opened)?;
-            }
-            self.switch(&mut hash, snapshot.file.access.users(), still).await
+            self.freeze(alarm).await.map_err(not_opened)?;
+            self.switch(&mut hash, users, None).await
         };
-        match (switched.await, alarm) {
-            (Ok(copy), _) => self.finished(copy).await,
-            (Err(failed), Some(alarm)) if failed.exit != exit::UNKNOWN => {
-                let thawed = self.source.change(&alarm, AlarmAction::Deactivate).await;
-                let end = thawed.map_or(
-                    "may still be frozen: run etcdctl alarm disarm",
-                    |()| "takes writes again",
-                );
-                Err(Failed { message: format!("{}, and etcd {end}", failed.message), ..failed })
+        match switched.await {
+            Err(failed) if failed.exit != exit::UNKNOWN => {
+                let thawed = self.source.change(alarm, AlarmAction::Deactivate).await;
+                Err(and(failed, thawed.map_or(STAYS_FROZEN, |()| "etcd takes writes again")))
             }
-            (Err(failed), _) => Err(failed),
+            switched => switched,
         }
+    }
+
+    async fn freeze(&self, alarm: &AlarmRequest) -> Result<(), Failed> {
+        let text = "freezing etcd. If this is interrupted, run it again or `etcdctl alarm disarm`";
+        self.tell("freezing", self.source.revision().await?, text)?;
+        self.source.change(alarm, AlarmAction::Activate).await
     }
 
     async fn stands_still(&self) -> Result<u64, Failed> {
@@ -82,7 +95,7 @@ impl Migration<'_> {
     async fn catch_up(&self, hash: &mut KeysHash<'_>) -> Result<u64, Failed> {
         let revision = self.source.revision().await?;
         self.advance(Some(revision)).await?;
-        hash.at(self, revision).await.map_err(Halt::failed)?;
+        hash.at(revision).await.map_err(Halt::failed)?;
         Ok(revision)
     }
 
@@ -123,13 +136,12 @@ impl Migration<'_> {
         if copy.stage != Stage::Done {
             self.follow_leases(copy.attempt).await.map_err(Halt::failed)?;
         }
-        let known = (users.is_enabled, users.changes + 1);
-        if self.source.auth_status().await?.is_some_and(|now| (now.0, now.1.max(1)) != known) {
+        if !self.source.has_users(users).await? {
             let text = "etcd's users or roles have changed during the comparison: try again";
             return Err(Failed::new(exit::NO, "source_written", text));
         }
         require_still(still.unwrap_or(revision), self.source.revision().await?)?;
-        let wanted = hash.at(self, revision).await.map_err(Halt::failed)?;
+        let wanted = hash.at(revision).await.map_err(Halt::failed)?;
         if copy.stage != Stage::Done && (report.revision, report.keys_hash) != (revision, wanted) {
             return Err(different("in the hash of all keys", revision));
         }
@@ -143,8 +155,8 @@ impl Migration<'_> {
         let soon =
             shortest.map_or(String::new(), |ttl| format!(" within {ttl} s, the shortest lease"));
         let text = format!(
-            "Quorate equals etcd at revision {revision}, and is open for writes. Stop etcd, and point its \
-             clients here{soon}"
+            "Quorate equals etcd at revision {revision}, and is open for writes. Stop etcd now, because \
+             it still renews leases that expire here. Then point its clients here{soon}"
         );
         self.tell("finished", revision, &text)?;
         self.source.remote.patience.set(Duration::ZERO);
@@ -158,7 +170,7 @@ impl Migration<'_> {
             }
             Ok(_) => {}
             Err(failed) => {
-                warn(self.common.json(), &format!("not checked again: {}", failed.message))
+                warn(self.common.json(), &format!("not checked again: {}", failed.message));
             }
         }
         Ok(())
@@ -177,7 +189,11 @@ fn require_still(before: u64, now: u64) -> Result<(), Failed> {
 }
 
 fn not_opened(failed: Failed) -> Failed {
-    Failed { message: format!("{}. Quorate was not opened", failed.message), ..failed }
+    and(failed, "Quorate was not opened")
+}
+
+fn and(failed: Failed, sentence: &str) -> Failed {
+    Failed { message: format!("{}. {sentence}", failed.message), ..failed }
 }
 
 fn unknown(failed: &Failed) -> Failed {

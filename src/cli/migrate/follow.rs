@@ -28,7 +28,7 @@ impl Migration<'_> {
         let mut leases_due = Instant::now();
         while until.is_none_or(|until| batches.sent < until) {
             if self.is_report_due() {
-                let newest = self.source.revision().await?;
+                let newest = events.newest().await?;
                 if newest < batches.sent {
                     return Err(ahead_of_source(batches.sent, newest).into());
                 }

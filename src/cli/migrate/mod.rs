@@ -24,6 +24,7 @@ mod follow;
 mod load;
 mod source;
 mod target;
+mod users;
 
 /// Why an attempt cannot go on.
 enum Halt {
@@ -83,7 +84,11 @@ pub async fn migrate(common: &Common, args: &MigrateArgs) -> Result<(), Failed> 
         return migration.finish(args.freeze).await;
     }
     migration.report().await?;
-    let (_, copy) = migration.advance(None).await?;
+    let copy = tokio::select! {
+        advanced = migration.advance(None) => advanced?.1,
+        // etcd is stopped right after the switch, and the copying would wait for it.
+        copy = Target::new(common)?.finished() => copy,
+    };
     let revision = copy.source_revision;
     migration.tell("finished", revision, &format!("the copy was finished at revision {revision}"))
 }

@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use prost::Message;
 use quorate_client::Security;
-use quorate_etcd::Code;
 use quorate_etcd::file::{EtcdFile, ttl_ms};
 use quorate_etcd::messages::{
-    AlarmAction, AlarmRequest, AlarmResponse, AlarmType, AuthStatusResponse, AuthenticateRequest,
-    Empty, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest,
+    AlarmAction, AlarmRequest, AlarmResponse, AlarmType, AuthenticateRequest, Empty,
+    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest,
     RangeResponse, ResponseHeader, SnapshotResponse,
 };
 use quorate_net::tls::Pair;
@@ -58,7 +57,11 @@ impl Source {
         failed
     }
 
-    async fn call<T: Message + Default>(&self, path: &str, of: &impl Message) -> Result<T, Failed> {
+    pub(super) async fn call<T: Message + Default>(
+        &self,
+        path: &str,
+        of: &impl Message,
+    ) -> Result<T, Failed> {
         self.remote.call(path, of).await.map_err(|refused| self.failed(&refused))
     }
 
@@ -81,15 +84,34 @@ impl Source {
         self.check(self.call::<RangeResponse>(RANGE, &request).await?.header)
     }
 
+    /// Whether `revision` can no longer be read.
+    pub(super) async fn has_compacted(&self, revision: u64) -> Result<bool, Failed> {
+        let revision = revision.cast_signed();
+        let request = RangeRequest { key: "\0".into(), revision, ..Default::default() };
+        match self.remote.call::<RangeResponse>(RANGE, &request).await {
+            Err(refused) if refused.message.contains("has been compacted") => Ok(true),
+            read => read.map(|_| false).map_err(|refused| self.failed(&refused)),
+        }
+    }
+
+    /// A member lists its leases without asking the leader, so it must have caught up just before.
+    async fn lease_ids(&self) -> Result<impl Iterator<Item = i64> + use<>, Failed> {
+        loop {
+            let member = self.header().await?.member_id;
+            let listed: LeaseLeasesResponse = self.call(LEASES, &Empty {}).await?;
+            if self.check(listed.header)?.member_id == member {
+                return Ok(listed.leases.into_iter().map(|lease| lease.id));
+            }
+        }
+    }
+
     /// All leases with their times to live. Those in `known` are not asked for again.
     pub(super) async fn leases(
         &self,
         known: &BTreeMap<u64, u64>,
     ) -> Result<BTreeMap<u64, u64>, Failed> {
-        let listed: LeaseLeasesResponse = self.call(LEASES, &Empty {}).await?;
-        self.check(listed.header)?;
         let mut all = BTreeMap::new();
-        for id in listed.leases.into_iter().map(|lease| lease.id) {
+        for id in self.lease_ids().await? {
             let lease = id.cast_unsigned();
             let time = match known.get(&lease) {
                 Some(time) => Some(*time),
@@ -105,17 +127,6 @@ impl Source {
         let path = "/etcdserverpb.Lease/LeaseTimeToLive";
         let found: LeaseTimeToLiveResponse = self.call(path, &request).await?;
         Ok((found.granted_ttl > 0).then(|| ttl_ms(found.granted_ttl)))
-    }
-
-    /// Whether logins are required, and the revision of the users. etcd 3.4 does not say.
-    pub(super) async fn auth_status(&self) -> Result<Option<(bool, u64)>, Failed> {
-        match self.remote.call("/etcdserverpb.Auth/AuthStatus", &Empty {}).await {
-            Ok(AuthStatusResponse { enabled, auth_revision, .. }) => {
-                Ok(Some((enabled, auth_revision)))
-            }
-            Err(refused) if refused.is(Code::Unimplemented) => Ok(None),
-            Err(refused) => Err(self.failed(&refused)),
-        }
     }
 
     /// The alarm that [`Self::change`] must raise to freeze etcd; `None` if it is frozen already. With

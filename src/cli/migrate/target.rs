@@ -1,9 +1,10 @@
 //! The cluster that gets the copy.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use prost::Message;
-use quorate_core::kv::copy::{CopyOp, CopyState, CopyStep};
+use quorate_core::kv::copy::{CopyOp, CopyState, CopyStep, Stage};
 use quorate_etcd::Code;
 use quorate_etcd::messages::{
     COPY_REPORT, COPY_STEP, CopyReport, CopyRequest, Empty, LeaseLeasesResponse,
@@ -66,6 +67,17 @@ impl Target {
             )
         })?;
         Ok((report, copy))
+    }
+
+    /// Waits until the copy is finished.
+    pub(super) async fn finished(self) -> CopyState {
+        loop {
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            if let Ok((_, Some(copy @ CopyState { stage: Stage::Done, .. }))) = self.report().await
+            {
+                return copy;
+            }
+        }
     }
 
     pub(in crate::cli) async fn execute(&self, op: &CopyOp) -> Result<(), Refused> {

@@ -21,8 +21,9 @@ pub(super) struct Objects {
     in_answer: bool,
     /// Whether a limit cut the latest etcd response short.
     partial: bool,
-    /// The highest revision in the header of an etcd response.
+    /// The highest revision in the header of an etcd response, or in its keys if it has none.
     revision: u64,
+    has_header: bool,
 }
 
 const CUT_SHORT: &str = "the JSON ends in the middle: was the file cut short?";
@@ -38,6 +39,7 @@ impl Objects {
             in_answer: false,
             partial: false,
             revision: 0,
+            has_header: false,
         }
     }
 
@@ -62,8 +64,7 @@ impl Objects {
     }
 
     /// etcdctl writes a number, and the JSON gateway a string.
-    fn note_revision(&mut self, header: &Value) {
-        let named = header.get("revision");
+    fn note_revision(&mut self, named: Option<&Value>) {
         let revision = named.and_then(|it| it.as_u64().or_else(|| it.as_str()?.parse().ok()));
         self.revision = self.revision.max(revision.unwrap_or(0));
     }
@@ -91,6 +92,10 @@ impl Objects {
                 Some(b',') if self.open > 0 => {}
                 Some(b'{') => {
                     if let Some(object) = self.object()? {
+                        if self.in_answer && !self.has_header {
+                            let entry = serde_json::from_slice(&object).unwrap_or(Value::Null);
+                            self.note_revision(entry.get("mod_revision"));
+                        }
                         return Ok(Some(object));
                     }
                 }
@@ -114,7 +119,9 @@ impl Objects {
                     b"\"header\"" => {
                         let mut header = Vec::new();
                         self.value(&mut header)?;
-                        self.note_revision(&serde_json::from_slice(&header).unwrap_or_default());
+                        let header = serde_json::from_slice(&header).unwrap_or(Value::Null);
+                        self.note_revision(header.get("revision"));
+                        self.has_header = true;
                         // Drop the name of the skipped field.
                         text.truncate(1);
                         self.in_answer = true;
@@ -152,7 +159,7 @@ impl Objects {
         let mut text = br#"{"kvs":[]"#.to_vec();
         self.rest(&mut text, 1)?;
         let fields: Value = serde_json::from_slice(&text).unwrap_or_default();
-        self.note_revision(fields.get("header").unwrap_or(&Value::Null));
+        self.note_revision(fields.pointer("/header/revision"));
         self.partial = fields.get("more") == Some(&Value::Bool(true));
         Ok(())
     }

@@ -76,6 +76,8 @@ impl<R: ReadAt> EtcdFile<R> {
                 Some(place) => Some(std::mem::replace(place, row.place)),
                 None => scan.keys.insert(version.key[..].into(), row.place),
             };
+            // As in etcd, the events of a compaction's revision have no previous entry.
+            let before = before.filter(|_| version.mod_revision > self.compacted);
             let bytes = CHANGE_BYTES + (version.key.len() + before.map_or(0, |it| it.bytes)) as u64;
             let Row { place, .. } = row;
             scan.recent.push_back(Change { revision: version.mod_revision, place, before, bytes });

@@ -46,14 +46,14 @@ pub(super) fn read(bolt: &Bolt<impl ReadAt>) -> Result<Users, String> {
         ..Users::default()
     };
     for (row, number) in bolt.rows("authUsers").zip(Users::FIRST_COPIED..) {
-        let StoredUser { name, password, roles, options } = decode(row?)?;
+        let StoredUser { name, password, roles, options } = decode(&row?)?;
         let has_password = !options.is_some_and(|options| options.no_password);
         let password = has_password.then(|| of_bcrypt(&name, password));
         users.users.insert(name, User { number, password, roles: roles.into_iter().collect() });
     }
     for row in bolt.rows("authRoles") {
-        let StoredRole { name, permissions } = decode(row?)?;
-        let permissions = permissions.into_iter().map(permission).collect::<Option<Permissions>>();
+        let StoredRole { name, permissions } = decode(&row?)?;
+        let permissions = permissions_of(permissions);
         let unknown = || format!("the role {name:?} has a permission of an unknown kind");
         let permissions = permissions.ok_or_else(unknown)?;
         users.roles.insert(name, permissions);
@@ -61,7 +61,7 @@ pub(super) fn read(bolt: &Bolt<impl ReadAt>) -> Result<Users, String> {
     Ok(users)
 }
 
-fn decode<T: Message + Default>(row: Row) -> Result<T, String> {
+fn decode<T: Message + Default>(row: &Row) -> Result<T, String> {
     T::decode(&row.value[..]).map_err(|_| {
         format!(
             "the user or role \"{}\" is damaged, or its name is not UTF-8",
@@ -76,6 +76,12 @@ fn of_bcrypt(name: &str, hash: String) -> Password {
     let digest: [u8; 32] = Sha256::new().chain_update(&hash).chain_update(name).finalize().into();
     let salt = digest.first_chunk().copied().unwrap_or_default();
     Password { memory_kib: 0, passes: 0, salt, token_hash: [0; 32], bcrypt: Some(hash) }
+}
+
+/// Converts a role's permissions, unless one is of an unknown kind.
+#[must_use]
+pub fn permissions_of(all: Vec<messages::Permission>) -> Option<Permissions> {
+    all.into_iter().map(permission).collect()
 }
 
 fn permission(stored: messages::Permission) -> Option<(Keys, Permission)> {

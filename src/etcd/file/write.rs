@@ -64,17 +64,27 @@ fn lease((lease, ttl_ms): &(u64, u64)) -> (Bytes, Bytes) {
     (lease.to_be_bytes().to_vec().into(), stored.encode_to_vec().into())
 }
 
+/// If no key has the newest revision, an empty row stands for it. etcd's tools write the same, and take
+/// the revision from the last row (`etcd:etcdutl/snapshot/v3_snapshot.go`).
 impl Rows for Versions {
     fn count(&self) -> usize {
-        Versions::count(self)
+        let count = Versions::count(self);
+        let last = count.checked_sub(1).map_or(1, |last| self.revision(last).0);
+        count + usize::from(last < self.state().revision())
     }
 
     fn key(&self, row: usize) -> Bytes {
+        if row == Versions::count(self) {
+            return revision_key(self.state().revision(), 0, false);
+        }
         let (revision, change) = self.revision(row);
         revision_key(revision, change, self.get(row).1.is_none())
     }
 
     fn value_bytes(&self, row: usize) -> usize {
+        if row == Versions::count(self) {
+            return 0;
+        }
         let (version, value) = self.get(row);
         // Protobuf leaves an empty field out, and gives any other a tag and a length.
         let field = match value.map_or(0, Value::len) {
@@ -85,6 +95,9 @@ impl Rows for Versions {
     }
 
     fn value(&self, row: usize) -> Bytes {
+        if row == Versions::count(self) {
+            return Bytes::new();
+        }
         let (version, value) = self.get(row);
         let value = value.map(Value::bytes).unwrap_or_default();
         entry_of(Version { value, ..version }).encode_to_vec().into()

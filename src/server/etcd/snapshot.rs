@@ -19,6 +19,11 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
     let header = Some(call.header(state.revision()));
     let version = call.api.minor_version();
     let view = &call.gateway().view;
+    if state.access().users().is_enabled && !file::keeps_logins(state.access().users()) {
+        log::info!(
+            "backup: etcd cannot check root's password, so it would restore this without logins"
+        );
+    }
     let nameless = state.clone().nameless();
     let head = Head::of(&nameless, view.cluster(), view.cluster_id(), view.version());
     let planned = tasks::spawn_blocking(move || (file::snapshot(state, head), download));

@@ -67,31 +67,30 @@ fn a_restore_of_etcds_file_needs_a_choice_and_room_before_it_writes() {
     let name = file.to_str().unwrap();
     let db = etcd.data_dir(0).join("member/snap/db");
     let whole = std::fs::read(&file).unwrap();
-    let refusal = |more: &str, args: &[&str], input: &[u8]| {
-        let cluster = Setup::new(quorate(), 1).more(more).prepare();
+    let refusal = |args: &[&str], input: &[u8]| {
+        let cluster = Setup::new(quorate(), 1).prepare();
         let finished = run_with_input(cluster.command(&[&["restore"], args].concat()), input);
         assert!(finished.code != Some(0) && !cluster.data_dir(1).exists(), "{args:?}");
         finished.err
     };
-    assert!(refusal("", &[name], b"").contains("add --planned-move"));
-    assert!(
-        refusal("", &[db.to_str().unwrap(), "--planned-move"], b"").contains("an etcd that runs")
-    );
-    for (section, setting) in [("limits", "value_bytes"), ("storage", "quota_bytes")] {
-        let bytes = if section == "limits" { 900_000 } else { 1_000_000 };
-        let text =
-            refusal(&format!("[{section}]\n{setting} = {bytes}\n"), &[name, "--after-loss"], b"");
-        assert!(text.contains(&format!("raise {section}.{setting}")), "{text}");
+    assert!(refusal(&[name], b"").contains("add --planned-move"));
+    assert!(refusal(&[db.to_str().unwrap(), "--planned-move"], b"").contains("an etcd that runs"));
+    for setting in ["limits.value_bytes", "storage.quota_bytes"] {
+        let text = refusal(&[name, "--after-loss", "--set", &format!("{setting}=900000")], b"");
+        assert!(text.contains(&format!("raise {setting}")), "{text}");
     }
-    assert!(refusal("", &["-", "--after-loss"], &whole[..whole.len() / 2]).contains("cut short"));
+    assert!(refusal(&["-", "--after-loss"], &whole[..whole.len() / 2]).contains("cut short"));
     let mut changed = whole.clone();
     changed[whole.len() / 2] ^= 1;
-    assert!(refusal("", &["-", "--after-loss"], &changed).contains("checksum is wrong"));
+    assert!(refusal(&["-", "--after-loss"], &changed).contains("checksum is wrong"));
 
     let (cluster, node) = restored(1, &[name, "--after-loss"]);
     assert!(revision(&node) > 1 << 50);
     let shown = cluster.quorate(&["backup", "verify", name]).success();
     assert!(shown.contains(&format!("revision {last}")) && shown.contains("whole"), "{shown}");
+    let back = cluster.dir.path().join("back.db");
+    cluster.quorate(&["backup", "save", "--format=etcd", back.to_str().unwrap()]).success();
+    assert_eq!(revision(&Etcd::restored(&back).gateway()), revision(&node));
     etcd.kill(0);
     assert_eq!(revision(&restored(1, &[db.to_str().unwrap(), "--planned-move"]).1), last);
 }

@@ -1,10 +1,10 @@
 //! An import of etcd's export never lets the revision go back.
 
-use quorate_harness::run_with_input;
+use quorate_harness::{Cluster, run_with_input};
 use serde_json::json;
 
 use super::{everything, revision};
-use crate::{Gateway, b64, start};
+use crate::{Gateway, b64, quorate, start};
 
 fn export(revision: u64) -> String {
     let kvs = json!([{"key": b64("a"), "value": b64("1"), "mod_revision": revision, "version": 1}]);
@@ -23,11 +23,14 @@ fn an_import_raises_the_revision_above_the_exports_and_compacts_the_older_ones()
         run_with_input(cluster.command(&["import"]), export(of_export).as_bytes()).success();
         assert_eq!(revision(&node), wanted);
     }
+    let without_header = json!({"kvs": [{"key": b64("a"), "value": "", "mod_revision": "6000"}]});
+    run_with_input(cluster.command(&["import"]), without_header.to_string().as_bytes()).success();
+    assert_eq!(revision(&node), 6_002);
     cluster.quorate(&["snapshot"]).success();
     cluster.restart_all();
     node.wait_until_healthy();
-    assert!(node.post("/kv/range", &everything(5_000)).1.to_string().contains("compacted"));
-    let watch = json!({"create_request": {"key": b64("quiet"), "start_revision": 5_001}});
+    assert!(node.post("/kv/range", &everything(6_000)).1.to_string().contains("compacted"));
+    let watch = json!({"create_request": {"key": b64("quiet"), "start_revision": 6_001}});
     let ended = node.stream("/watch", &watch).nth(1).unwrap();
     assert_eq!(ended["result"]["canceled"], true, "{ended}");
 }
@@ -47,4 +50,11 @@ fn a_token_for_some_keys_still_imports_and_hears_that_the_revision_stays() {
         "{}",
         finished.err
     );
+}
+
+#[test]
+fn a_cluster_without_etcds_api_still_imports() {
+    let cluster = Cluster::start(quorate(), 1, "[etcd]\nenabled = false\n");
+    run_with_input(cluster.command(&["import"]), export(900).as_bytes()).success();
+    assert_eq!(cluster.quorate(&["get", "a"]).trimmed().success(), "1");
 }

@@ -3,12 +3,14 @@
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use quorate_core::kv::copy::{CopyOp, CopyState, CopyStep, Version};
+use quorate_etcd::messages::{COPY_REPORT, COPY_STEP, CopyReport, CopyRequest};
 use quorate_harness::{Cluster, Finished, Running, wait_until};
 use serde_json::json;
 
 use super::etcd::Etcd;
 use super::{add_users, assert_same, contents, fill, log_in, put, revision};
-use crate::{Gateway, b64, start};
+use crate::{Gateway, Grpc, b64, start};
 
 fn follow(cluster: &Cluster, from: &str, more: &[&str]) -> Running {
     let mut command = cluster.command(&[&["migrate", "--from", from], more].concat());
@@ -52,6 +54,7 @@ fn a_copy_refuses_writes_and_opens_only_once_its_source_stands_still() {
     let refusal = "takes no other writes until `quorate migrate --finish`";
     assert!(node.post("/kv/put", &json!({"key": b64("a")})).1.to_string().contains(refusal));
     assert!(node.post("/lease/grant", &json!({"TTL": 9})).1.to_string().contains(refusal));
+    assert!(node.post("/lease/keepalive", &json!({"ID": 8})).1.to_string().contains(refusal));
     assert!(node.send("PUT", "/v1/kv/a", "1").is_ok_and(|(status, _)| status >= 300));
     assert!(cluster.quorate(&["put", "a", "1"]).err.contains(refusal));
     assert!(cluster.quorate(&["status"]).text().contains("Copying etcd: 0 revisions behind"));
@@ -87,20 +90,29 @@ fn a_copy_needs_an_empty_cluster_that_has_room() {
     assert!(refusal().contains("must be empty"));
 }
 
-#[test]
-fn a_copy_that_differs_from_its_source_is_not_opened() {
-    let mut source = start(1, "");
+#[tokio::test]
+async fn a_copy_that_differs_from_its_source_is_not_opened() {
+    let source = start(1, "");
     let from = source.endpoint(1).to_owned();
     let original = Gateway::at(&from);
     let cluster = start(1, "");
     let following = follow(&cluster, &from, &[]);
-    wait_for_revision(&Gateway::at(cluster.endpoint(1)), put(&original, "account", "1", 0));
+    wait_for_revision(&Gateway::at(cluster.endpoint(1)), put(&original, "first", "1", 0));
     drop(following);
-    source.kill(1);
-    source.wipe(1);
-    source.start_node(1);
-    original.wait_until_healthy();
-    put(&original, "account", "2", 0);
+    let until = put(&original, "account", "1", 0);
+
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    let report: CopyReport = node.start(COPY_REPORT, &()).only().await.unwrap();
+    let copy: CopyState = rmp_serde::from_slice(&report.copy).unwrap();
+    let wrong = Version {
+        value: "2".into(),
+        create_revision: until,
+        version: 1,
+        ..Version::removal("account".into(), until)
+    };
+    let step = CopyStep::Changes { after: until - 1, until, changes: vec![wrong] };
+    let op = rmp_serde::to_vec(&CopyOp::Step(copy.attempt, step)).unwrap().into();
+    node.start(COPY_STEP, &CopyRequest { op }).only::<()>().await.unwrap();
     let refused = finish(&cluster, &from, &[]).err;
     assert!(
         refused.contains("in the key \"account\"") && refused.contains("not opened"),
@@ -183,4 +195,22 @@ fn a_move_brings_the_users_and_removals_that_exceed_a_request() {
     assert_ne!(node.post("/kv/range", &json!({"key": b64("first")})).0, 200);
     assert_same(&contents(&root, 2), &contents(&log_in(&node, "root"), 2));
     put(&log_in(&node, "ann"), "k/new", "", 0);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_delete_that_etcd_has_dropped_with_its_compaction_reaches_the_copy() {
+    let etcd = Etcd::start(1);
+    let from = &etcd.addresses[0];
+    let cluster = start(1, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    let following = follow(&cluster, from, &[]);
+    let last = put(&etcd.gateway(), "a", "1", 0);
+    wait_for_revision(&node, last);
+    drop(following);
+    let key = json!({"key": b64("a")});
+    etcd.gateway().ok("/kv/deleterange", &key);
+    etcd.gateway().ok("/kv/compaction", &json!({"revision": last + 1, "physical": true}));
+    finish(&cluster, from, &["--freeze"]).success();
+    assert!(node.ok("/kv/range", &key)["kvs"].is_null() && revision(&node) == last + 1);
 }

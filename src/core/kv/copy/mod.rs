@@ -187,7 +187,9 @@ pub fn is_copying(failure: &Failure) -> bool {
     failure.code == ErrorCode::Unsupported && failure.message.starts_with(COPYING)
 }
 
-pub(super) fn takes_no_writes() -> Failure {
+/// The refusal of a write or a renewal during a copy.
+#[must_use]
+pub fn takes_no_writes() -> Failure {
     let text = format!("{COPYING}, and takes no other writes until `quorate migrate --finish`");
     Failure::new(ErrorCode::Unsupported, text)
 }

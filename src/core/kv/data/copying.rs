@@ -8,7 +8,6 @@ use crate::kv::copy::{
     Begin, CopyOp, CopyState, CopyStep, HIGHEST_REVISION, Removal, Stage, Version, keys_digest,
     leases_digest, takes_no_writes,
 };
-use crate::kv::keyed::Keyed;
 use crate::kv::users::Users;
 use crate::wire::client::{ErrorCode, Failure};
 
@@ -88,7 +87,7 @@ impl Data {
     }
 
     fn clear_keys(&mut self, changes: &mut Changes) {
-        for (key, item) in std::mem::replace(&mut self.map, Keyed::default()).iter() {
+        for (key, item) in std::mem::take(&mut self.map).iter() {
             self.leases.reattach(key, item.lease, 0);
             changes.removed(&key.bytes(), item.create_revision);
             self.tally.remove(item.tally(key));
