@@ -42,6 +42,7 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     if state.applied() == Index(0) {
         return Err(Failed::new(exit::NO, "not_found", "there is no state in that directory"));
     }
+    state.require_keys().map_err(|failure| Failed::new(exit::NO, "not_found", failure.message))?;
     let state = state.nameless();
     let entries = state.applied().0 - from.0;
     let head = Head::of(&state, data.cluster(), data.cluster_id(), env!("CARGO_PKG_VERSION"));
