@@ -52,7 +52,8 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let state = if args.without_tokens { state.without_tokens() } else { state };
     let keys = state.summary().keys;
     let revision = state.summary().revision;
-    let cluster = new_cluster_id(&config, &backup.head, &state);
+    let history = (backup.has_history() && jump == Jump::By(0)).then_some(history_bytes);
+    let cluster = new_cluster_id(&config, &backup.head, &state, history);
     let all_nodes = nodes.clone();
     if again {
         // Skip directories that the interrupted restore finished: a node may be using them by now.
@@ -68,6 +69,9 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     for node in all_nodes {
         let dir = node.data_dir.display();
         print_line(format_args!("n{}: {keys} keys in {dir}, revision {revision}", node.id))?;
+    }
+    if history.is_some() {
+        print_line(format_args!("the history begins at revision {}", state.oldest_revision()))?;
     }
     if jump == Jump::ToClock {
         print_line("their first leader raises the revision to the Unix time in microseconds")?;
@@ -154,11 +158,16 @@ fn refused(error: &DataDirError) -> Failed {
 }
 
 /// Derives an id that differs from the original cluster's, and from that of any restore with a
-/// different state or configuration.
-fn new_cluster_id(config: &Config, head: &Head, state: &Outline) -> ClusterId {
+/// different state or configuration. The state's hash leaves out the size of a `history` that was kept.
+fn new_cluster_id(
+    config: &Config,
+    head: &Head,
+    state: &Outline,
+    history: Option<u64>,
+) -> ClusterId {
     let summary = state.summary();
     let salt = format!("{} {:x} {:x} {}", head.position, head.hash, summary.hash, summary.revision);
-    let salt = xxhash_rust::xxh3::xxh3_64(salt.as_bytes());
+    let salt = xxhash_rust::xxh3::xxh3_64_with_seed(salt.as_bytes(), history.unwrap_or(0));
     ClusterId(cluster_id(&config.cluster.name, &membership(config)).0 ^ (salt >> 11))
 }
 

@@ -57,6 +57,11 @@ impl<'a> Verified<'a> {
         Ok((Self { head, common, path, contents: Contents::Backup(file, spool) }, outline))
     }
 
+    /// Whether the file's format holds a history.
+    pub(in crate::cli) fn has_history(&self) -> bool {
+        matches!(self.contents, Contents::Etcd(_))
+    }
+
     /// The snapshot, if etcd has written it.
     pub(in crate::cli) fn of_etcd(&self) -> Option<&Snapshot> {
         match &self.contents {

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_harness::{Running, free_addresses, run};
+use quorate_harness::{Running, free_addresses, run, wait_until};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -66,6 +66,7 @@ impl Etcd {
             format!("--listen-client-urls=http://{}", self.addresses[member]),
             format!("--advertise-client-urls=http://{}", self.addresses[member]),
             "--bcrypt-cost=4".to_owned(),
+            "--pre-vote".to_owned(),
         ]);
         self.members[member] = Some(Running::start(&mut command));
     }
@@ -79,7 +80,12 @@ impl Etcd {
             let status = Gateway::at(address).ok("/maintenance/status", &json!({}));
             status["leader"] == status["header"]["member_id"]
         };
-        self.addresses.iter().position(leads).unwrap()
+        let mut leader = None;
+        wait_until("a leader of etcd", || {
+            leader = self.addresses.iter().position(leads);
+            leader.is_some()
+        });
+        leader.unwrap()
     }
 
     pub(super) fn gateway(&self) -> Gateway {

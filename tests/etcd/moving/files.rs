@@ -148,3 +148,21 @@ fn a_snapshot_in_etcds_format_keeps_what_only_quorate_has() {
     let (_after_a_loss, node) = restored(1, &[file, "--without-tokens"]);
     wait_until("a raised revision", || revision(&node) > 1 << 50);
 }
+
+#[test]
+fn nodes_that_were_restored_with_different_histories_are_not_one_cluster() {
+    let cluster = start(1, "");
+    fill(&Gateway::at(cluster.endpoint(1)));
+    let file = cluster.dir.path().join("snapshot.db");
+    let file = file.to_str().unwrap();
+    cluster.quorate(&["backup", "save", "--format=etcd", file]).success();
+    let mut moved = Setup::new(quorate(), 2).prepare();
+    for (id, bytes) in [(1, 2_000_000), (2, 4_000_000)] {
+        let setting = format!("storage.history_bytes={bytes}");
+        let restore =
+            ["restore", file, "--planned-move", "--set", &setting, "--id", &id.to_string()];
+        moved.quorate(&restore).success();
+        moved.start_node(id);
+    }
+    wait_until("two clusters", || moved.quorate(&["status"]).code == Some(1));
+}

@@ -21,11 +21,18 @@ fn finish(cluster: &Cluster, from: &str, more: &[&str]) -> Finished {
     cluster.quorate(&[&["migrate", "--finish", "--from", from], more].concat())
 }
 
+/// The time limit holds for each advance, because a failover on either side takes seconds.
 fn wait_for_revision(node: &Gateway, wanted: u64) {
-    wait_until("a copy that has caught up", || {
-        let answer = node.send("POST", "/v3/kv/range", &json!({"key": b64("none")}).to_string());
-        answer.is_ok_and(|(_, found)| super::number(&found["header"]["revision"]) >= wanted)
-    });
+    let mut reached = 0;
+    while reached < wanted {
+        let before = reached;
+        wait_until("a copy that advances", || {
+            let request = json!({"key": b64("none")}).to_string();
+            let answer = node.send("POST", "/v3/kv/range", &request);
+            reached = answer.map_or(0, |(_, found)| super::number(&found["header"]["revision"]));
+            reached > before
+        });
+    }
 }
 
 /// Puts keys at any member until `is_done`, and ignores failures.
