@@ -238,7 +238,7 @@ impl Watcher {
     pub fn poll(&mut self) -> Option<WatcherAction> {
         if self.actions.is_empty() {
             if self.is_leaving && !self.watches.values().any(Followed::awaits_answer) {
-                self.depart();
+                self.give_up();
             }
             self.connect();
             self.watch();
@@ -324,7 +324,7 @@ impl Watcher {
         self.probed = None;
     }
 
-    /// Leaves a node that is out of touch with the cluster.
+    /// Leaves a node that is out of touch with the cluster, or cannot serve all watches.
     fn give_up(&mut self) {
         for Followed { refusals, .. } in self.watches.values_mut() {
             refusals.by.append(&mut refusals.before);

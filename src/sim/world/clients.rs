@@ -93,13 +93,17 @@ impl World {
         // A probe that gives up sooner than a session takes to open would fill the leader's queue.
         let least = if id == PROBE { Config::default().silence } else { Duration::ZERO };
         let silence = Duration::from_millis(plan.workload.silence_ms).max(least);
+        // After a long pause, a write follows an advance of the clock, which fills a queue of one entry.
+        let is_hurried = id == PROBE && plan.knobs.uncommitted_bytes == 1;
+        let usual = Config::default();
         let config = Config {
+            backoff_max: if is_hurried { usual.backoff_min * 2 } else { usual.backoff_max },
             endpoints,
             pinned,
             relay: wishes.percent(plan.workload.relay_percent).then_some(wish),
             silence,
             seed: chance.draw(),
-            ..Config::default()
+            ..usual
         };
         let client = Client {
             session: Session::new(config.clone(), Moment(now)),

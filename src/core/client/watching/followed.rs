@@ -35,8 +35,8 @@ pub(super) struct Followed {
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     pub(super) by: BTreeSet<String>,
-    /// Refusals from before the current node accepted the watch. They count again if that node
-    /// proves to be out of touch; otherwise the client would return to it forever.
+    /// Refusals from before the current node accepted the watch. They count again if the client
+    /// gives that node up; otherwise it would return to it forever.
     pub(super) before: BTreeSet<String>,
     /// The reason for the latest temporary refusal, such as a limit.
     pub(super) reason: Option<String>,
