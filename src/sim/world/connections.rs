@@ -9,6 +9,7 @@ use quorate_core::types::{Index, NodeId, StoreId};
 use quorate_core::wire::client::{Hello, Limits, OpResult, Success, Welcome};
 
 use super::World;
+use super::ending::PROBE;
 use super::process::Waiting;
 use super::queue::Event;
 use crate::chance::Chance;
@@ -85,10 +86,12 @@ impl World {
             None | Some(0) => {
                 let number = drawn(Chance::stream(self.plan.seed, "session", conn, 0).draw());
                 let number = if is_numbered { number } else { 0 };
+                // The other clients may rightly hold all sessions for ever.
+                let is_probe = self.conns.get(&conn).is_some_and(|known| known.client == PROBE);
                 let command = Command::OpenSession {
                     ttl_ms: session_lifetime_ms(knobs.session_ttl_ms, interval),
                     window: knobs.window,
-                    max_sessions: knobs.max_sessions,
+                    max_sessions: knobs.max_sessions + u64::from(is_probe),
                     number,
                 };
                 (command, number)
