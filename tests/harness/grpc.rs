@@ -113,7 +113,8 @@ impl Grpc {
     /// Like [`Self::start`], on a connection that may have broken.
     pub fn try_start(&self, method: &str, request: &impl Message) -> Result<Call, Status> {
         let mut call = self.try_open(method)?;
-        call.requests.send_data(framed(&request.encode_to_vec()).into(), true).map_err(broken)?;
+        // If the node has refused the headers already, or the connection broke, the response says so.
+        drop(call.requests.send_data(framed(&request.encode_to_vec()).into(), true));
         Ok(call)
     }
 

@@ -16,9 +16,12 @@ use crate::{Gateway, b64, quorate, start};
 async fn send(sender: &SendRequest<Bytes>, line: &str, body: Vec<u8>) -> Response<RecvStream> {
     let (method, path) = line.split_once(' ').unwrap();
     let request = Request::builder().method(method).uri(format!("http://localhost{path}"));
+    // A node may answer a request without a body, and close its stream, before an empty frame.
     let (response, mut stream) =
-        sender.clone().send_request(request.body(()).unwrap(), false).unwrap();
-    stream.send_data(body.into(), true).unwrap();
+        sender.clone().send_request(request.body(()).unwrap(), body.is_empty()).unwrap();
+    if !body.is_empty() {
+        stream.send_data(body.into(), true).unwrap();
+    }
     response.await.unwrap()
 }
 
