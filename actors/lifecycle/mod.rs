@@ -121,8 +121,11 @@ impl Actors {
             return;
         }
         let handing = async {
-            while view.leads() {
-                self.raft.do_send(HandOver);
+            // The node still needs the next leader, to close its sessions.
+            while view.leader().is_none_or(|leader| leader.id == view.node()) {
+                if view.leads() {
+                    self.raft.do_send(HandOver);
+                }
                 sleep(POLL_INTERVAL).await;
             }
         };
