@@ -116,6 +116,8 @@ impl RaftActor {
     pub(super) fn report_surroundings(&mut self, is_stopping: bool, ctx: &mut Context<Self>) {
         let surroundings = Surroundings {
             allows_priorities: self.view.levels.reach(V0_3, &self.below.peers.members),
+            allows_trouble: false,
+            trouble: Default::default(),
             is_stopping,
             round_trips: self.view.round_trips.all().into_iter().collect(),
         };

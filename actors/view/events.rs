@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-use quorate_core::raft::{NoVote, Note};
+use quorate_core::raft::{NoVote, Note, TransferCause};
 use quorate_core::types::{Moment, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
@@ -92,9 +92,16 @@ impl Event {
             Note::Members { voters, others, joint, .. } => {
                 Self::about(EventKind::Members, NodeId(0)).because(&members(voters, others, *joint))
             }
-            Note::Transfers { to, by_priority: false } => Self::about(EventKind::HandsOver, *to),
-            Note::Transfers { to, by_priority: true } => Self::about(EventKind::HandsOver, *to)
-                .because(&format!("n{to} has a higher priority")),
+            Note::Transfers { to, cause } => {
+                let event = Self::about(EventKind::HandsOver, *to);
+                match cause {
+                    TransferCause::Asked => event,
+                    TransferCause::Priority => {
+                        event.because(&format!("n{to} has a higher priority"))
+                    }
+                    TransferCause::Trouble => event.because("it has an alarm or little disk space"),
+                }
+            }
             Note::TransferFailed { to } => Self::about(EventKind::KeepsLeading, *to),
             Note::Installed { position, .. } => {
                 let upto = format!("up to {}", position.index);

@@ -45,6 +45,8 @@ sometimes! {
     LeadershipTransferred,
     /// a leader began to hand over to a voter of higher priority
     PriorityTransfer,
+    /// a leader in trouble began to hand over
+    SteppedAside,
     /// leadership was not handed over in time
     TransferFailed,
     /// writes ended as unknown at a leader that stepped down

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::raft::{
-    AppendOutcome, Message, Note, Persist, Refusal, RoleKind, StepDownReason,
+    AppendOutcome, Message, Note, Persist, Refusal, RoleKind, StepDownReason, TransferCause,
 };
 use quorate_core::types::{Index, MemberRole, Membership, NodeId, Term};
 use quorate_core::wire::client::{ErrorCode, OpResult};
@@ -335,7 +335,10 @@ impl Observer {
             | Note::Dropped { .. }
             | Note::NeedsSnapshot { .. }
             | Note::Members { .. }
-            | Note::Transfers { by_priority: false, .. } => {}
+            | Note::Transfers { cause: TransferCause::Asked, .. } => {}
+            Note::Transfers { cause: TransferCause::Trouble, .. } => {
+                self.sometimes(Sometimes::SteppedAside)
+            }
             Note::Transfers { .. } => self.sometimes(Sometimes::PriorityTransfer),
             Note::TransferFailed { .. } => self.sometimes(Sometimes::TransferFailed),
             Note::SnapshotSent { .. } => self.sometimes(Sometimes::SnapshotSent),

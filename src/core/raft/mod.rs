@@ -153,12 +153,12 @@ mod tests;
 
 pub use config::{Boot, Config};
 pub use effects::{Apply, Effects, Fetch, Input, Install, Persist, Refusal};
-pub use election::priority::{Bid, PriorityStep, Surroundings};
+pub use election::priority::{Bid, PriorityStep, Rank, Surroundings, Trouble};
 pub use leader::progress::ProgressState;
 pub use leader::repeats::{Proposal, WriteId};
 pub use message::{AppendOutcome, Message};
 pub use node::Node;
-pub use notes::{NoVote, Note, StepDownReason};
+pub use notes::{NoVote, Note, StepDownReason, TransferCause};
 pub(crate) use quorum::reached;
 pub use random::Random;
 pub use shortcut::{Offer, Shortcut};

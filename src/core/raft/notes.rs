@@ -111,8 +111,8 @@ pub enum Note {
     Transfers {
         /// The target.
         to: NodeId,
-        /// Whether the target's priority caused it, rather than an operator or a stop.
-        by_priority: bool,
+        /// What caused the transfer.
+        cause: TransferCause,
     },
     /// Leadership was not handed over.
     TransferFailed {
@@ -146,6 +146,17 @@ pub enum NoVote {
     Given,
     /// A leader's read lease may still depend on this node not voting.
     Promised,
+}
+
+/// Why a leader hands over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransferCause {
+    /// An operator asked for it, or the node is stopping.
+    Asked,
+    /// The target has a higher priority.
+    Priority,
+    /// The leader has more [trouble](super::Trouble) than the target.
+    Trouble,
 }
 
 impl fmt::Display for NoVote {
@@ -234,8 +245,14 @@ impl fmt::Display for Note {
                 }
                 f.write_str(change)
             }
-            Note::Transfers { to, by_priority } => {
-                let why = if *by_priority { ", which has a higher priority" } else { "" };
+            Note::Transfers { to, cause } => {
+                let why = match cause {
+                    TransferCause::Asked => "",
+                    TransferCause::Priority => ", which has a higher priority",
+                    TransferCause::Trouble => {
+                        ", because this node has an alarm or little disk space"
+                    }
+                };
                 write!(f, "hands leadership over to node {to}{why}")
             }
             Note::TransferFailed { to } => {

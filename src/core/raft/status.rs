@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::election::priority::Trouble;
 use super::leader::progress::ProgressState;
 use super::node::{Node, Role};
 use crate::types::{Index, Membership, Moment, NodeId, Term};
@@ -62,7 +63,9 @@ pub struct Status {
     pub transfers_to: Option<NodeId>,
     /// The node's priority.
     pub priority: u16,
-    /// On a leader, the voter of higher priority that takes over next, and its remaining wait.
+    /// The node's trouble, as far as it counts in the choice of a leader.
+    pub trouble: Trouble,
+    /// On a leader, the voter of higher rank that takes over next, and its remaining wait.
     pub successor: Option<(NodeId, Duration)>,
     /// The other members to which it has no connection.
     pub disconnected: Vec<NodeId>,
@@ -174,7 +177,8 @@ impl Status {
             disconnected: node.membership.ids().filter(is_missed).collect(),
             election_timeout: node.config.election_timeout,
             priority: node.config.priority,
-            successor: node.next_by_priority(node.last_drain),
+            trouble: node.trouble(),
+            successor: node.next_by_rank(node.last_drain),
             transfers_to: match &node.role {
                 Role::Leader(leader) => leader.transfer.as_ref().map(|transfer| transfer.to),
                 Role::Follower | Role::PreCandidate(_) | Role::Candidate(_) => None,

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_core::raft::{
-    AppendOutcome, Config, Effects, Message, Note, RoleKind, Status, StepDownReason,
+    AppendOutcome, Config, Effects, Message, Note, RoleKind, Status, StepDownReason, TransferCause,
 };
 use quorate_core::types::{Index, MemberRole, Moment, NodeId};
 
@@ -152,8 +152,8 @@ impl Timers {
                 self.extend_wait(now);
             }
             (Note::Members { .. }, Some(leading)) => leading.members_changed = now,
-            (Note::Transfers { to, by_priority }, Some(leading)) => {
-                if *by_priority && now.since(leading.since) < timeout * 3 {
+            (Note::Transfers { to, cause }, Some(leading)) => {
+                if *cause != TransferCause::Asked && now.since(leading.since) < timeout * 3 {
                     return Err("hands over early");
                 }
                 leading.transfer = Some((*to, now));

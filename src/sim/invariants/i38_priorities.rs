@@ -1,10 +1,10 @@
 //! I38: a transfer that nobody asked for goes to a node that should and can lead.
 //!
-//! Priorities rise with each such transfer, so leadership cannot go back and forth.
+//! Ranks rise with each such transfer, so leadership cannot go back and forth.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::raft::{Message, PriorityStep, RoleKind, Status};
+use quorate_core::raft::{Message, PriorityStep, Rank, RoleKind, Status, Trouble};
 use quorate_core::types::{Moment, NodeId, Term, Ticket};
 
 use super::Invariant;
@@ -14,12 +14,12 @@ use crate::known::{Known, is_quorum};
 /// What was sent by and to one follower in one term.
 #[derive(Debug, Default)]
 struct Bidder {
-    /// The priority in its fit bids.
-    priority: Option<u16>,
+    /// The highest rank in its fit bids.
+    rank: Option<Rank>,
     echoed_by: BTreeSet<NodeId>,
 }
 
-/// Unasked transfers follow priorities.
+/// Unasked transfers follow ranks.
 #[derive(Debug, Default)]
 pub(super) struct Priorities {
     bidders: BTreeMap<(NodeId, Term), Bidder>,
@@ -27,18 +27,22 @@ pub(super) struct Priorities {
     orders: BTreeSet<(NodeId, Ticket)>,
     /// When each term's leader began, by its own clock.
     began: BTreeMap<Term, Moment>,
+    /// The worst trouble of each term's leader since its last drain without a transfer.
+    troubles: BTreeMap<Term, Trouble>,
 }
 
 impl Priorities {
     fn check_leader(&mut self, now: Moment, leader: &Status) -> Result<(), String> {
         let began = *self.began.entry(leader.term).or_insert(now);
         let is_asked = self.orders.iter().any(|(node, _)| *node == leader.id);
+        let worst = self.troubles.entry(leader.term).or_default();
+        *worst = leader.transfers_to.map_or(Trouble::None, |_| *worst).max(leader.trouble);
         let Some(to) = leader.transfers_to.filter(|_| !is_asked) else { return Ok(()) };
         let bidder = self.bidders.entry((to, leader.term)).or_default();
-        let fault = if bidder.priority.is_none() || !leader.membership.votes(to) {
+        let fault = if bidder.rank.is_none() || !leader.membership.votes(to) {
             "is not a fit voter"
-        } else if bidder.priority <= Some(leader.priority) {
-            "has no higher priority"
+        } else if bidder.rank <= Some(worst.rank(leader.priority)) {
+            "has no higher rank"
         } else if !is_quorum(&leader.membership, |id| id == to || bidder.echoed_by.contains(&id)) {
             "has not reached a majority"
         } else if now.since(began) < leader.election_timeout * 3 {
@@ -56,8 +60,8 @@ impl Invariant for Priorities {
     }
 
     fn claim(&self) -> &'static str {
-        "a leader hands over unasked only after a wait, to a fit voter of higher priority that has \
-         reached a majority"
+        "a leader hands over unasked only after a wait, to a fit voter with less trouble, or with \
+         as much and a higher priority, that has reached a majority"
     }
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
@@ -71,12 +75,16 @@ impl Invariant for Priorities {
             Fact::Stopped { node, .. } => self.orders.retain(|(at, _)| *at != node),
             Fact::Sent { from, to, message: Message::Priority { term, step } } => match step {
                 PriorityStep::Bid(bid) if bid.is_fit => {
-                    self.bidders.entry((from, *term)).or_default().priority = Some(bid.priority);
+                    let best = &mut self.bidders.entry((from, *term)).or_default().rank;
+                    *best = Some(bid.trouble.rank(bid.priority)).max(*best);
                 }
                 PriorityStep::Echo => {
                     self.bidders.entry((to, *term)).or_default().echoed_by.insert(from);
                 }
-                PriorityStep::Bid(_) | PriorityStep::Probe | PriorityStep::Chosen => {}
+                PriorityStep::Bid(_)
+                | PriorityStep::Probe
+                | PriorityStep::Chosen
+                | PriorityStep::Wanted => {}
             },
             Fact::Drained { now, status, .. } if status.role == RoleKind::Leader => {
                 return self.check_leader(now, status);

@@ -1,15 +1,17 @@
-//! How a leader chooses its successor: unasked for a higher priority, or when a transfer names no
+//! How a leader chooses its successor: unasked for a higher rank, or when a transfer names no
 //! target. `priority` has the followers' side.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use super::priority::{Bid, Priorities};
+use super::priority::{Bid, Priorities, Rank, Trouble};
 use crate::raft::leader::progress::{Progress, ProgressState};
 use crate::raft::node::{Node, Role};
+use crate::raft::notes::TransferCause;
 use crate::types::{Moment, NodeId};
 
-/// For how many election timeouts an operator's choice of leader overrides priorities.
+/// For how many election timeouts an operator's choice of leader overrides ranks, unless that leader
+/// is in severe trouble.
 const CHOICE_LASTS: u32 = 120;
 
 /// A follower's latest bid.
@@ -17,7 +19,7 @@ const CHOICE_LASTS: u32 = 120;
 pub(in crate::raft) struct Bidder {
     bid: Bid,
     heard: Moment,
-    /// Since when its bids have been fit and without a gap.
+    /// Since when its bids have been fit and without a gap, and its trouble has not lessened.
     fit_since: Moment,
 }
 
@@ -34,34 +36,38 @@ impl Node {
         let Role::Leader(leader) = &self.role else { return };
         let is_free = leader.transfer.is_none() && self.is_settled_leader();
         let previous = self.bidder(now, from).filter(|it| it.bid.is_fit);
+        let previous = previous.filter(|it| it.bid.trouble <= bid.trouble);
         let fit_since = previous.map_or(now, |it| it.fit_since);
+        let is_relief = bid.trouble < self.trouble();
         self.priorities.bidders.insert(from, Bidder { bid, heard: now, fit_since });
-        if is_free && self.next_by_priority(now) == Some((from, Duration::ZERO)) {
-            self.start_transfer(now, None, from);
+        if is_free && self.next_by_rank(now) == Some((from, Duration::ZERO)) {
+            let cause = if is_relief { TransferCause::Trouble } else { TransferCause::Priority };
+            self.start_transfer(now, None, from, cause);
         }
     }
 
-    /// The ready voter of higher priority that takes over next, and how long it must still wait.
-    pub(in crate::raft) fn next_by_priority(&self, now: Moment) -> Option<(NodeId, Duration)> {
+    /// The ready voter of higher rank that takes over next, and how long it must still wait.
+    pub(in crate::raft) fn next_by_rank(&self, now: Moment) -> Option<(NodeId, Duration)> {
         if !self.priorities.surroundings.allows_priorities {
             return None;
         }
         let timeout = self.config.election_timeout;
         let chosen = self.priorities.chosen.filter(|(term, _)| *term == self.term());
+        let chosen = chosen.filter(|_| self.trouble() < Trouble::Severe);
+        let own = self.trouble().rank(self.config.priority);
         let kept =
             chosen.map_or(Duration::ZERO, |(_, at)| (at + timeout * CHOICE_LASTS).since(now));
         let ready = self.priorities.bidders.keys().filter_map(|id| {
-            let (priority, wait) = self.ready_bid(now, *id)?;
-            (priority > self.config.priority).then_some((*id, priority, wait.max(kept)))
+            let (rank, wait) = self.ready_bid(now, *id)?;
+            (rank > own).then_some((*id, rank, wait.max(kept)))
         });
-        // Waiting briefly for a higher priority saves a second transfer.
-        let best = ready.min_by_key(|(_, priority, wait)| {
-            (*wait > kept.max(timeout), Reverse(*priority), *wait)
-        });
+        // Waiting briefly for a higher rank saves a second transfer.
+        let best =
+            ready.min_by_key(|(_, rank, wait)| (*wait > kept.max(timeout), Reverse(*rank), *wait));
         best.map(|(id, _, wait)| (id, wait))
     }
 
-    /// Among the level voters, the nearest of those with the highest priority.
+    /// Among the level voters, the nearest of those with the highest rank.
     pub(super) fn nearest_successor(&self, now: Moment) -> Option<NodeId> {
         let failed = self.priorities.failed_target.filter(|(_, until)| now < *until);
         let ranked = self.membership.voters().filter_map(|id| {
@@ -70,11 +76,12 @@ impl Node {
                 && self.bidder(now, id).is_none_or(|it| self.could_lead(now, id, &it.bid));
             let is_steady = !self.priorities.failures.are_repeated(now, id);
             let bid = self.ready_bid(now, id).filter(|(_, wait)| is_steady || wait.is_zero());
-            let priority = bid.map_or(0, |(priority, _)| priority);
+            let trouble = self.bidder(now, id).map_or(Trouble::None, |it| it.bid.trouble);
+            let rank = bid.map_or(trouble.rank(0), |(rank, _)| rank);
             // Differences below a millisecond are noise.
             let round_trip = self.priorities.surroundings.round_trips.get(&id);
             let nearness = round_trip.map(|time| Reverse(time.as_millis()));
-            Some(((is_able, priority, nearness, progress.match_index, progress.last_contact), id))
+            Some(((is_able, rank, nearness, progress.match_index, progress.last_contact), id))
         });
         ranked.max().map(|(_, id)| id)
     }
@@ -86,13 +93,13 @@ impl Node {
         round_trip.map_or(Duration::ZERO, |time| (*time * 2).min(self.config.election_timeout))
     }
 
-    /// The priority and the remaining wait of a voter that could take over without an outage.
-    fn ready_bid(&self, now: Moment, id: NodeId) -> Option<(u16, Duration)> {
+    /// The rank and the remaining wait of a voter that could take over without an outage.
+    fn ready_bid(&self, now: Moment, id: NodeId) -> Option<(Rank, Duration)> {
         self.level_voter(now, id)?;
         let Bidder { bid, fit_since, .. } = self.bidder(now, id)?;
         let wait = self.priorities.failures.wait(now, self.config.election_timeout, id);
         let is_ready = bid.is_caught_up && self.could_lead(now, id, bid);
-        is_ready.then(|| (bid.priority, (*fit_since + wait).since(now)))
+        is_ready.then(|| (bid.trouble.rank(bid.priority), (*fit_since + wait).since(now)))
     }
 
     /// Whether the bidder is fit and reaches every voter that this leader hears. With only a

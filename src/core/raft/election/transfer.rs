@@ -6,14 +6,14 @@ use super::priority::PriorityStep;
 use crate::raft::effects::Refusal;
 use crate::raft::message::Message;
 use crate::raft::node::{Node, Role};
-use crate::raft::notes::{Note, StepDownReason};
+use crate::raft::notes::{Note, StepDownReason, TransferCause};
 use crate::types::{Moment, NodeId, Ticket};
 
 /// A transfer that is under way.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::raft) struct Transfer {
     pub(in crate::raft) to: NodeId,
-    /// `None` if the target's priority started the transfer.
+    /// `None` if the target's rank started the transfer.
     ticket: Option<Ticket>,
     /// When the transfer is abandoned.
     deadline: Moment,
@@ -47,13 +47,19 @@ impl Node {
                 if surroundings.allows_priorities && !surroundings.is_stopping {
                     self.send_priority(to, PriorityStep::Chosen);
                 }
-                self.start_transfer(now, Some(ticket), to);
+                self.start_transfer(now, Some(ticket), to, TransferCause::Asked);
             }
         }
     }
 
-    pub(super) fn start_transfer(&mut self, now: Moment, ticket: Option<Ticket>, to: NodeId) {
-        self.note(Note::Transfers { to, by_priority: ticket.is_none() });
+    pub(super) fn start_transfer(
+        &mut self,
+        now: Moment,
+        ticket: Option<Ticket>,
+        to: NodeId,
+        cause: TransferCause,
+    ) {
+        self.note(Note::Transfers { to, cause });
         let deadline = now + self.config.election_timeout + self.travel_time(to);
         let Role::Leader(leader) = &mut self.role else { return };
         leader.transfer = Some(Transfer { to, ticket, deadline, sent_at: None });
@@ -155,7 +161,7 @@ impl Node {
     /// would refuse them. The vote requests are marked as part of a transfer.
     pub(in crate::raft) fn timeout_now(&mut self, now: Moment, from: NodeId) {
         let follows = matches!(self.role, Role::Follower) && self.leader == Some(from);
-        if follows && self.may_campaign(now) && !self.withdraws_bid() {
+        if follows && self.may_campaign(now) && !self.withdraws_bid(now) {
             self.priorities.failures.expect(self.term().next(), self.config.id);
             self.campaign_asked = true;
             self.campaign(now);

@@ -22,6 +22,7 @@ impl Node {
             leader.heartbeat_due = now + interval;
             leader.ends = [leader.ends[1], last];
             self.beat(now);
+            self.ask_for_bids();
             self.trim_kept_entries(now);
         }
     }

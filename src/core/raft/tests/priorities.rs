@@ -4,15 +4,19 @@ use std::time::Duration;
 
 use super::checks::Outcome;
 use super::harness::Cluster;
-use crate::raft::{Input, Message, Refusal, Surroundings};
+use crate::raft::{Input, Message, PriorityStep, Refusal, Surroundings, Trouble};
 use crate::types::NodeId;
 
 fn allowed() -> Surroundings {
-    Surroundings { allows_priorities: true, ..Surroundings::default() }
+    Surroundings { allows_priorities: true, allows_trouble: true, ..Surroundings::default() }
 }
 
 fn stopping() -> Surroundings {
     Surroundings { is_stopping: true, ..allowed() }
+}
+
+fn trouble(cluster: &mut Cluster, id: u64, trouble: Trouble) {
+    cluster.feed(id, Input::Surroundings(Surroundings { trouble, ..allowed() }));
 }
 
 /// A cluster with these priorities, led by node 1.
@@ -190,4 +194,50 @@ fn a_healthy_cluster_without_priorities_sends_nothing_extra() {
     cluster.record = true;
     stays(&mut cluster, 1, 1_000);
     assert!(!cluster.sent.iter().any(|it| matches!(it.message, Message::Priority { .. })));
+}
+
+#[test]
+fn a_leader_in_trouble_steps_aside_and_its_priority_does_not_bring_it_back() {
+    let mut cluster = cluster(&[9, 0, 0]);
+    trouble(&mut cluster, 1, Trouble::Severe);
+    trouble(&mut cluster, 2, Trouble::Minor);
+    await_leader(&mut cluster, 3, 2_000);
+    stays(&mut cluster, 3, 10_000);
+    trouble(&mut cluster, 1, Trouble::None);
+    await_leader(&mut cluster, 1, 2_000);
+}
+
+#[test]
+fn leadership_stays_if_all_are_in_the_same_trouble() {
+    for shared in [Trouble::Minor, Trouble::Severe] {
+        let mut cluster = cluster(&[0; 3]);
+        (1..=3).for_each(|id| trouble(&mut cluster, id, shared));
+        stays(&mut cluster, 1, 10_000);
+    }
+}
+
+#[test]
+fn only_severe_trouble_overrides_an_operators_choice() {
+    let mut cluster = cluster(&[0; 3]);
+    trouble(&mut cluster, 3, Trouble::Minor);
+    transfer(&mut cluster, 1, Some(3));
+    await_leader(&mut cluster, 3, 100);
+    stays(&mut cluster, 3, 10_000);
+    trouble(&mut cluster, 3, Trouble::Severe);
+    cluster.run_until(2_000, "another leader", |it| matches!(it.leader(), Some(1 | 2)));
+}
+
+#[test]
+fn older_members_get_no_message_about_trouble() {
+    let mut cluster = cluster(&[0; 3]);
+    cluster.record = true;
+    for id in [1, 2] {
+        let old = Surroundings { allows_trouble: false, trouble: Trouble::Severe, ..allowed() };
+        cluster.feed(id, Input::Surroundings(old));
+    }
+    stays(&mut cluster, 1, 3_000);
+    for sent in &cluster.sent {
+        let Message::Priority { step, .. } = &sent.message else { continue };
+        assert!(matches!(step, PriorityStep::Bid(it) if !it.is_fit && it.trouble == Trouble::None));
+    }
 }

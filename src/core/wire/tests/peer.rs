@@ -2,7 +2,7 @@
 //! in proportion to its size.
 
 use super::*;
-use crate::raft::{AppendOutcome, Bid, Message, Offer, PriorityStep, Shortcut};
+use crate::raft::{AppendOutcome, Bid, Message, Offer, PriorityStep, Shortcut, Trouble};
 use crate::types::{ClusterId, Entry, Index, Member, Membership, Payload, Position, Term};
 use crate::wire::peer::{
     Challenge, Handshake, PeerHello, Refused, RefusedWhy, SEAL_BYTES, decode_handshake,
@@ -73,7 +73,14 @@ fn message() -> impl Strategy<Value = Message> {
                 16 => Message::Priority { term, step: PriorityStep::Probe },
                 17 => {
                     let reaches = vec![NodeId(round)];
-                    let bid = Bid { priority: 300, is_fit: granted, is_caught_up: true, reaches };
+                    let trouble = if granted { Trouble::Severe } else { Trouble::None };
+                    let bid = Bid {
+                        priority: 300,
+                        is_fit: granted,
+                        is_caught_up: true,
+                        reaches,
+                        trouble,
+                    };
                     Message::Priority { term, step: PriorityStep::Bid(Box::new(bid)) }
                 }
                 18 => Message::FastHeartbeat { term, commit, round },

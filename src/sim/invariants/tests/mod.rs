@@ -186,6 +186,7 @@ fn status(id: u64, role: RoleKind, term: u64, indexes: [u64; 4]) -> Status {
         lacks_state: false,
         transfers_to: None,
         priority: 0,
+        trouble: quorate_core::raft::Trouble::None,
         successor: None,
         disconnected: vec![],
         election_timeout: std::time::Duration::from_millis(500),

@@ -263,7 +263,13 @@ fn i38_an_unasked_transfer_needs_a_higher_bid_a_majority_and_a_wait() {
     use quorate_core::raft::{Bid, PriorityStep};
     let say = |step| Message::Priority { term: Term(1), step };
     let bid = |priority| {
-        let bid = Bid { priority, is_fit: true, is_caught_up: true, reaches: vec![] };
+        let bid = Bid {
+            priority,
+            is_fit: true,
+            is_caught_up: true,
+            reaches: vec![],
+            trouble: quorate_core::raft::Trouble::None,
+        };
         say(PriorityStep::Bid(Box::new(bid)))
     };
     let status = Status { transfers_to: Some(NodeId(2)), ..leader(1, 1, 1, 1) };

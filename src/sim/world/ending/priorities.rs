@@ -1,9 +1,9 @@
-//! Switches priorities on, and checks L6: after healing, leadership goes to the highest priority.
+//! Switches priorities and troubles on, and checks L6: after healing, the highest rank leads.
 
 use std::time::Duration;
 
-use quorate_core::levels::V0_3;
-use quorate_core::raft::{Input, ProgressState, Status, Surroundings};
+use quorate_core::levels::{V0_3, V0_4};
+use quorate_core::raft::{Input, ProgressState, Status, Surroundings, Trouble};
 use quorate_core::types::{Entry, NodeId};
 
 use super::World;
@@ -11,19 +11,32 @@ use crate::chance::Chance;
 use crate::plan::Ending;
 
 impl World {
-    /// At some ticks, reports changing round trips. Some nodes claim to be stopping until healed.
+    /// At some ticks, reports changing round trips and troubles. Some nodes claim to be stopping until healed.
     pub(in crate::world) fn report_surroundings(&mut self, node: NodeId) {
         if !self.plan.knobs.priorities || self.calm || !self.machine_mut(node).chance.percent(10) {
             return;
         }
         let ids = self.ids();
         let allows_priorities = ids.iter().all(|id| self.level(*id) >= V0_3);
+        let allows_trouble = ids.iter().all(|id| self.level(*id) >= V0_4);
+        let trouble = self.trouble(node, self.now / (self.plan.knobs.election_timeout_ms * 10_000));
         let is_stopping = Chance::stream(self.plan.seed, "stopping", node.0, 0).percent(15);
         let chance = &mut self.machine_mut(node).chance;
         let measure = |id| (id, Duration::from_millis(chance.below(30)));
         let round_trips = ids.into_iter().map(measure).collect();
-        let surroundings = Surroundings { allows_priorities, is_stopping, round_trips };
+        let surroundings =
+            Surroundings { allows_priorities, allows_trouble, is_stopping, trouble, round_trips };
         self.feed(node, Input::Surroundings(surroundings));
+    }
+
+    /// A node's trouble in a period. Half of the runs have none.
+    fn trouble(&self, node: NodeId, period: u64) -> Trouble {
+        let has_troubles = Chance::stream(self.plan.seed, "troubles", 0, 0).percent(50);
+        match Chance::stream(self.plan.seed, "trouble", node.0, period).below(4) {
+            0 if has_troubles => Trouble::Minor,
+            1 if has_troubles => Trouble::Severe,
+            _ => Trouble::None,
+        }
     }
 
     /// Checks L6, and then switches priorities off, because later checks need a leader that stays.
@@ -38,7 +51,7 @@ impl World {
                 if self.follows_priorities(core, |leader, id| self.is_left_behind(leader, id)) {
                     break;
                 }
-                return self.observer.violated("L6", "a voter of higher priority never takes over");
+                return self.observer.violated("L6", "a voter of higher rank never takes over");
             }
             self.allow_priorities(true);
             self.until(self.now + timeout_us, |_| false);
@@ -51,7 +64,12 @@ impl World {
 
     fn allow_priorities(&mut self, allows_priorities: bool) {
         for id in self.ids() {
-            let surroundings = Surroundings { allows_priorities, ..Surroundings::default() };
+            let surroundings = Surroundings {
+                allows_priorities,
+                allows_trouble: allows_priorities,
+                trouble: self.trouble(id, u64::MAX),
+                ..Surroundings::default()
+            };
             self.feed(id, Input::Surroundings(surroundings));
         }
     }
@@ -86,7 +104,8 @@ impl World {
         let Some((leader, well)) = self.common_leader(core) else { return false };
         let voters = well.into_iter().filter(|id| leader.membership.votes(*id));
         let mut voters = voters.filter_map(|id| self.machine(id).status());
-        voters.all(|voter| voter.priority <= leader.priority || is_excused(leader, voter.id))
+        let rank = |node: &Status| self.trouble(node.id, u64::MAX).rank(node.priority);
+        voters.all(|voter| rank(voter) <= rank(leader) || is_excused(leader, voter.id))
             || leader.successor.is_some_and(|(_, wait)| wait > leader.election_timeout * 12)
     }
 }
