@@ -27,6 +27,7 @@
 //! | [`messages`] | every message between them |
 //! | [`lifecycle`] | their start, their threads and their stop |
 //! | [`view`], [`settings`] | what can be read without asking an actor |
+//! | [`checkup`] | the node's checks of its own files |
 //! | [`access`] | tokens, users and the audit log |
 //! | [`budget`] | each client's share of what can run out |
 //! | [`metrics`] | the counters of `/metrics` |
@@ -36,6 +37,7 @@
 pub mod access;
 pub mod budget;
 mod checkpoint;
+pub mod checkup;
 pub mod client_session;
 mod dispatch;
 mod forward;

@@ -144,6 +144,9 @@ impl LogStoreActor {
         self.view.pulses.syncs.beat(self.view.clock.now(), took);
         self.metrics.record_sync(took);
         self.view.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
+        self.view
+            .findings
+            .note_sync(self.view.clock.now(), Some(took).filter(|it| *it >= self.slow_sync));
         if took >= self.slow_sync {
             log::warn!("log: a sync took {} ms", took.as_millis());
         }
@@ -217,6 +220,10 @@ impl Handler<Peers> for LogStoreActor {
 impl Handler<Trim> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, Trim(through): Trim, ctx: &mut Self::Context) {
+        // A missing file would end the node, whose memory may be the last copy. A later trim catches up.
+        if self.view.findings.is_directory_lost() {
+            return;
+        }
         self.store.trim(through).unwrap_or_else(|error| fail(&error));
         self.begin_to_reclaim(ctx);
     }
@@ -242,6 +249,10 @@ impl Handler<Fetch> for LogStoreActor {
 impl Handler<Reclaim> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, _: Reclaim, ctx: &mut Self::Context) {
+        if self.view.findings.is_directory_lost() {
+            self.reclaims = false;
+            return;
+        }
         let low = self.view.space.is_low(self.store.bytes());
         let more = self.store.reclaim(RECLAIM_BYTES, low).unwrap_or_else(|error| fail(&error));
         self.view.log_bytes.store(self.store.bytes(), Ordering::Relaxed);

@@ -11,6 +11,7 @@ use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::watch::Bounds;
 use quorate_core::wire::client::Limits;
 
+use crate::peer::secrets::Secrets;
 use crate::sockets::tls::Tls;
 
 /// A node's settings.
@@ -42,8 +43,8 @@ pub struct Settings {
     pub configured: BTreeMap<NodeId, String>,
     /// The TLS certificates and mode.
     pub tls: Tls,
-    /// The secret that peers share.
-    pub secret: Option<Vec<u8>>,
+    /// The secrets that peers share.
+    pub secrets: Secrets,
     /// Raft's own settings.
     pub raft: raft::Config,
     /// The clients' limits.
@@ -58,6 +59,8 @@ pub struct Settings {
     pub client_threads: usize,
     /// How long a stopping leader tries to transfer leadership; zero disables the transfer.
     pub transfer_on_stop: Duration,
+    /// Whether a leader in trouble hands over.
+    pub step_aside: bool,
     /// A leader with less space left than this on its disk refuses writes; 0: never.
     pub min_free_bytes: u64,
     /// What the node can hold.

@@ -210,7 +210,8 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
 #[tokio::test]
 #[ignore = "needs root, to mount"]
 async fn a_follower_low_on_space_keeps_replicating_and_refuses_writes_as_leader() {
-    let mut cluster = Setup::new(quorate(), 3).more("min_free_bytes = 0\n").prepare();
+    let mut cluster =
+        Setup::new(quorate(), 3).more("min_free_bytes = 0\n[raft]\nstep_aside = false\n").prepare();
     let place = cluster.data_dir(1);
     let small = Small::mount(&place, 48 * MIB);
     cluster.edit_config("min_free_bytes = 0", &format!("min_free_bytes = {}", 16 * MIB));

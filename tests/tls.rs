@@ -244,10 +244,7 @@ async fn a_certificate_that_has_expired_or_is_of_another_name_is_refused() {
     start_all(&mut cluster);
     for (node, wanted) in [
         (1, "has expired: `quorate certs node N --renew`"),
-        (
-            2,
-            "of another name (DnsName(\"db.example\"), not 127.0.0.1): `quorate certs node N --renew --host",
-        ),
+        (2, "of another name (db.example, not 127.0.0.1): `quorate certs node N --renew --host"),
     ] {
         let endpoint = cluster.endpoint(node).to_owned();
         let said = || {

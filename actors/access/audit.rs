@@ -8,6 +8,8 @@ use quorate_core::types::Index;
 use quorate_core::wire::client::Failure;
 use quorate_core::wire::client::rights::told;
 
+use crate::runtime::logging::or_unknown;
+
 /// Describes a write that is an operator's action. etcd's API describes its changes to users.
 pub(crate) fn describe(op: &WriteOp) -> Option<String> {
     match op {
@@ -38,8 +40,12 @@ pub(crate) struct Act(String);
 
 impl Act {
     pub(crate) fn new(what: &str, by: &str, from: Option<IpAddr>) -> Self {
-        let from = from.map_or("?".to_owned(), |from| from.to_string());
-        Self(format!("\"{by}\" from {from}: {what}"))
+        Self(format!("{by:?} from {}: {what}", or_unknown(from)))
+    }
+
+    /// An action that a user of this machine asked for through the data directory.
+    pub(crate) fn local(what: &str, user: u32) -> Self {
+        Self(format!("auth recover by system user {user}: {what}"))
     }
 
     /// Logs the action's result, with its log index if it has one.

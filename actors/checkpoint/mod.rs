@@ -55,6 +55,9 @@ impl CheckpointActor {
     /// Waits until the disk has room for a checkpoint: a long log is better than a full disk. Later
     /// messages wait too, which does no harm, since a received snapshot would not fit either.
     fn await_room(&self, needed: u64) {
+        while !self.is_ending() && self.view.findings.is_directory_lost() {
+            std::thread::sleep(POLL_INTERVAL);
+        }
         let mut warned = false;
         while !self.is_ending() && !self.has_room_for(needed) {
             if !std::mem::replace(&mut warned, true) {
@@ -150,7 +153,9 @@ impl Handler<Discard> for CheckpointActor {
 impl Handler<Tidy> for CheckpointActor {
     type Result = ();
     fn handle(&mut self, _: Tidy, _: &mut Self::Context) {
-        self.store.tidy().unwrap_or_else(|error| disk_failed(&error));
+        if !self.view.findings.is_directory_lost() {
+            self.store.tidy().unwrap_or_else(|error| disk_failed(&error));
+        }
     }
 }
 

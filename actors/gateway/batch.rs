@@ -136,7 +136,7 @@ impl<'a> Batch<'a> {
     pub(super) fn admin(&mut self, admin: Admin, reply: Reply) {
         let op = Op::Admin(admin.clone());
         let admitted = self.client.admit(|admission| admission.other(&op));
-        let reply = reply.audited(Some(self.client.act(&format!("{} {admin:?}", op.name()))));
+        let reply = reply.audited(Some(self.client.act(&format!("{}{admin}", op.name()))));
         match (admitted, self.client.way().admin_route(&admin)) {
             (Err(failure), _) => reply.fail(failure),
             (Ok(()), WriteRoute::Direct) => self.requests.push((Request::Admin(admin), reply)),

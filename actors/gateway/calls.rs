@@ -109,10 +109,14 @@ impl Client {
     }
 
     /// The state with every acknowledged write, and a slot to hold while it is downloaded.
-    pub async fn backup(&self) -> Result<(StateMachine, OwnedSemaphorePermit), Failure> {
+    /// If `is_stale`, it is this node's state as it is, which needs no quorum.
+    pub async fn backup(
+        &self,
+        is_stale: bool,
+    ) -> Result<(StateMachine, OwnedSemaphorePermit), Failure> {
         let needed = [Op::Range(Range::of(KeyRange::all())), Op::Admin(Admin::Snapshot)];
         let check = |caller: &Caller| needed.iter().try_for_each(|op| caller.may(op));
-        if self.permit(check).await.is_ok() {
+        if !is_stale && self.permit(check).await.is_ok() {
             self.catch_up().await?;
         }
         let allowed = self.caller().and_then(|caller| check(&caller));

@@ -11,7 +11,7 @@
 //! | snapshot | SnapshotActor, the tasks that send snapshots | briefly |
 //! | space | nothing; measures free disk space every 200 ms | yes |
 //! | floor | nothing; syncs the record of the last applied entry twice a second | yes |
-//! | certificates (with TLS) | nothing; reloads changed certificates every second | yes |
+//! | checkup | nothing; checks the node's files, and reloads certificates and secrets, every second | yes |
 //! | clock | nothing; sends a tick every 10 ms, or when the next deadline is due | yes: sleeps |
 
 use std::sync::Arc;
@@ -26,6 +26,7 @@ use quorate_core::store::{FreeSpace, Incarnations, LogStore};
 use quorate_core::wire::client::{Admin, Failure, MemberInfo};
 use tokio::time::{sleep, timeout};
 
+use crate::checkup::Inspector;
 use crate::forward::Call;
 use crate::gateway::Gateway;
 use crate::log_store::LogStoreActor;
@@ -67,6 +68,8 @@ pub struct Start {
     pub incarnations: Box<dyn Incarnations>,
     /// Measures the free disk space.
     pub disk: Box<dyn FreeSpace>,
+    /// Examines the node's files, if it has any.
+    pub inspector: Option<Box<dyn Inspector>>,
 }
 
 /// The actors of a running node.

@@ -14,6 +14,7 @@ use quorate_core::types::{Index, NodeId};
 
 use super::{Actors, Start};
 use crate::checkpoint::{self, CheckpointActor};
+use crate::checkup::{self, Inspector};
 use crate::forward::local::Local;
 use crate::gateway::Gateway;
 use crate::log_store::{self, LogStoreActor};
@@ -63,7 +64,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     view.levels.start(settings.id, &node.status().membership, has_met);
     view.levels.restore_common(start.incarnations.level());
     view.watch_disk();
-    tls::watch_files(&settings.tls);
+    tls::warn_of_ends(&settings.tls);
     if let Some(first_start) = first_start {
         view.first_start.close(now, first_start);
     }
@@ -106,10 +107,19 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let tunnels = TunnelActor::new(tunnel.address(), local.clone(), dialler.clone());
     let gateway = Arc::new(Gateway::new(local, tunnel.address(), &dialler, metrics));
     tasks::run(tunnel, tunnels);
-    if gateway.settings.joined {
-        tasks::spawn(super::announce(Arc::clone(&gateway)));
-    }
+    start_upkeep(start.inspector, &dialler, &gateway);
     Actors { gateway, dialler, raft, snapshots, log_store }
+}
+
+/// Starts the node's checks of itself, and the announcement of its address.
+fn start_upkeep(inspector: Option<Box<dyn Inspector>>, dialler: &Dialler, gateway: &Arc<Gateway>) {
+    if let Some(inspector) = inspector {
+        checkup::start(inspector, dialler.clone(), Arc::clone(gateway));
+    }
+    tasks::spawn(peer::recheck::keep_checking(dialler.clone()));
+    if gateway.settings.joined {
+        tasks::spawn(super::announce(Arc::clone(gateway)));
+    }
 }
 
 /// An `Incarnations` store that records nothing while a first start is pending.

@@ -2,7 +2,8 @@
 //! and the cluster's health. Former peers therefore leave no series behind.
 
 use std::fmt;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::UNIX_EPOCH;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -13,15 +14,12 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 use quorate_core::health::{Condition, Health};
 use quorate_core::types::Index;
-use quorate_core::wire::client::{
-    CERTIFICATE_ENDS, DISK_HANGS, LACKS_STATE, QUOTA_REACHED, Status,
-};
+use quorate_core::wire::client::{ALARMS, Status};
 
 use super::recent::Sample;
 use super::{History, registered};
 use crate::settings::ProcessUse;
 use crate::view::View;
-use crate::view::space::LOW_SPACE;
 
 type Gauges = Family<Vec<(&'static str, String)>, Gauge<f64, AtomicU64>>;
 
@@ -38,6 +36,7 @@ impl Scrape<'_> {
         self.node();
         self.storage();
         self.quota();
+        self.dates();
         self.reach();
         self.peers();
         self.hashes();
@@ -51,8 +50,7 @@ impl Scrape<'_> {
         let labels = vec![("member", status.node.to_string()), ("version", status.version.clone())];
         info.get_or_create(&labels).set(1.0);
         self.one("raft_is_voter", "1 on a voter", u64::from(raft.membership.votes(raft.id)));
-        let alarms = [LOW_SPACE, QUOTA_REACHED, DISK_HANGS, LACKS_STATE, CERTIFICATE_ENDS]
-            .map(|name| (name, f64::from(status.alarms.iter().any(|alarm| alarm == name))));
+        let alarms = ALARMS.map(|name| (name, f64::from(status.has_alarm(name))));
         self.each("alarm_active", "1 while an alarm is raised", "alarm", alarms);
         let queues = [
             ("raft", self.history.waiting as f64),
@@ -69,6 +67,22 @@ impl Scrape<'_> {
         self.one("disk_min_free_bytes", "Writes are refused below this free space", space.least());
         let help = "Damaged checkpoints that are kept in the data directory";
         self.one("damaged_checkpoints", help, space.damaged_checkpoints());
+    }
+
+    fn dates(&mut self) {
+        let help = "When a backup was last taken from this process; 0 if none was";
+        self.one(
+            "last_backup_timestamp_seconds",
+            help,
+            self.view.backed_up.load(Ordering::Relaxed),
+        );
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let next = self.view.access.get().and_then(|(access, _)| {
+            access.tokens().map(|(_, known)| known.token.ends_at).filter(|end| *end > now).min()
+        });
+        if let Some(end) = next {
+            self.one("token_end_timestamp_seconds", "When the next token expires", end);
+        }
     }
 
     fn quota(&mut self) {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use futures_util::{SinkExt, StreamExt};
 use quorate_core::founding::Answer;
 use quorate_core::wire::peer::{
-    Challenge, Handshake, Prover, Refused, RefusedWhy, decode_handshake, encode_handshake,
+    Challenge, Handshake, RAFT_PATH, Refused, RefusedWhy, decode_handshake, encode_handshake,
 };
 use tokio_tungstenite::tungstenite::Message;
 
 use super::complaints::NoConnection;
 use super::dial::{Dial, Socket};
-use super::handshake::{Disk, hello, judge_challenge, prove};
+use super::handshake::{Disk, compare_timeouts, hello, judge_challenge};
 use crate::runtime::fatal::{exit, fatal};
 
 pub(super) async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<(), NoConnection> {
@@ -21,11 +21,13 @@ pub(super) async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<
         Handshake::Challenge(challenge) => challenge,
         other => return Err(turned_away(dial, other)),
     };
-    judge_challenge(&settings, &hello, &challenge).map_err(NoConnection::unverified)?;
+    let proof = judge_challenge(&settings, &hello, &challenge).map_err(NoConnection::unverified)?;
+    if dial.path == RAFT_PATH {
+        compare_timeouts(&hello, &challenge);
+    }
     let Challenge { incarnation, added, .. } = challenge;
     let disk = Disk { node: dial.peer, incarnation, added };
     (dial.disk_known)(disk).map_err(NoConnection::unverified)?;
-    let proof = prove(settings.secret.as_deref(), Prover::Dialler, &hello, &challenge);
     match exchange(socket, &Handshake::Proof(proof)).await? {
         Handshake::Welcome => Ok(()),
         other => Err(turned_away(dial, other)),

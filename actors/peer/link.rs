@@ -12,7 +12,6 @@ use quorate_core::founding::Answer;
 use quorate_core::raft::{self, Random};
 use quorate_core::wire::forward::{ANSWERS_BYTES, FORWARD_PATH};
 use quorate_core::wire::peer::{HANDSHAKE_BYTES, RAFT_PATH, decode_messages};
-use quorate_net::tls::certificate::judge_member;
 use tokio::io::BufWriter;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
@@ -23,6 +22,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use super::complaints::{Complaints, NoConnection, not_upgraded, plain, plain_end};
 use super::dial::{Dial, Socket};
 use super::greeting::shake_hands;
+use super::handshake::judge_certificate;
 use super::pings::Pings;
 use crate::messages::{LinkDown, LinkUp, Received};
 use crate::sockets::keepalive;
@@ -116,7 +116,7 @@ pub async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoCo
     match timeout(patience, connect_now(dial)).await {
         Ok(result) => result,
         Err(_) => {
-            let why = format!("no answer within {patience:?}");
+            let why = format!("no answer within {} s", patience.as_secs_f64());
             Err(NoConnection { why, answer: Answer::Silent, is_late: true })
         }
     }
@@ -131,7 +131,7 @@ async fn connect_now(dial: &mut Dial) -> Result<Socket, NoConnection> {
         limit_unsent(stream.tcp());
     }
     if let Some(certificate) = stream.certificate() {
-        judge_member(certificate, &dial.settings.cluster, dial.peer.0)
+        judge_certificate(&dial.settings, &dial.view, certificate, (dial.peer, &dial.way.address))
             .map_err(NoConnection::unverified)?;
     }
     // Acknowledgements of snapshot pieces contain a key, which may have the maximum length.

@@ -23,6 +23,8 @@ mod greeting;
 pub mod handshake;
 pub mod link;
 pub mod pings;
+pub(crate) mod recheck;
+pub mod secrets;
 
 use dial::Dial;
 

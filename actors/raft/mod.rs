@@ -30,6 +30,7 @@ use crate::view::refusals::failure;
 mod handlers;
 mod peers;
 mod requests;
+mod seclusion;
 mod storage;
 mod tickets;
 mod upkeep;
@@ -57,6 +58,7 @@ pub struct RaftActor {
     metrics: Metrics,
     tickets: Tickets,
     upkeep: Upkeep,
+    seclusion: seclusion::Seclusion,
     /// The most inputs between two drains, and how many there were since the last.
     batch: usize,
     absorbed: usize,
@@ -77,6 +79,7 @@ impl RaftActor {
             metrics,
             tickets: Tickets::default(),
             upkeep: Upkeep::new(pace, dialler.settings.queues.history_bytes as u64),
+            seclusion: seclusion::Seclusion::default(),
             batch: dialler.settings.queues.batch,
             absorbed: 0,
             stopping: false,
@@ -86,6 +89,9 @@ impl RaftActor {
     }
 
     fn absorb(&mut self, input: Input, ctx: &mut Context<Self>) {
+        if self.seclusion.blocks(&input) {
+            return;
+        }
         self.node.step(self.view.clock.now(), input);
         self.tickets.note_refusals(self.node.refused());
         self.absorbed += 1;
@@ -100,6 +106,7 @@ impl RaftActor {
     fn act(&mut self, ctx: &mut Context<Self>) {
         let now = self.view.clock.now();
         let mut effects = self.node.drain(now);
+        self.seclusion.hold(&mut effects);
         self.view.read_index.store(self.node.read_index().0, Ordering::Release);
         self.upkeep.schedule_tick(now, &self.node);
         self.tickets.note_refusals(&effects.refused);

@@ -3,13 +3,15 @@
 use actix::prelude::*;
 use quorate_core::gateway::check_proposal;
 use quorate_core::kv;
-use quorate_core::raft::{Input, Node, RoleKind};
+use quorate_core::raft::{Input, RoleKind};
 use quorate_core::types::Index;
+use quorate_core::wire::client::{ErrorCode, Failure};
 
 use super::{RaftActor, Waiting};
+use crate::messages::reply::Reply;
 use crate::messages::{Command, Operation, Proposal, Propose, ProposeAgain, Question, Read, Renew};
 use crate::view::levels::with_upgrade;
-use crate::view::refusals::{leaving, not_leader};
+use crate::view::refusals::{leaving, lost_directory, not_leader};
 
 impl Handler<Propose> for RaftActor {
     type Result = ();
@@ -104,18 +106,24 @@ impl Handler<Command> for RaftActor {
             Operation::TransferLeadership { to } => {
                 Input::TransferLeadership { ticket: ticket(reply), to }
             }
-            Operation::Checkpoint if has_checkpoint(&self.node) => return reply.succeed(Index(0)),
-            Operation::Checkpoint => {
-                self.checkpoint_asked.push(reply);
-                Input::Checkpoint
-            }
+            Operation::Checkpoint => return self.checkpoint(reply, ctx),
         };
         self.absorb(input, ctx);
     }
 }
 
-/// Whether the current checkpoint covers all applied entries.
-fn has_checkpoint(node: &Node) -> bool {
-    let status = node.status();
-    status.applied == status.checkpoint_index
+impl RaftActor {
+    /// Answers once a durable checkpoint covers all applied entries.
+    fn checkpoint(&mut self, reply: Reply, ctx: &mut Context<Self>) {
+        let status = self.node.status();
+        if self.view.findings.is_directory_lost() {
+            // The client must not retry, since no other node can do this.
+            reply.fail(Failure { code: ErrorCode::Unsupported, ..lost_directory(&self.view) });
+        } else if status.applied == status.checkpoint_index {
+            reply.succeed(Index(0));
+        } else {
+            self.checkpoint_asked.push(reply);
+            self.absorb(Input::Checkpoint, ctx);
+        }
+    }
 }

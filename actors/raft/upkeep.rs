@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use actix::prelude::*;
 use bytes::Bytes;
 use quorate_core::kv::{Command, Pacemaker, Timed, first_revision};
-use quorate_core::levels::V0_3;
+use quorate_core::levels::{V0_3, V0_4};
 use quorate_core::raft::{Input, Node, Surroundings};
 use quorate_core::types::{Moment, StoreId, Ticket};
 
@@ -94,6 +94,7 @@ impl RaftActor {
     pub(super) fn tick(&mut self, ctx: &mut Context<Self>) {
         self.upkeep.ticked = true;
         self.upkeep.last_tick = self.view.clock.now();
+        self.follow_directory(ctx);
         self.initialize_store(ctx);
         self.propose_clock(ctx);
         self.tend_storage(self.upkeep.last_tick, ctx);
@@ -116,8 +117,9 @@ impl RaftActor {
     pub(super) fn report_surroundings(&mut self, is_stopping: bool, ctx: &mut Context<Self>) {
         let surroundings = Surroundings {
             allows_priorities: self.view.levels.reach(V0_3, &self.below.peers.members),
-            allows_trouble: false,
-            trouble: Default::default(),
+            allows_trouble: self.below.peers.factory.dialler.settings.step_aside
+                && self.view.levels.reach(V0_4, &self.below.peers.members),
+            trouble: self.view.trouble(),
             is_stopping,
             round_trips: self.view.round_trips.all().into_iter().collect(),
         };

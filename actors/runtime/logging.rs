@@ -32,6 +32,11 @@ impl Repeated {
     }
 }
 
+/// Formats a client's address, which the system may not know.
+pub fn or_unknown(address: Option<impl ToString>) -> String {
+    address.map_or("?".to_owned(), |address| address.to_string())
+}
+
 /// Logs a trace line for an entry that carries a client's write. The request can then be followed
 /// through every node's log by its session and id.
 pub(crate) fn trace(what: &str, entry: &Entry) {

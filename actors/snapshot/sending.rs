@@ -157,7 +157,7 @@ impl Lane {
         match answer {
             SnapshotMessage::Refused(why) => why,
             SnapshotMessage::Installing => "the follower is installing a snapshot".to_owned(),
-            other => format!("an answer out of turn: {other:?}"),
+            _ => "an answer out of turn".to_owned(),
         }
     }
 

@@ -1,7 +1,7 @@
-//! A node's TLS settings, and the thread that reloads its certificates.
+//! A node's TLS settings, and when its certificates expire.
 
-use std::sync::{Arc, PoisonError, Weak};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::{Arc, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -10,10 +10,7 @@ use quorate_net::tls::certificate::day;
 use quorate_net::tls::{End, Keyring, Security};
 
 use crate::runtime::logging::Repeated;
-use crate::runtime::tasks;
 
-/// How often the certificate files are checked for changes.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How many seconds before a certificate expires the alarm is raised.
 const SOON: u64 = 30 * 86_400;
 
@@ -26,6 +23,8 @@ pub struct Keyrings {
     pub peers: Arc<Keyring>,
     /// Whether unencrypted connections are accepted too, and made to peers that have no TLS.
     pub also_clear: bool,
+    /// Whether a peer's certificate may name its host instead of the member.
+    pub accepts_hosts: bool,
 }
 
 /// The TLS settings; `None` if TLS is off.
@@ -54,12 +53,14 @@ fn is_near(end: &End) -> bool {
 /// Each certificate's purpose and expiry.
 fn ends(tls: &Tls) -> Vec<(&'static str, End)> {
     let Some(tls) = tls else { return vec![] };
-    let mut all = Vec::new();
+    let mut all: Vec<(&str, End)> = Vec::new();
     for (what, keyring) in [("client", &tls.clients), ("peer", &tls.peers)] {
         for end in keyring.ends() {
             let what = if end.file == keyring.files().ca { "ca" } else { what };
-            if !all.iter().any(|(known, _)| *known == what) {
-                all.push((what, end));
+            match all.iter_mut().find(|(known, _)| *known == what) {
+                Some((_, known)) if end.at < known.at => *known = end,
+                Some(_) => {}
+                None => all.push((what, end)),
             }
         }
     }
@@ -70,46 +71,13 @@ fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-/// Starts a thread that reloads changed certificates for as long as the keyrings are in use.
-pub(crate) fn watch_files(tls: &Tls) {
-    let Some(tls) = tls else { return };
-    let keyrings = [Arc::downgrade(&tls.clients), Arc::downgrade(&tls.peers)];
-    let ends = ends(&Some(tls.clone()));
-    for (_, end) in ends.iter().filter(|(_, end)| is_near(end)) {
+/// Logs the certificates that are overdue for renewal.
+pub(crate) fn warn_of_ends(tls: &Tls) {
+    for (_, end) in ends(tls).iter().filter(|(_, end)| is_near(end)) {
         let file = end.file.display();
         let day = day(end.at);
         log::warn!("tls: the certificate in {file} ends on {day}: see `quorate certs --help`");
     }
-    tasks::spawn_thread("certificates", move || {
-        let mut said = [Repeated::default(), Repeated::default()];
-        while keyrings.iter().zip(&mut said).all(|(keyring, said)| reload(keyring, said))
-            && tasks::pause(POLL_INTERVAL)
-        {}
-    });
-}
-
-/// Reloads the files if they have changed. Returns false once the keyring is dropped.
-fn reload(keyring: &Weak<Keyring>, said: &mut Repeated) -> bool {
-    let Some(keyring) = keyring.upgrade() else { return false };
-    match keyring.refresh() {
-        Ok(false) => {}
-        Ok(true) => {
-            let own = keyring.files().own.as_ref();
-            let file = own.map_or(&keyring.files().ca, |pair| &pair.certificate);
-            log::info!(
-                "tls: new connections go by what {} and the CA's file hold now",
-                file.display()
-            );
-        }
-        // Perhaps only some files are replaced yet. The next check tries again.
-        Err(why) if said.is_due(&why) => {
-            log::warn!(
-                "tls: the certificates have changed and cannot be used, the old ones stay: {why}"
-            );
-        }
-        Err(_) => {}
-    }
-    true
 }
 
 /// The certificates' expiry times, for `/metrics`.

@@ -138,11 +138,16 @@ impl Progress {
                 "waiting for node {node}, which runs and may have data, but fails the handshake. \
                  Correct its TLS, secret or address (the log says which), or stop it"
             ),
+            Verdict::Wait(Obstacle::Silent(nodes))
+                if self.start.founding.wait() == Duration::MAX =>
+            {
+                format!("waiting for {}, which may have data (cluster.first_start)", named(nodes))
+            }
             Verdict::Wait(Obstacle::Silent(nodes)) => format!(
                 "waiting for {}, which may have data. A majority begins without the others after \
-                 {:?} (cluster.first_start_wait_ms)",
+                 {}s (cluster.first_start_wait_ms)",
                 named(nodes),
-                self.start.founding.wait()
+                self.start.founding.wait().as_secs_f64()
             ),
         };
         format!("first start: {what}")

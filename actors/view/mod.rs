@@ -24,6 +24,7 @@ pub mod conflicts;
 pub mod departure;
 mod echoes;
 pub mod events;
+pub mod findings;
 pub mod first_start;
 pub mod former;
 pub mod levels;
@@ -36,6 +37,7 @@ pub(crate) mod state;
 mod status;
 pub mod tokens;
 pub mod traffic;
+pub mod twins;
 
 use capacity::Quota;
 use echoes::Echoes;
@@ -112,6 +114,12 @@ pub struct View {
     pub(crate) read_index: AtomicU64,
     /// The peers that belong to another cluster, or to another founding of this one.
     pub conflicts: conflicts::Conflicts,
+    /// What the node's checks of itself have found.
+    pub findings: findings::Findings,
+    /// The members that are connected twice.
+    pub twins: twins::Twins,
+    /// When a backup was last downloaded to its end, in seconds since 1970; 0 if none was.
+    pub(crate) backed_up: AtomicU64,
     /// The client addresses of recently removed members.
     pub former: former::FormerAddresses,
     cluster: String,
@@ -151,6 +159,9 @@ impl View {
             return_paths: ReturnPaths::default(),
             read_index: AtomicU64::new(0),
             conflicts: conflicts::Conflicts::default(),
+            findings: findings::Findings::default(),
+            twins: twins::Twins::default(),
+            backed_up: AtomicU64::new(0),
             former: former::FormerAddresses::default(),
             cluster: settings.cluster.clone(),
             cluster_id: settings.cluster_id,
@@ -284,6 +295,12 @@ impl View {
     /// stands in until the store has a number, which it gets only once no member runs 0.1.0.
     pub fn store_or_stand_in(&self) -> StoreId {
         Some(self.store()).filter(|store| store.is_known()).unwrap_or(StoreId(self.cluster_id.0))
+    }
+
+    /// Notes that a client has received the end of a backup.
+    pub fn note_backup(&self) {
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        self.backed_up.store(now.as_secs(), Ordering::Relaxed);
     }
 
     /// The revision of a restored store, until its first leader has raised it.

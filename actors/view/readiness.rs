@@ -12,6 +12,9 @@ impl View {
         if let Some(why) = self.first_start.why_waiting() {
             return Some(why);
         }
+        if self.findings.is_directory_lost() {
+            return Some("the data directory is lost".to_owned());
+        }
         let raft = self.lock();
         if self.departure.is_announced() {
             return Some("the node is stopping".to_owned());

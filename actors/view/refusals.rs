@@ -18,6 +18,7 @@ pub(crate) fn failure(refusal: Refusal, view: &View) -> Failure {
             ErrorCode::NoLeader,
             match view.first_start.why_waiting() {
                 Some(why) => format!("nothing was done, node {own} is at its {why}"),
+                None if view.findings.is_directory_lost() => return lost_directory(view),
                 None => {
                     format!("node {own} knows no leader: nothing was done, retry after a pause")
                 }
@@ -87,6 +88,14 @@ pub(crate) fn held_up(id: u64) -> Failure {
 pub fn not_leader(view: &View) -> Failure {
     let leader = view.leader().map(|leader| leader.id);
     failure(leader.map_or(Refusal::NoLeader, Refusal::NotLeader), view)
+}
+
+/// The error for a request that needs this node's disk or its part in Raft.
+pub(crate) fn lost_directory(view: &View) -> Failure {
+    let own = view.node();
+    let text =
+        format!("node {own} has lost its data directory: nothing was done, run quorate doctor");
+    Failure::new(ErrorCode::NoLeader, text)
 }
 
 /// The error for a request that arrives while the node is stopping.

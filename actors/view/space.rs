@@ -124,7 +124,7 @@ impl Space {
         if free < self.least && !self.low.swap(true, Ordering::Relaxed) {
             log::warn!(
                 "disk: {} free, storage.min_free_bytes is {}: while this node leads it refuses writes. Free some \
-                 space, or hand leadership to a node that has some: quorate leader transfer",
+                 space; meanwhile a voter that has some takes over",
                 mib(free),
                 mib(self.least)
             );

@@ -40,6 +40,11 @@ impl View {
         let quota_bytes = self.quota.bytes();
         let full = (summary.size_bytes >= quota_bytes).then(|| client::QUOTA_REACHED.to_owned());
         let ends = ends_soon(&self.tls).then(|| client::CERTIFICATE_ENDS.to_owned());
+        let causes = self.causes();
+        // Such a node holds its writes back, which does not mean that its disk hangs.
+        raft.alarms.retain(|_| !self.findings.is_directory_lost());
+        let known = low.into_iter().chain(full).chain(raft.alarms).chain(ends);
+        let never_met = self.findings.lock().never_met.clone();
         client::Status {
             cluster: self.cluster.clone(),
             cluster_id: self.cluster_id.0,
@@ -50,7 +55,9 @@ impl View {
             last_index: raft.last_index.max(summary.applied.0),
             log_bytes,
             free_bytes: self.space.free_bytes(log_bytes),
-            alarms: low.into_iter().chain(full).chain(raft.alarms).chain(ends).collect(),
+            alarms: known.chain(causes.keys().cloned()).collect(),
+            causes,
+            never_met,
             snapshot_bytes: self.checkpoint_bytes.load(Ordering::Relaxed),
             state_bytes: summary.state_bytes,
             size_bytes: summary.size_bytes,

@@ -1,18 +1,56 @@
-# Three nodes in the namespace `quorate`. docs/packages.md explains the image and the secret that they need.
+---
+# Source: quorate/templates/network.yaml
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: quorate
+  namespace: quorate
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: quorate}
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: quorate}
+    - from:
+        - namespaceSelector:
+            matchLabels: {quorate-client: "true"}
+      ports:
+        - port: 7101
+
+---
+# Source: quorate/templates/nodes.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: quorate
+  namespace: quorate
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: quorate}
+
+---
+# Source: quorate/templates/config.yaml
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: quorate
   namespace: quorate
 data:
-  # Each pod finds its node by its host name. Connections are not encrypted; see the NetworkPolicy below.
+  # Each pod finds its node by its host name. A pod with an empty volume joins the others, and starts
+  # a new cluster only together with all of them.
   config.toml: |
     [cluster]
     name = "quorate"
     secret_file = "peer.secret"
+    first_start = "all"
 
     [http]
     allowed_hosts = ["client", "client.quorate", "client.quorate.svc", "client.quorate.svc.cluster.local"]
+
+    [metrics]
+    address = "0.0.0.0:7301"
 
     [[node]]
     id = 1
@@ -40,7 +78,9 @@ data:
     peer_advertise = "quorate-2.nodes.quorate.svc:7201"
     data_dir = "/var/lib/quorate"
     insecure_listen = true
+
 ---
+# Source: quorate/templates/services.yaml
 apiVersion: v1
 kind: Service
 metadata:
@@ -55,6 +95,7 @@ spec:
     - {name: client, port: 7101}
     - {name: peer, port: 7201}
 ---
+# Source: quorate/templates/services.yaml
 apiVersion: v1
 kind: Service
 metadata:
@@ -64,7 +105,9 @@ spec:
   selector: {app.kubernetes.io/name: quorate}
   ports:
     - {name: client, port: 7101}
+
 ---
+# Source: quorate/templates/nodes.yaml
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -86,12 +129,6 @@ spec:
       automountServiceAccountToken: false
       # A service named quorate-node would set variables that Quorate reads as configuration.
       enableServiceLinks: false
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {app.kubernetes.io/name: quorate}
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -99,35 +136,50 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: quorate}
       containers:
         - name: quorate
-          image: registry.example/quorate:VERSION
-          command: [quorate, --config, /etc/quorate/config.toml, node]
-          ports:
-            - {name: client, containerPort: 7101}
-            - {name: peer, containerPort: 7201}
-          # Allows half an hour for loading the state and the log.
-          startupProbe:
-            httpGet: {path: /healthz, port: client}
-            periodSeconds: 2
-            failureThreshold: 900
-          # Does not depend on a leader, because restarts would not bring back a lost quorum.
-          livenessProbe:
-            httpGet: {path: /healthz, port: client}
-            timeoutSeconds: 5
-          readinessProbe:
-            httpGet: {path: /readyz, port: client}
-            periodSeconds: 2
-            timeoutSeconds: 2
-          resources:
-            requests: {cpu: 500m, memory: 1Gi}
+          image: "registry.example/quorate:VERSION"
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+          env:
+            - {name: QUORATE_CONFIG, value: /etc/quorate/config.toml}
+          command:
+            - quorate
+            - node
+          # Allows half an hour for loading the state and the log.
+          startupProbe:
+            httpGet: {path: /healthz, port: probes}
+            periodSeconds: 2
+            failureThreshold: 900
+          # Does not depend on a leader, because restarts would not bring back a lost quorum.
+          livenessProbe:
+            httpGet: {path: /healthz, port: probes}
+            timeoutSeconds: 5
+          # A learner is not ready, or the budget below would let a needed voter be evicted.
+          readinessProbe:
+            httpGet: {path: /voterz, port: probes}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          ports:
+            - {name: client, containerPort: 7101}
+            - {name: peer, containerPort: 7201}
+            - {name: probes, containerPort: 7301}
+          resources:
+            requests:
+              cpu: 500m
+              memory: 1Gi
           volumeMounts:
             - {name: config, mountPath: /etc/quorate, readOnly: true}
             - {name: data, mountPath: /var/lib/quorate}
+            - {name: tmp, mountPath: /tmp}
       volumes:
         - name: config
           projected:
@@ -135,38 +187,12 @@ spec:
             sources:
               - configMap: {name: quorate}
               - secret: {name: quorate}
+        # A backup that passes a pipe is verified here.
+        - {name: tmp, emptyDir: {}}
   volumeClaimTemplates:
     - metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
         resources:
-          requests: {storage: 10Gi}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: quorate
-  namespace: quorate
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app.kubernetes.io/name: quorate}
----
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: quorate
-  namespace: quorate
-spec:
-  podSelector:
-    matchLabels: {app.kubernetes.io/name: quorate}
-  ingress:
-    - from:
-        - podSelector:
-            matchLabels: {app.kubernetes.io/name: quorate}
-    - from:
-        - namespaceSelector:
-            matchLabels: {quorate-client: "true"}
-      ports:
-        - port: 7101
+          requests: {storage: "10Gi"}

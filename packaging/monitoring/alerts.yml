@@ -57,6 +57,15 @@ groups:
           summary: 'Member {{ $labels.member }} of {{ $labels.job }} is down'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratememberdown'
 
+      # A cluster of one has chosen that risk.
+      - alert: QuorateNextFailureStopsWrites
+        expr: max by (job) (quorate_cluster_may_lose) == 0 and max by (job) (quorate_cluster_voters) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.job }} may lose no more voters'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratenextfailurestopswrites'
+
       - alert: QuorateNodeNotScraped
         expr: up{job=~".*quorate.*"} == 0
         for: 5m
@@ -137,7 +146,9 @@ groups:
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateslowrequests'
 
       - alert: QuorateSlowDisk
-        expr: histogram_quantile(0.99, rate(quorate_log_sync_duration_seconds_bucket[5m])) > 0.5
+        expr: |
+          histogram_quantile(0.99, rate(quorate_log_sync_duration_seconds_bucket[5m])) > 0.5
+            or ignoring (alarm) quorate_alarm_active{alarm="slow_disk"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -159,6 +170,47 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.instance }} does not respond'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratediskhangs'
+
+      - alert: QuorateDirectoryLost
+        expr: quorate_alarm_active{alarm="directory_lost"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has lost its data directory: do not stop it'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratedirectorylost'
+
+      - alert: QuorateCannotRestart
+        expr: quorate_alarm_active{alarm=~"cannot_restart|cannot_reconnect"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} would not come back after a restart or a broken link'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratecannotrestart'
+
+      - alert: QuorateWrongMembers
+        expr: quorate_alarm_active{alarm="not_members"} == 1
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} lists nodes that are not members'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratewrongmembers'
+
+      - alert: QuorateDuplicateMember
+        expr: max by (job) (quorate_alarm_active{alarm="duplicate_member"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Two processes claim to be one member of {{ $labels.job }}'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateduplicatemember'
+
+      # A node forgets its last backup when it restarts. A new cluster has a day to get its first.
+      - alert: QuorateNoBackup
+        expr: |
+          time() - max by (job) (max_over_time(quorate_last_backup_timestamp_seconds[26h])) > 26 * 3600
+            and on (job) quorate_last_backup_timestamp_seconds offset 26h
+        labels: {severity: warning}
+        annotations:
+          summary: 'No backup of {{ $labels.job }} was taken for 26 hours'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratenobackup'
 
       - alert: QuorateDiskFilling
         expr: predict_linear(quorate_disk_free_bytes[1h], 4 * 3600) < quorate_disk_min_free_bytes

@@ -663,3 +663,115 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{severity="warning"}', value: 1}
+
+  - name: 'QuorateNextFailureStopsWrites: one of three is down'
+    interval: 1m
+    input_series:
+      - series: quorate_cluster_may_lose{job="quorate",instance="a"}
+        values: 1 1 0x30
+      - series: quorate_cluster_voters{job="quorate",instance="a"}
+        values: 3x30
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateNextFailureStopsWrites",alertstate="firing"})
+        eval_time: 6m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateNextFailureStopsWrites",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}
+
+  - name: 'QuorateNextFailureStopsWrites: a cluster of one'
+    interval: 1m
+    input_series:
+      - series: quorate_cluster_may_lose{job="quorate",instance="a"}
+        values: 0x30
+      - series: quorate_cluster_voters{job="quorate",instance="a"}
+        values: 1x30
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateNextFailureStopsWrites",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+
+  - name: 'QuorateDirectoryLost: at once'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="directory_lost"}
+        values: 0 0 1x9
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateDirectoryLost",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateDirectoryLost",alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{severity="critical"}', value: 1}
+
+  - name: 'QuorateCannotRestart: a new connection fails'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="cannot_reconnect"}
+        values: 0 1x30
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateCannotRestart",alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateCannotRestart",alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}
+
+  - name: 'QuorateWrongMembers: a listed node is never added'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="not_members"}
+        values: 1x30
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateWrongMembers",alertstate="firing"})
+        eval_time: 19m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateWrongMembers",alertstate="firing"})
+        eval_time: 21m
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}
+
+  - name: 'QuorateDuplicateMember: a copy is started'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="duplicate_member"}
+        values: 0 0 1x9
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateDuplicateMember",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateDuplicateMember",alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{severity="critical"}', value: 1}
+
+  - name: 'QuorateSlowDisk: the alarm stays'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="slow_disk"}
+        values: 1x30
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateSlowDisk",alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateSlowDisk",alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}
+
+  - name: 'QuorateNoBackup: one backup, and then a restart'
+    interval: 5m
+    input_series:
+      - series: quorate_last_backup_timestamp_seconds{job="quorate",instance="a"}
+        values: 0+0x300 90000x30 0x500
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateNoBackup",alertstate="firing"})
+        eval_time: 50h
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateNoBackup",alertstate="firing"})
+        eval_time: 54h
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}

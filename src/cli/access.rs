@@ -11,7 +11,7 @@ use quorate_net::tls::pem::{self, Content};
 use quorate_net::tls::{self, Files, Keyring, Pair, Role};
 use ureq::tls::{ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem};
 
-use super::args::{Command, Common, Trust};
+use super::args::{AuthCommand, Command, Common, Trust};
 use super::config_file::found_config;
 use super::output::{Failed, exit};
 use crate::config::Config;
@@ -59,6 +59,7 @@ pub(super) fn is_needed(command: &Command) -> bool {
             | Command::Playground(_)
             | Command::Config { .. }
             | Command::Certs { .. }
+            | Command::Auth { command: AuthCommand::Recover(_) }
             | Command::Restore(_)
             | Command::Recover(_)
             | Command::Fsync(_)

@@ -116,9 +116,9 @@ pub use playground::{Chaos, MAX_NODES, PlaygroundArgs};
 #[cfg(test)]
 pub(crate) use range::TXN_FORMS;
 pub use range::{ListArgs, RangeArgs, TxnArgs};
-pub use setup::{CertsCommand, ConfigCommand, InitArgs, Trust, Validity};
+pub use setup::{CertsCommand, ConfigCommand, InitArgs, Signing, Trust, Validity};
 pub use time::{ElectArgs, HistoryArgs, LeaseCommand, LockArgs, SessionCommand};
-pub use tokens::{AuthCommand, CreateArgs, TokenCommand};
+pub use tokens::{AuthCommand, CreateArgs, RecoverTokenArgs, TokenCommand};
 
 /// The command to run.
 #[derive(Debug, Subcommand)]

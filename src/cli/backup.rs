@@ -29,6 +29,7 @@ use super::out_file::OutFile;
 use super::output::{Failed, exit, print_line};
 use super::records::start::packer;
 use super::say::say;
+use super::status::{Survey, admitted};
 
 /// Runs `quorate backup`.
 ///
@@ -36,8 +37,12 @@ use super::say::say;
 /// If no node answers, or the file cannot be read or written, or is damaged (76).
 pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
     match command {
-        BackupCommand::Save { file, format: BackupFormat::Quorate } => save(common, file),
-        BackupCommand::Save { file, format: BackupFormat::Etcd } => for_etcd::save(common, file),
+        BackupCommand::Save { file, format: BackupFormat::Quorate, stale } => {
+            save(common, file, *stale)
+        }
+        BackupCommand::Save { file, format: BackupFormat::Etcd, .. } => {
+            for_etcd::save(common, file)
+        }
         BackupCommand::Verify { file } => inspect(common, file, true),
         BackupCommand::Show { file } => inspect(common, file, false),
     }
@@ -212,7 +217,7 @@ fn copy_verified(
 
 /// Downloads and verifies the state from the first node that answers. The file gets its final name
 /// only when it is complete and durable.
-fn save(common: &Common, file: &Path) -> Result<(), Failed> {
+fn save(common: &Common, file: &Path, is_stale: bool) -> Result<(), Failed> {
     let mut errors = Vec::new();
     // The timeout applies to each step, since a large download can take arbitrarily long.
     let time = Some(Duration::from_millis(common.timeout_ms));
@@ -220,8 +225,12 @@ fn save(common: &Common, file: &Path) -> Result<(), Failed> {
     let mut refusal = None;
     // Open the file first, so that an unwritable path fails before the download.
     let mut out = begin(file)?;
-    for address in sieve.endpoints.clone() {
-        let request = http_get(&address, "/v1/backup").config();
+    let (addresses, page) = match is_stale {
+        true => (most_advanced(common)?, "/v1/backup?consistency=stale"),
+        false => (sieve.endpoints.clone(), "/v1/backup"),
+    };
+    for address in addresses {
+        let request = http_get(&address, page).config();
         let request = request.timeout_connect(time).timeout_recv_response(time);
         let answer = request.timeout_per_read(time).build().call();
         // A node that refuses the token does not name its cluster, so the others are asked too.
@@ -250,6 +259,25 @@ fn save(common: &Common, file: &Path) -> Result<(), Failed> {
     let text =
         format!("no backup, nothing was saved: no node provided one ({})", errors.join("; "));
     Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
+}
+
+/// The address of the node that has applied the most. Another would silently give an older state.
+fn most_advanced(common: &Common) -> Result<Vec<String>, Failed> {
+    let survey = super::connect::run(Survey::take_now(common))?;
+    admitted(&survey.answers)?;
+    survey.one_cluster()?;
+    let answered =
+        survey.answers.iter().filter_map(|it| Some((it.status.as_ref().ok()?, &it.address)));
+    let best = answered.max_by_key(|(status, _)| status.applied_index);
+    let Some((status, address)) = best else {
+        return Err(Failed::new(exit::UNREACHABLE, "unreachable", "no backup: no node answers"));
+    };
+    let answering = survey.reports().count();
+    say(format_args!(
+        "saving the state of node {}, the most advanced of the {answering} that answer: it may lack acknowledged writes",
+        status.node
+    ));
+    Ok(vec![address.clone()])
 }
 
 /// Verifies a download and writes it to `out`, in place of any earlier attempt. Bytes in a pipe

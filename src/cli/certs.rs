@@ -1,4 +1,4 @@
-//! `certs`: creates a private CA for the cluster, and signs node and client certificates with it.
+//! `certs`: creates a private CA for the cluster, and certificates or signing requests for nodes and clients.
 
 use std::fs::Permissions;
 use std::io::Write;
@@ -7,22 +7,28 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_core::types::NodeId;
-use quorate_net::tls::certificate::{judge_issuer, member_name};
+use quorate_net::tls::certificate::member_name;
 use quorate_net::tls::pem::{self, Content};
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, date_time_ymd,
 };
 
-use super::args::{CertsCommand, Common, Validity};
+use self::authority::{Ca, Key};
+use super::args::{CertsCommand, Common, Signing, Validity};
 use super::config_file::load;
 use super::output::{Failed, exit, print_line};
 use crate::config::{Config, Node, host_fault};
+
+mod authority;
 
 const DAY: u64 = 86_400;
 /// The default validity of the CA, and of the certificates it signs.
 const CA_DAYS: u32 = 3_650;
 const DAYS: u32 = 397;
+
+const AFTER_REQUEST: &str = "Have each request signed with its names and key usages. Save each certificate beside \
+    its request, followed by its intermediates, then run: quorate config check";
 
 /// Runs `quorate certs`.
 ///
@@ -33,17 +39,19 @@ pub fn certs(common: &Common, command: &CertsCommand) -> Result<(), Failed> {
     let mut created = CreatedFiles::default();
     let done = match command {
         CertsCommand::Init { validity } => init(&config, *validity, &mut created),
-        CertsCommand::Node { ids, host, validity } => {
+        CertsCommand::Node { ids, host, signing, validity } => {
             let nodes = ids.iter().map(|id| config.node(NodeId(*id)));
             let nodes = nodes.collect::<Result<Vec<_>, _>>();
             let nodes = nodes.map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?;
             let hosts = given_hosts(host)?;
-            let ca = Ca::open(&config)?;
-            nodes
-                .into_iter()
-                .try_for_each(|one| node(&config, &ca, one, &hosts, *validity, &mut created))
+            let ca = signer(&config, signing)?;
+            nodes.into_iter().try_for_each(|one| {
+                node(&config, ca.as_ref(), one, &hosts, *validity, &mut created)
+            })
         }
-        CertsCommand::Client { name, validity } => client(&config, name, *validity, &mut created),
+        CertsCommand::Client { name, signing, validity } => {
+            client(&config, name, signing, *validity, &mut created)
+        }
     };
     // Files that were written before a failure are listed, too.
     let printed = created.print(common);
@@ -109,8 +117,6 @@ fn init(config: &Config, validity: Validity, created: &mut CreatedFiles) -> Resu
     Ok(())
 }
 
-/// The CA's parameters. Its name depends only on the cluster's name, so signing does not need to
-/// parse the CA certificate to learn the issuer.
 fn ca_params(config: &Config, days: u32) -> CertificateParams {
     let mut params = params_valid_for(&format!("Quorate CA of {}", config.cluster.name), days);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -118,49 +124,41 @@ fn ca_params(config: &Config, days: u32) -> CertificateParams {
     params
 }
 
-/// The cluster's certificate authority.
-struct Ca {
-    file: PathBuf,
-    pem: Vec<u8>,
-    issuer: Issuer<'static, KeyPair>,
+/// The CA that signs; `None` if signing requests are wanted.
+fn signer(config: &Config, signing: &Signing) -> Result<Option<Ca>, Failed> {
+    (!signing.request).then(|| Ca::open(&ca_file(config), signing)).transpose()
 }
 
-impl Ca {
-    fn open(config: &Config) -> Result<Self, Failed> {
-        let file = ca_file(config);
-        let pem = read(&file, Content::Certificates)?.into_bytes();
-        let key = file.with_extension("key");
-        let pair = KeyPair::from_pem(&read(&key, Content::Key)?).map_err(|_| {
-            let text = format!("{} is not a key that `quorate certs init` made", key.display());
-            Failed::new(exit::CONFIG, "certificates", text)
-        })?;
-        Ok(Self { file, pem, issuer: Issuer::new(ca_params(config, 1), pair) })
-    }
+/// A file's path, text and mode.
+type NewFile = (PathBuf, String, u32);
 
-    /// Signs a new certificate. Returns the certificate and its private key as PEM.
-    fn sign(&self, mut params: CertificateParams) -> Result<(String, String), Failed> {
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        params.use_authority_key_identifier_extension = true;
-        let pair = key_pair()?;
-        let signed = params.signed_by(&pair, &self.issuer).map_err(|error| failed(&error))?;
-        judge_issuer(signed.der(), &self.pem).map_err(|why| {
-            let ca = self.file.display();
-            let key = self.file.with_extension("key");
-            let text = format!(
-                "{} is not the key of a CA in {ca} that `quorate certs init` has made: {why}",
-                key.display()
-            );
-            Failed::new(exit::CONFIG, "certificates", text)
-        })?;
-        Ok((signed.pem(), pair.serialize_pem()))
-    }
+/// Makes a key and its certificate, or else a signing request beside the certificate's place.
+fn issue(
+    ca: Option<&Ca>,
+    mut params: CertificateParams,
+    certificate: &Path,
+    key_file: &Path,
+) -> Result<Vec<NewFile>, Failed> {
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    // The certificate that is in use needs its key until the new one has come.
+    let is_kept = ca.is_none() && key_file.exists();
+    let text = if is_kept { read(key_file, Content::Key)? } else { key_pair()?.serialize_pem() };
+    let key = Key::parse(&text, key_file)?;
+    let public = match ca {
+        Some(ca) => (certificate.to_owned(), ca.sign(params, &key)?, 0o644),
+        None => {
+            let request = params.serialize_request(&key).and_then(|request| request.pem());
+            (certificate.with_extension("csr"), request.map_err(|error| failed(&error))?, 0o644)
+        }
+    };
+    Ok((!is_kept).then(|| (key_file.to_owned(), text, 0o600)).into_iter().chain([public]).collect())
 }
 
 fn node(
     config: &Config,
-    ca: &Ca,
+    ca: Option<&Ca>,
     node: &Node,
     more: &[String],
     validity: Validity,
@@ -181,16 +179,12 @@ fn node(
     let mut for_peers = params_valid_for(&name, days);
     let uri = member_name(cluster, id.0).try_into().map_err(|error| failed(&error))?;
     for_peers.subject_alt_names.push(SanType::URI(uri));
-    let (client, client_key) = ca.sign(for_clients)?;
-    let (peer, peer_key) = ca.sign(for_peers)?;
     let file = |written: &str| config.file(written, id);
-    let files = [
-        (file(&tls.client_key), client_key, 0o600),
-        (file(&tls.client_cert), client, 0o644),
-        (file(&tls.peer_key), peer_key, 0o600),
-        (file(&tls.peer_cert), peer, 0o644),
-    ];
-    write(&files, validity.renew, created)
+    let mut files = issue(ca, for_clients, &file(&tls.client_cert), &file(&tls.client_key))?;
+    files.extend(issue(ca, for_peers, &file(&tls.peer_cert), &file(&tls.peer_key))?);
+    write(&files, validity.renew, created)?;
+    created.next = ca.is_none().then(|| AFTER_REQUEST.to_owned());
+    Ok(())
 }
 
 /// The host names that clients may use for a node: those in its addresses, plus the loopback names
@@ -217,6 +211,7 @@ fn hosts(node: &Node) -> Vec<String> {
 fn client(
     config: &Config,
     name: &str,
+    signing: &Signing,
     validity: Validity,
     created: &mut CreatedFiles,
 ) -> Result<(), Failed> {
@@ -224,15 +219,19 @@ fn client(
     if name.is_empty() || name.len() > 64 || name.starts_with('.') || !name.chars().all(fine) {
         return Err(Failed::usage("a client's name is 1 to 64 letters, digits, -, _ and ."));
     }
-    let ca = Ca::open(config)?;
-    let (signed, key) = ca.sign(params_valid_for(name, validity.days.unwrap_or(DAYS)))?;
-    let file = |end: &str| ca.file.with_file_name(format!("client-{name}.{end}"));
-    write(&[(file("key"), key, 0o600), (file("pem"), signed, 0o644)], validity.renew, created)?;
-    created.next = Some(format!(
-        "To use it: --ca {} --cert {}, or QUORATE_CA and QUORATE_CERT",
-        ca.file.display(),
-        file("pem").display()
-    ));
+    let ca = signer(config, signing)?;
+    let trusted = ca_file(config);
+    let file = |end: &str| trusted.with_file_name(format!("client-{name}.{end}"));
+    let params = params_valid_for(name, validity.days.unwrap_or(DAYS));
+    write(&issue(ca.as_ref(), params, &file("pem"), &file("key"))?, validity.renew, created)?;
+    created.next = Some(match ca {
+        None => AFTER_REQUEST.to_owned(),
+        Some(_) => format!(
+            "To use it: --ca {} --cert {}, or QUORATE_CA and QUORATE_CERT",
+            trusted.display(),
+            file("pem").display()
+        ),
+    });
     Ok(())
 }
 
@@ -256,11 +255,7 @@ fn key_pair() -> Result<KeyPair, Failed> {
 }
 
 /// Writes each file atomically. Without `renew`, writes nothing if any of the files exists.
-fn write(
-    files: &[(PathBuf, String, u32)],
-    renew: bool,
-    created: &mut CreatedFiles,
-) -> Result<(), Failed> {
+fn write(files: &[NewFile], renew: bool, created: &mut CreatedFiles) -> Result<(), Failed> {
     if let Some((file, ..)) =
         files.iter().find(|(file, ..)| !renew && file.symlink_metadata().is_ok())
     {
@@ -293,7 +288,11 @@ fn write_one(file: &Path, text: &str, mode: u32, renew: bool) -> std::io::Result
 
 fn read(file: &Path, content: Content) -> Result<String, Failed> {
     let hint = if file.exists() { "" } else { ". `quorate certs init` creates the CA" };
-    pem::read(file, content).map_err(|why| Failed::new(exit::CONFIG, "certificates", why + hint))
+    pem::read(file, content).map_err(|why| unusable(why + hint))
+}
+
+fn unusable(why: String) -> Failed {
+    Failed::new(exit::CONFIG, "certificates", why)
 }
 
 fn failed(error: &rcgen::Error) -> Failed {

@@ -7,7 +7,7 @@ use std::path::Path;
 use quorate_core::kv::StateMachine;
 use quorate_core::raft::Boot;
 use quorate_core::store::StoreError;
-use quorate_core::types::{Index, Position};
+use quorate_core::types::{Entry, Index, Position};
 use quorate_core::wal::{Identity, Recovered};
 use quorate_node::boot::is_lost;
 use serde_json::json;
@@ -67,7 +67,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
             ))?;
             if is_lost(&data, had_log, boot.last() == Position::default()) {
                 findings.problems.push(format!(
-                    "the log is empty, but it held entries before: this node does not start, because it would vote as if it had never voted. Keep {} for inspection and run: quorate member replace {node}",
+                    "the log is empty, but it held entries before: this node does not start, because it would vote as if it had never voted. Keep {} for inspection and run: quorate member replace {node}. In a cluster of one: quorate restore a backup",
                     path.display()
                 ));
             }
@@ -75,7 +75,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
         Err(error) => {
             findings.note(format_args!("log         {error}"))?;
             findings.problems.push(format!(
-                "the log is damaged: this node must not start, because it could vote on a shortened log. Keep {} for inspection and run: quorate member replace {node}",
+                "the log is damaged: this node must not start, because it could vote on a shortened log. Keep {} for inspection and run: quorate member replace {node}. In a cluster of one: quorate restore a backup",
                 path.display()
             ));
         }
@@ -139,6 +139,15 @@ fn inspect_log(path: &Path, owner: Identity) -> Result<Result<Recovered, StoreEr
         Err(error @ StoreError::Io { .. }) => Err(disk_error(&error)),
         found => Ok(found),
     }
+}
+
+/// The last entry in a stopped node's log; the inner error describes damage.
+pub(super) fn end_of_log(
+    path: &Path,
+    data: &DataDir,
+) -> Result<Result<Position, StoreError>, Failed> {
+    let end = |log: Recovered| log.entries.last().map_or(log.base, Entry::position);
+    Ok(inspect_log(path, data.log_owner())?.map(end))
 }
 
 /// The result of inspecting a checkpoint.

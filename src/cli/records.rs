@@ -179,7 +179,10 @@ impl Records {
 
     fn object(&mut self, text: &[u8]) -> Result<Record, Failed> {
         let read = json::record(text, &mut self.origin);
-        self.had_lease = matches!(read, Ok((_, true)));
+        if matches!(read, Ok((_, Lost::Flags))) {
+            self.remark("Consul's flags are not imported, and this key has some: keys have no such field here");
+        }
+        self.had_lease = matches!(read, Ok((_, Lost::Lease)));
         if self.had_lease && !self.skip_leased {
             self.remark(
                 "leases are not imported: such keys never expire, so a lock among them stays \
@@ -256,10 +259,9 @@ fn is_object(line: &[u8]) -> bool {
     line.starts_with(b"{") || line.trim_ascii_start().starts_with(b"{\"")
 }
 
-/// Whether a line has only spaces. A tab is not blank: it separates an empty key from an empty
-/// value.
+/// Whether a line has only spaces, or only tabs, which is how a spreadsheet writes an empty row.
 fn is_blank(line: &[u8]) -> bool {
-    line.iter().all(|byte| matches!(byte, b' ' | b'\r'))
+    [b' ', b'\t'].iter().any(|blank| line.iter().all(|byte| byte == blank || *byte == b'\r'))
 }
 
 /// Why a node with these limits would refuse a record.
@@ -345,6 +347,7 @@ impl Records {
 #[cfg(test)]
 mod tests;
 
+use json::Lost;
 use objects::Objects;
 use origin::Origin;
 use start::Form;

@@ -13,11 +13,13 @@ use crate::store::aside;
 use crate::store::data_dir::DataDir;
 use crate::store::logs;
 
+mod longest;
+
 /// Runs `quorate recover`: applies the node's whole log to its checkpoint. This includes entries
 /// that may not have been committed, because losing an acknowledged write would be worse.
 ///
 /// # Errors
-/// If the directory is in use, damaged, or holds no state.
+/// If the directory is in use, damaged or holds no state, or if another node has a longer log.
 pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     let data = DataDir::look(&args.from)
         .map_err(|error| Failed::new(error.exit_code(), "data_directory", error.to_string()))?;
@@ -43,6 +45,9 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
         return Err(Failed::new(exit::NO, "not_found", "there is no state in that directory"));
     }
     state.require_keys().map_err(|failure| Failed::new(exit::NO, "not_found", failure.message))?;
+    if !args.force {
+        longest::require(common, args, &data, state.position())?;
+    }
     let state = state.nameless();
     let entries = state.applied().0 - from.0;
     let head = Head::of(&state, data.cluster(), data.cluster_id(), env!("CARGO_PKG_VERSION"));

@@ -17,6 +17,7 @@ use super::connect::{client, http_get};
 use super::output::{Failed, exit, is_read, print_line};
 
 mod level;
+mod lifesign;
 mod placement;
 mod stopping;
 mod survey;
@@ -36,6 +37,8 @@ pub struct Answer {
     pub took: Duration,
     /// Whether the node refuses new clients, because it has too many.
     pub is_full: bool,
+    /// If the node gives no status although it is running, why.
+    pub runs: Option<String>,
 }
 
 impl Answer {
@@ -123,6 +126,7 @@ async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
         }
         answer
     };
+    let sign = lifesign::Lifesign::ask(&address, timeout);
     let status = match tokio::time::timeout(timeout, asking).await {
         Ok(Ok(Success::Status(status))) => Ok(status),
         Ok(Ok(_)) => Err("sent an unexpected reply".to_owned()),
@@ -131,11 +135,18 @@ async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
     };
     let is_full = status.as_ref().is_err_and(|why| why.contains("(limits.connections)"));
     if !is_full {
-        return Answer { address, status, took: started.elapsed(), is_full };
+        let took = started.elapsed();
+        let runs = match &status {
+            Ok(_) => None,
+            Err(error) => sign.explain(error).await,
+        };
+        return Answer { address, status, took, is_full, runs };
     }
     let started = Instant::now();
     let by_http = ask_by_http(&address, timeout).await;
-    Answer { address, status: by_http.ok_or(()).or(status), took: started.elapsed(), is_full }
+    let status = by_http.ok_or(()).or(status);
+    let runs = status.as_ref().err().cloned();
+    Answer { address, status, took: started.elapsed(), is_full, runs }
 }
 
 /// A full node opens no session, but keeps room for this request.
@@ -167,7 +178,7 @@ pub async fn status(common: &Common) -> Result<(), Failed> {
             Err(Failed::new(exit::UNREACHABLE, "no_quorum", text))
         }
         Verdict::NoLeader | Verdict::NoQuorum => {
-            let up = survey.reports().count();
+            let up = survey.running();
             let text = format!("no leader: {up} of {} nodes answer", survey.answers.len());
             Err(Failed::new(exit::UNREACHABLE, "no_leader", text))
         }
@@ -212,7 +223,9 @@ pub fn as_json(survey: &Survey) -> Value {
         .iter()
         .map(|answer| match &answer.status {
             Ok(status) => json!({"address": answer.address, "status": status}),
-            Err(error) => json!({"address": answer.address, "error": error}),
+            Err(error) => {
+                json!({"address": answer.address, "error": error, "runs": answer.runs.is_some()})
+            }
         })
         .collect();
     json!({
@@ -299,9 +312,10 @@ fn row(answer: &Answer, survey: &Survey, followers: &BTreeMap<u64, &PeerStatus>)
         Err(error) => {
             let listed = survey.health.members.iter().find(|it| it.member.client == answer.address);
             let name = listed.map_or("-".into(), |it| format!("n{}", it.member.id));
-            let mut row = vec![name, "unreachable".into(), answer.address.clone()];
+            let role = if answer.runs.is_some() { "running" } else { "unreachable" };
+            let mut row = vec![name, role.into(), answer.address.clone()];
             row.extend(std::iter::repeat_n("-".to_owned(), 7));
-            row.push(error.clone());
+            row.push(answer.runs.as_ref().unwrap_or(error).clone());
             return row;
         }
     };
@@ -333,7 +347,11 @@ fn headline(survey: &Survey) -> String {
     }
     let newest = || survey.reports().max_by_key(|status| (status.term, status.revision));
     let Some(Status { cluster, term, revision, .. }) = survey.leader().or_else(newest) else {
-        return format!("no node answers (0 of {})", survey.answers.len());
+        let asked = survey.answers.len();
+        return match survey.running() {
+            0 => format!("no node answers (0 of {asked})"),
+            running => format!("{running} of {asked} nodes run, but give no status"),
+        };
     };
     let summary = survey.health.summary();
     match survey.health.leader {

@@ -12,20 +12,24 @@ use super::output::{Failed, escape, exit, insert_bytes, print_line, print_list, 
 use super::say::say;
 use super::token_file::Destination;
 
+mod recovery;
+
 /// Runs `quorate auth`.
 ///
 /// # Errors
 /// If a request fails. Exit code 1 if `init` finds authentication already on.
 pub async fn auth(common: &Common, command: &AuthCommand) -> Result<(), Failed> {
-    let client = short::with_session(common).await?;
+    let client = || short::with_session(common);
     match command {
+        AuthCommand::Recover(args) => recovery::recover(common, args).await,
         AuthCommand::Init { name, accept, out } => {
+            let client = client().await?;
             let out = Destination::open(common, out.as_deref())?;
             init(common, &client, name, *accept, out).await
         }
-        AuthCommand::Mode { mode: Some(mode) } => Ok(client.set_access(*mode).await?),
+        AuthCommand::Mode { mode: Some(mode) } => Ok(client().await?.set_access(*mode).await?),
         AuthCommand::Mode { mode: None } => {
-            let mode = client.tokens().await?.mode.as_str();
+            let mode = client().await?.tokens().await?.mode.as_str();
             if common.json() { print_line(json!({"mode": mode})) } else { print_line(mode) }
         }
     }

@@ -22,11 +22,10 @@ impl Client {
         grant: Grant,
         ends_at: Option<SystemTime>,
     ) -> Result<String, Error> {
-        let secret = secret()?;
+        let (secret, hash) = new_token()?;
         let ends_at = ends_at.and_then(|end| end.duration_since(UNIX_EPOCH).ok());
         let ends_at = ends_at.map_or(0, |since| since.as_secs().max(1));
         let token = Token { name: name.into(), grant, ends_at };
-        let hash = Sha256::digest(secret.as_bytes()).into();
         self.call(Op::Access(AccessOp::Create { token, hash }), None).await?;
         Ok(secret)
     }
@@ -56,11 +55,14 @@ impl Client {
     }
 }
 
-/// Generates a token secret of 256 random bits.
-fn secret() -> Result<String, Error> {
+/// Generates a token's secret of 256 random bits, and its hash. This may change in any version.
+#[doc(hidden)]
+pub fn new_token() -> Result<(String, [u8; 32]), Error> {
     let mut bits = [0; 32];
     let none = |_| Error::refused(ErrorCode::Internal, "cannot get random bytes from the system");
     getrandom::fill(&mut bits).map_err(none)?;
     let hex: String = bits.iter().map(|byte| format!("{byte:02x}")).collect();
-    Ok(format!("{PREFIX}{hex}"))
+    let secret = format!("{PREFIX}{hex}");
+    let hash = Sha256::digest(secret.as_bytes()).into();
+    Ok((secret, hash))
 }

@@ -114,6 +114,8 @@ mod view;
 mod waiting;
 mod watching;
 
+#[doc(hidden)]
+pub use access::new_token;
 pub use admission::OTHER_CLUSTER_LOG;
 pub use answers::{Appended, Deleted, DeletedRange, Found, Incremented, Read, Swapped, Written};
 pub use builder::Builder;

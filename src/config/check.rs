@@ -195,24 +195,21 @@ impl Check<'_> {
         }
     }
 
-    /// Reads and validates the cluster's secret.
-    pub(super) fn secret(&mut self) -> Option<(PathBuf, Vec<u8>)> {
-        let Some(Value::Text(file)) =
-            self.read.values.get("cluster.secret_file").map(|set| &set.value)
-        else {
+    /// Reads and validates the secret in the file that `key` names.
+    pub(super) fn secret(&mut self, key: &'static str) -> Option<Vec<u8>> {
+        let Some(Value::Text(file)) = self.read.values.get(key).map(|set| &set.value) else {
             return None;
         };
-        let path = self.folder.join(file);
-        match secrets::read(&path) {
-            Ok(secret) => Some((path, secret)),
+        match secrets::read(&self.folder.join(file)) {
+            Ok(secret) => Some(secret),
             Err(why) => {
                 let what = if secrets::may_be_the_secret(file, self.folder) {
-                    format!("cluster.secret_file takes a file name, not the secret, and {why}")
+                    format!("{key} takes a file name, not the secret, and {why}")
                 } else {
-                    format!("cluster.secret_file = \"{file}\" {why}")
+                    format!("{key} = \"{file}\" {why}")
                 };
                 let help = "make one: head -c 32 /dev/urandom | base64 > FILE && chmod 600 FILE";
-                self.key("cluster.secret_file", what, help.to_owned());
+                self.key(key, what, help.to_owned());
                 None
             }
         }
@@ -241,7 +238,11 @@ impl Check<'_> {
     fn node(&mut self, raw: &RawNode, ids: &[i64]) -> Option<Node> {
         let id = match &raw.id {
             None => {
-                self.at(&raw.span, "this node has no id".to_owned(), "add id = N, from 1 to 65535");
+                self.at(
+                    &raw.span,
+                    "this node has no id that is a number".to_owned(),
+                    "add id = N, from 1 to 65535",
+                );
                 None
             }
             Some((id, span)) => match u16::try_from(*id) {

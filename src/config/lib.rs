@@ -73,7 +73,7 @@ macro_rules! section {
 
 section!(
     /// The `[cluster]` section.
-    Cluster, "cluster" { name: text, join: list, first_start_wait_ms: integer }
+    Cluster, "cluster" { name: text, join: list, first_start: text, first_start_wait_ms: integer }
 );
 section!(
     /// The `[raft]` section.
@@ -83,7 +83,8 @@ section!(
         uncommitted_bytes: integer, apply_bytes: integer, snapshot_entries: integer,
         snapshot_bytes: integer, trailing_entries: integer, memory_bytes: integer,
         catch_up_bytes: integer, promote_learners: bool,
-        lease_reads: bool, lease_margin_percent: integer, transfer_on_stop_ms: integer,
+        lease_reads: bool, lease_margin_percent: integer, step_aside: bool,
+        transfer_on_stop_ms: integer,
     }
 );
 section!(
@@ -112,7 +113,7 @@ section!(
     /// The `[tls]` section.
     Tls, "tls" {
         mode: text, ca: text, client_cert: text, client_key: text, peer_cert: text, peer_key: text,
-        client_certificates: bool,
+        peer_identity: text, client_certificates: bool,
     }
 );
 section!(
@@ -188,6 +189,8 @@ pub struct Config {
     pub metrics: Metrics,
     /// The secret that the nodes share, if one is configured.
     pub secret: Option<Vec<u8>>,
+    /// The second secret that this node accepts.
+    pub other_secret: Option<Vec<u8>>,
     file: String,
     folder: PathBuf,
     values: BTreeMap<&'static str, Setting>,
@@ -252,7 +255,8 @@ impl Config {
         let mut check = Check { source: &source, folder, read: &read, problems: vec![] };
         check.keys();
         check.probe_address();
-        let secret = check.secret().map(|(_, secret)| secret);
+        let secret = check.secret("cluster.secret_file");
+        let other_secret = check.secret("cluster.other_secret_file");
         let nodes = check.nodes();
         let mut problems = read.problems.clone();
         problems.append(&mut check.problems);
@@ -261,6 +265,7 @@ impl Config {
             return Err(ConfigErrors { file: name.to_owned(), problems });
         }
         let mut config = Self::of(nodes, read.values, secret, name);
+        config.other_secret = other_secret;
         config.folder = folder.to_owned();
         Ok((config, problems.into_iter().map(Warning).collect()))
     }
@@ -286,6 +291,7 @@ impl Config {
             log: Log::of(&values),
             metrics: Metrics::of(&values),
             secret,
+            other_secret: None,
             file: file.to_owned(),
             folder: PathBuf::new(),
             values: set,

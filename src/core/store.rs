@@ -221,3 +221,14 @@ pub trait Incarnations: Send {
         Ok(())
     }
 }
+
+/// A request for a new admin token, which somebody has put into a node's data directory.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct TokenRequest {
+    /// The new token's name.
+    pub name: String,
+    /// The hash of its secret.
+    pub hash: crate::wire::client::TokenHash,
+    /// The name of the lost token, to revoke it.
+    pub revoke: Option<String>,
+}

@@ -11,15 +11,18 @@ use quorate_core::kv::StateMachine;
 use quorate_core::raft::Boot;
 use quorate_core::store::{LogStore, StoreError};
 use quorate_core::types::{ClusterId, Index, Membership, NodeId};
-use quorate_core::wal::{Identity, Keep, Recovered};
+use quorate_core::wal::{Keep, Recovered};
 use quorate_store::aside::{self, Opened};
 use quorate_store::checkpoint::{CheckpointError, SledCheckpoints};
 use quorate_store::data_dir::{DataDir, Wanted, refuse_unfinished};
+use quorate_store::disk::Disk;
 use quorate_store::floor::FloorFile;
 use quorate_store::logs;
+use quorate_store::presence::Presence;
 use quorate_store::restoring;
 use quorate_store::space::FileSystem;
 
+use crate::inspector::{Files, Reread};
 use crate::open_files::{self, Share};
 use crate::settings::{cluster_id, membership, settings};
 use crate::{Error, ErrorKind, memory};
@@ -33,19 +36,26 @@ pub fn prepare(
     node: &Node,
     joins: Option<ClusterId>,
     share: Share,
+    reread: Option<Reread>,
 ) -> Result<Start, Error> {
     let config = &memory::fitted(config, share);
     // glibc reuses freed memory only within an arena, and hands an exited thread's arena to the
     // next new thread (`arena_thread_freeres`), which here is the state machine's.
     // If the main thread loaded the state, memory use would double as the state is overwritten.
-    let loaded = std::thread::scope(|scope| scope.spawn(|| load(config, node, joins)).join());
+    let loaded =
+        std::thread::scope(|scope| scope.spawn(|| load(config, node, joins, reread)).join());
     let mut start = loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
     let is_chosen = config.is_set("limits.connections");
     open_files::fit(&mut start.settings, is_chosen, share);
     Ok(start)
 }
 
-fn load(config: &Config, node: &Node, joins: Option<ClusterId>) -> Result<Start, Error> {
+fn load(
+    config: &Config,
+    node: &Node,
+    joins: Option<ClusterId>,
+    reread: Option<Reread>,
+) -> Result<Start, Error> {
     let first = membership(config);
     let wanted = Wanted {
         cluster_name: config.cluster.name.clone(),
@@ -61,15 +71,36 @@ fn load(config: &Config, node: &Node, joins: Option<ClusterId>) -> Result<Start,
     let settings = settings(config, node, &data);
     let mut opened = open_checkpoints(config, node)?;
     let keep = Keep { after: opened.1.applied(), bytes: settings.raft.piece_bytes() };
-    let (log_store, boot) = recover(config, node, &mut data, first, &mut opened, keep)?;
+    let log_files = Arc::new(Disk::new(&node.data_dir));
+    let (log_store, boot) =
+        recover(config, node, &mut data, first, &mut opened, (&log_files, keep))?;
     let (checkpoints, state) = opened;
     let values = checkpoints.values();
     values.halt_with(disk_failed);
     let checkpoints = Box::new(checkpoints.beside_other_work());
     let floor = FloorFile::open(&node.data_dir, data.incarnation());
     let floor = Arc::new(floor.map_err(|error| damaged(node, &error))?);
+    let inspector = Some(Box::new(Files {
+        config: config.clone(),
+        node: node.clone(),
+        reread,
+        wanted,
+        incarnation: data.incarnation(),
+        presence: Presence::of(log_files, Arc::clone(&values)),
+    }) as _);
     let incarnations = Box::new(StoredIncarnations(data));
-    Ok(Start { settings, boot, log_store, state, checkpoints, values, floor, incarnations, disk })
+    Ok(Start {
+        settings,
+        boot,
+        log_store,
+        state,
+        checkpoints,
+        values,
+        floor,
+        incarnations,
+        disk,
+        inspector,
+    })
 }
 
 /// Refuses to start if another node's directory holds an unfinished restore. A restore that was
@@ -121,16 +152,18 @@ fn recover(
     data: &mut DataDir,
     first: Membership,
     opened: &mut Opened,
-    keep: Keep,
+    (files, keep): (&Arc<Disk>, Keep),
 ) -> Result<(Box<dyn LogStore>, Boot), Error> {
     let started = Instant::now();
-    let identity = data.log_owner();
     // A joining node may have an empty log, but a missing log means that data was lost.
     let had_log = logs::kept_in(&node.data_dir).is_some();
     if is_lost(data, had_log, false) {
         return Err(lost(node));
     }
-    let (mut log, recovered) = open_log(config, node, identity, keep)?;
+    check_engine(config, node)?;
+    let options = config.storage.log_options(data.log_owner());
+    let log = logs::open_on(Arc::clone(files), &config.storage.log, options, keep);
+    let (mut log, recovered) = log.map_err(|error| damaged(node, &error))?;
     warn_of_torn_tail(&recovered);
     if opened.1.applied() < recovered.base.index {
         take_back(config, node, opened, recovered.base.index)?;
@@ -171,13 +204,8 @@ fn take_back(config: &Config, node: &Node, opened: &mut Opened, begin: Index) ->
     taken.map_err(|error| damaged(node, &error))
 }
 
-/// Opens the log with the backend that `storage.log` selects.
-fn open_log(
-    config: &Config,
-    node: &Node,
-    identity: Identity,
-    keep: Keep,
-) -> Result<(Box<dyn LogStore>, Recovered), Error> {
+/// Checks that `storage.log` names the engine of the log that is there.
+pub(crate) fn check_engine(config: &Config, node: &Node) -> Result<(), Error> {
     let wanted = config.storage.log.as_str();
     let there = logs::kept_in(&node.data_dir).unwrap_or(wanted);
     if there != wanted {
@@ -188,8 +216,7 @@ fn open_log(
         );
         return Err(Error::config(text));
     }
-    let options = config.storage.log_options(identity);
-    logs::open(&node.data_dir, wanted, options, keep).map_err(|error| damaged(node, &error))
+    Ok(())
 }
 
 fn warn_of_torn_tail(recovered: &Recovered) {

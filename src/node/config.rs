@@ -10,6 +10,7 @@ use quorate_server::run::Listeners;
 use tempfile::TempDir;
 
 use crate::Error;
+use crate::inspector::Reread;
 use crate::loopback::{self, Addresses};
 
 /// The most nodes of a temporary cluster.
@@ -43,6 +44,8 @@ struct Text {
     toml: String,
     /// Relative paths begin here.
     folder: PathBuf,
+    /// The regular file that the text was read from.
+    file: Option<PathBuf>,
 }
 
 /// A checked configuration, and the node to run.
@@ -52,6 +55,7 @@ pub(crate) struct Resolved {
     /// Present if the ports had to be opened to know the addresses.
     pub(crate) listeners: Option<Listeners>,
     pub(crate) layout: Layout,
+    pub(crate) reread: Option<Reread>,
 }
 
 /// Where a node's addresses come from.
@@ -72,7 +76,8 @@ impl Config {
         let path = path.as_ref();
         let toml = quorate_config::read_text(path)?;
         let folder = absolute(path)?.parent().map(Path::to_owned).unwrap_or_default();
-        Self::checked(Text { name: path.display().to_string(), toml, folder })
+        let file = Some(absolute(path)?).filter(|file| file.is_file());
+        Self::checked(Text { name: path.display().to_string(), toml, folder, file })
     }
 
     /// Like [`load`](Self::load), but takes the file's text. Relative paths in it begin at the
@@ -82,7 +87,12 @@ impl Config {
     /// If the text is invalid.
     pub fn parse(toml: &str) -> Result<Self, Error> {
         let name = "the configuration".to_owned();
-        Self::checked(Text { name, toml: toml.to_owned(), folder: absolute(Path::new("."))? })
+        Self::checked(Text {
+            name,
+            toml: toml.to_owned(),
+            folder: absolute(Path::new("."))?,
+            file: None,
+        })
     }
 
     /// A cluster of one node that keeps its data in `dir`, which is created if needed.
@@ -125,7 +135,7 @@ impl Config {
             all_listeners.push(listeners);
         }
         let name = "the temporary cluster".to_owned();
-        let text = Text { name, toml, folder: dir.path().to_owned() };
+        let text = Text { name, toml, folder: dir.path().to_owned(), file: None };
         let config = |(id, listeners)| {
             let source = Source::Reserved(text.clone(), Arc::new(Mutex::new(Some(listeners))));
             Self { temporary: Some(Arc::clone(&dir)), ..Self::of(source).node(id) }
@@ -171,7 +181,7 @@ impl Config {
                 let (listeners, addresses) = loopback::listen(Addresses::load(&folder))?;
                 let toml = loopback::settings("alone") + &addresses.node(1, ".");
                 let name = "Config::alone".to_owned();
-                (Text { name, toml, folder }, Some(listeners), Layout::Alone)
+                (Text { name, toml, folder, file: None }, Some(listeners), Layout::Alone)
             }
             Source::Reserved(text, listeners) => {
                 let listeners = listeners.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -185,7 +195,13 @@ impl Config {
         let mut node = self.choose(&config)?.clone();
         // Drops `.`, which a directory that does not exist yet cannot be created with.
         node.data_dir = node.data_dir.components().collect();
-        Ok(Resolved { config, node, listeners, layout })
+        Ok(Resolved {
+            config,
+            node,
+            listeners,
+            layout,
+            reread: text.reread(self.overrides.clone()),
+        })
     }
 
     fn choose<'a>(
@@ -220,11 +236,21 @@ impl std::fmt::Debug for Config {
 }
 
 impl Text {
+    /// Reads the file again, as the program's next start would.
+    fn reread(self, overrides: Vec<(String, String)>) -> Option<Reread> {
+        let file = self.file.clone()?;
+        Some(Box::new(move || {
+            let toml = quorate_config::read_text(&file).map_err(|errors| errors.to_string())?;
+            let parsed = Self { toml, ..self.clone() }.parse(&overrides);
+            parsed.map(|(config, _)| config).map_err(|error| error.to_string())
+        }))
+    }
+
     fn parse(
         &self,
         overrides: &[(String, String)],
     ) -> Result<(quorate_config::Config, Vec<Warning>), Error> {
-        let Self { name, toml, folder } = self;
+        let Self { name, toml, folder, .. } = self;
         Ok(quorate_config::Config::parse(name, toml, folder, &BTreeMap::new(), overrides, None)?)
     }
 }

@@ -50,6 +50,16 @@ pub fn discard_unused(config: &Config, node: &Node, join: &[String]) -> Result<(
     Ok(())
 }
 
+/// Whether the node has no data, and should look for a cluster among the listed nodes. One that the
+/// others may have accepted at its last start keeps its directory.
+#[must_use]
+pub fn seeks_cluster(config: &Config, node: &Node) -> bool {
+    let was_refused = || FirstStartFile::of(&node.data_dir).load().is_ok_and(|by| !by.is_empty());
+    config.cluster.first_start == "all"
+        && config.cluster.join.is_empty()
+        && (DataDir::is_new(&node.data_dir) || was_refused())
+}
+
 /// Locks the node's directory if it holds nothing but the files of an unfinished first start.
 #[must_use]
 pub fn lock_if_unused(node: &Node) -> Option<DataDir> {
@@ -86,7 +96,10 @@ pub fn prepare(config: &Config, node: &Node, start: &Start) -> Result<Option<Fir
         return Ok(None);
     }
     let refused_by = file.load().map_err(|error| failed(node, &error))?;
-    let wait = Duration::from_millis(config.cluster.first_start_wait_ms);
+    let wait = match config.cluster.first_start.as_str() {
+        "all" => Duration::MAX,
+        _ => Duration::from_millis(config.cluster.first_start_wait_ms),
+    };
     let founding = Founding::new(&others, &refused_by, wait);
     Ok(Some(FirstStart { founding, record: Box::new(file) }))
 }

@@ -2,8 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use quorate_client::{Builder, Status};
+use quorate_config::Config;
+use quorate_core::founding::FIRST_TERM;
 use quorate_core::types::{ClusterId, NodeId};
+use quorate_core::wire::client::ErrorCode;
 
 use crate::{Error, ErrorKind};
 
@@ -46,6 +50,19 @@ pub async fn cluster_id(
         }
         tokio::time::sleep(JOIN_PAUSE).await;
     }
+}
+
+/// The client addresses of the other listed nodes, if one of them belongs to a cluster already.
+pub async fn listed_cluster(config: &Config, node: NodeId, client: &Builder) -> Vec<String> {
+    let others = config.nodes.iter().filter(|other| other.id != node);
+    let addresses: Vec<String> = others.map(|other| other.client_advertise.clone()).collect();
+    let has_begun = |answer: &Result<Status, quorate_client::Error>| match answer {
+        Ok(status) => status.term > FIRST_TERM.0,
+        // Only a cluster can have tokens.
+        Err(error) => error.to_string().contains(ErrorCode::Unauthenticated.as_str()),
+    };
+    let answers = join_all(addresses.iter().map(|address| status(client, address))).await;
+    if answers.iter().any(has_begun) { addresses } else { Vec::new() }
 }
 
 async fn status(client: &Builder, address: &str) -> Result<Status, quorate_client::Error> {

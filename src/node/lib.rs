@@ -16,6 +16,8 @@ pub mod exposure;
 #[doc(hidden)]
 pub mod founding;
 #[doc(hidden)]
+pub mod inspector;
+#[doc(hidden)]
 pub mod join;
 #[doc(hidden)]
 pub mod open_files;

@@ -78,14 +78,13 @@ pub(crate) fn live(config: &Config, owner: &mut Owner, fate: &Fate) -> Result<()
 }
 
 async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
-    let Resolved { config, node, listeners, layout } = resolved;
+    let Resolved { config, node, listeners, layout, reread } = resolved;
     exposure::check(config, node)?;
     this_machine::warn_of_loopback(config, node);
     let keyrings = tls::keyrings(config, node)?;
     let security = tls::client_security(config, node)?;
-    founding::discard_unused(config, node, &[])?;
     let joins = cluster_to_join(config, node, &security).await?;
-    let mut start = boot::prepare(config, node, joins, Share::Half)?;
+    let mut start = boot::prepare(config, node, joins, Share::Half, reread.take())?;
     start.settings.tls = keyrings;
     let first_start = founding::prepare(config, node, &start)?;
     let listeners =
@@ -112,22 +111,26 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     Ok(Prepared { start, first_start, listeners, started: Started { address, client } })
 }
 
-/// The id of the cluster at `cluster.join`, if the node is new and should join it.
+/// The id of the cluster that the node joins, if it is new and does not found one.
 async fn cluster_to_join(
     config: &quorate_config::Config,
     node: &quorate_config::Node,
     security: &Security,
 ) -> Result<Option<ClusterId>, Error> {
-    let addresses = &config.cluster.join;
-    if addresses.is_empty() || !DataDir::is_new(&node.data_dir) {
-        return Ok(None);
-    }
     let mut client = Client::builder().security(security.clone());
     let token = config.file("join.token", node.id);
     if token.exists() {
         client = client.token_file(token);
     }
-    join::cluster_id(&config.cluster.name, node.id, addresses, &client).await.map(Some)
+    let addresses = match founding::seeks_cluster(config, node) {
+        true => join::listed_cluster(config, node.id, &client).await,
+        false => config.cluster.join.clone(),
+    };
+    founding::discard_unused(config, node, &addresses)?;
+    if addresses.is_empty() || !DataDir::is_new(&node.data_dir) {
+        return Ok(None);
+    }
+    join::cluster_id(&config.cluster.name, node.id, &addresses, &client).await.map(Some)
 }
 
 /// Replaces the wildcard address with loopback.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_actors::peer::secrets::Secrets;
 use quorate_actors::settings::{Queues, Settings, Web};
 use quorate_config::{Config, MOST_THREADS, Node};
 use quorate_core::kv::Page;
@@ -69,7 +70,8 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
             .map(|node| (node.id, node.peer_advertise.clone()))
             .collect(),
         tls: None,
-        secret: config.secret.clone(),
+        secrets: Secrets::new(config.secret.clone(), config.other_secret.clone()),
+        step_aside: config.raft.step_aside,
         raft: raft::Config { priority: node.priority, ..raft(config, node.id) },
         limits: limits(config),
         queues: queues(config),

@@ -5,7 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_actors::sockets::tls::{Keyrings, Tls};
 use quorate_config::{Config, Node};
-use quorate_net::tls::certificate::{day, judge_member};
+use quorate_net::tls::certificate::{day, judge_peer};
+use quorate_net::tls::chain::Fault;
 use quorate_net::tls::{Files, Keyring, Pair, Role, Security};
 
 use crate::{Error, ErrorKind};
@@ -15,6 +16,15 @@ use crate::{Error, ErrorKind};
 /// # Errors
 /// If a file cannot be used, or the certificate belongs to another node.
 pub fn keyrings(config: &Config, node: &Node) -> Result<Tls, Error> {
+    let keyrings = open(config, node)?;
+    let all = keyrings.iter().flat_map(|tls| [&tls.clients, &tls.peers]);
+    for why in all.filter_map(|keyring| verify(keyring, node).err()) {
+        log::warn!("tls: {why}");
+    }
+    Ok(keyrings)
+}
+
+fn open(config: &Config, node: &Node) -> Result<Tls, Error> {
     let tls = &config.tls;
     if tls.mode == "off" {
         return Ok(None);
@@ -37,14 +47,64 @@ pub fn keyrings(config: &Config, node: &Node) -> Result<Tls, Error> {
     let clients_prove = tls.client_certificates;
     let clients = open(&tls.client_cert, &tls.client_key, Role::Server { clients_prove })?;
     let peers = open(&tls.peer_cert, &tls.peer_key, Role::Member)?;
-    if let Some(own) = peers.own() {
-        judge_member(&own, &config.cluster.name, node.id.0)
-            .map_err(|why| unusable(format!("tls.peer_cert: {why}")))?;
+    check_name(config, node, &peers).map_err(unusable)?;
+    let accepts_hosts = tls.peer_identity == "host";
+    Ok(Some(Keyrings { clients, peers, also_clear: tls.mode == "accept", accepts_hosts }))
+}
+
+fn check_name(config: &Config, node: &Node, peers: &Keyring) -> Result<(), String> {
+    let Some(own) = peers.own() else { return Ok(()) };
+    let host = (config.tls.peer_identity == "host").then(|| node.peer_advertise.clone());
+    judge_peer(&own, &config.cluster.name, node.id.0, host.as_slice())
+        .map_err(|why| format!("tls.peer_cert: {why}"))
+}
+
+/// Checks that a start would take a peer keyring, and that the peers would accept it.
+fn judge_peers(config: &Config, node: &Node, peers: &Keyring) -> Result<(), String> {
+    check_name(config, node, peers)?;
+    verify(peers, node)
+}
+
+/// Like [`judge_peers`], but clients may trust a different CA than the nodes do.
+fn judge_clients(node: &Node, clients: &Keyring) -> Result<(), String> {
+    if clients.verify_own() == Err(Fault::UnknownIssuer) { Ok(()) } else { verify(clients, node) }
+}
+
+/// Takes the certificates that have changed, unless a start, a peer or a client would refuse them.
+/// Returns for each purpose whether its files were new, or why they were not taken.
+#[must_use]
+pub fn refresh(
+    config: &Config,
+    node: &Node,
+    tls: &Keyrings,
+) -> [(&'static str, Result<bool, String>); 2] {
+    [
+        ("client", tls.clients.refresh_if(|new| judge_clients(node, new))),
+        ("peer", tls.peers.refresh_if(|new| judge_peers(config, node, new))),
+    ]
+}
+
+/// Calls [`refresh`] and logs what was taken. Returns whether anything was.
+pub(crate) fn reload(config: &Config, node: &Node, tls: &Keyrings) -> Result<bool, String> {
+    let all = refresh(config, node, tls);
+    for (purpose, _) in all.iter().filter(|(_, taken)| *taken == Ok(true)) {
+        log::info!("tls: new connections go by what the {purpose} certificate's files hold now");
     }
-    for why in [&clients, &peers].into_iter().filter_map(|keyring| unknown_issuer(keyring)) {
-        log::warn!("tls: {why}");
-    }
-    Ok(Some(Keyrings { clients, peers, also_clear: tls.mode == "accept" }))
+    let any = all.into_iter().try_fold(false, |any, (_, taken)| taken.map(|taken| any || taken));
+    any.map_err(|why| {
+        format!("its certificates have changed and cannot be used, the old ones stay: {why}")
+    })
+}
+
+/// Checks that the loaded certificates would be accepted now.
+pub(crate) fn judge(config: &Config, node: &Node, tls: &Keyrings) -> Result<(), String> {
+    judge_peers(config, node, &tls.peers).and_then(|()| judge_clients(node, &tls.clients))
+}
+
+/// Checks the certificates that a start with this configuration would load.
+pub(crate) fn judge_files(config: &Config, node: &Node) -> Result<(), String> {
+    let tls = open(config, node).map_err(|error| error.to_string())?;
+    tls.map_or(Ok(()), |tls| judge(config, node, &tls))
 }
 
 /// The TLS settings for clients that run inside a node's process.
@@ -74,7 +134,7 @@ fn check_node_certificates(config: &Config, node: &Node) -> Result<String, Error
     if !config.file(&config.tls.peer_cert, id).exists() {
         return Ok(format!("n{id}: its certificates are not on this machine"));
     }
-    let keyrings = keyrings(config, node)?;
+    let keyrings = open(config, node)?;
     let ends = keyrings.iter().flat_map(|tls| [&tls.clients, &tls.peers]).flat_map(|it| it.ends());
     let Some(first) = ends.min_by_key(|end| end.at) else { return Ok(format!("n{id}: none")) };
     let file = first.file.display();
@@ -85,25 +145,27 @@ fn check_node_certificates(config: &Config, node: &Node) -> Result<String, Error
             "the certificate in {file} ended on {until}: `quorate certs node {id} --renew` makes a new one"
         )));
     }
-    if let Some(why) = keyrings.as_ref().and_then(|tls| unknown_issuer(&tls.peers)) {
-        return Err(unusable(why));
-    }
-    // Not an error: clients may trust a different CA than the nodes do.
-    if let Some(why) = keyrings.as_ref().and_then(|tls| unknown_issuer(&tls.clients)) {
+    keyrings.iter().try_for_each(|tls| judge(config, node, tls)).map_err(unusable)?;
+    if let Some(why) = keyrings.as_ref().and_then(|tls| verify(&tls.clients, node).err()) {
         return Ok(format!("n{id}: warning: clients that trust only tls.ca will refuse it: {why}"));
     }
     Ok(format!("n{id}: its certificates are valid until {until}"))
 }
 
-fn unknown_issuer(keyring: &Keyring) -> Option<String> {
-    let Files { ca, own } = keyring.files();
-    let own = own.as_ref().filter(|_| keyring.has_unknown_issuer())?;
-    Some(format!(
-        "{} is not signed by tls.ca ({}): add the intermediate certificate after it, as in \
-         fullchain.pem, or its CA to tls.ca",
-        own.certificate.display(),
-        ca.display()
-    ))
+fn verify(keyring: &Keyring, node: &Node) -> Result<(), String> {
+    let Files { ca, own: Some(own) } = keyring.files() else { return Ok(()) };
+    let file = own.certificate.display();
+    keyring.verify_own().map_err(|fault| match fault {
+        Fault::UnknownIssuer => format!(
+            "{file} is not signed by tls.ca ({}): add the intermediate certificate after it, as in \
+             fullchain.pem, or its CA to tls.ca",
+            ca.display()
+        ),
+        Fault::Time(why) => {
+            format!("{file} {why}. `quorate certs node {} --renew` makes a new one", node.id)
+        }
+        Fault::Other(why) => format!("{file} {why}"),
+    })
 }
 
 fn unusable(why: impl AsRef<str>) -> Error {

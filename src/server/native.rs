@@ -15,6 +15,7 @@ use quorate_actors::client_session::socket::{self, Gate};
 use quorate_actors::gateway::Gateway;
 use quorate_actors::messages::{Close, Frame};
 use quorate_actors::runtime::logging::Repeated;
+use quorate_actors::runtime::logging::or_unknown;
 use quorate_actors::runtime::tasks;
 use quorate_actors::settings::Settings;
 use quorate_actors::sockets::guard::{Arriving, FrameLimit, guarded};
@@ -67,7 +68,7 @@ impl Clients {
         let number = open.next;
         let session = start(number);
         open.sessions.insert(number, (from, session.clone()));
-        log::debug!("client: connection {number} from {from:?}");
+        log::debug!("client: connection {number} from {}", or_unknown(from));
         (Rc::new(Slot { clients: self.clone(), number }), session)
     }
 

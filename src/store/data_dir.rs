@@ -101,11 +101,7 @@ impl DataDir {
             None => first_identity(path, wanted)?,
         };
         check(path, &identity, wanted)?;
-        let peers = match read(&path.join("peers.toml"))? {
-            Some(text) => parse(path, "peers.toml", &text)?,
-            None => BTreeMap::new(),
-        };
-        Ok(Self { path: path.to_owned(), identity, peers, _lock: lock })
+        Ok(Self { path: path.to_owned(), identity, peers: read_peers(path)?, _lock: lock })
     }
 
     /// The cluster's id, as recorded when the directory was created.
@@ -261,6 +257,19 @@ impl DataDir {
         })
     }
 
+    /// Checks, as [`Self::open`] does, that a directory in use belongs to `wanted`. Returns the
+    /// incarnation in it.
+    ///
+    /// # Errors
+    /// If a node could not open the directory.
+    pub fn verify(path: &Path, wanted: &Wanted) -> Result<Option<u64>, DataDirError> {
+        refuse_unfinished(path)?;
+        let Some(text) = read(&path.join("identity.toml"))? else { return Ok(None) };
+        let identity = parse(path, "identity.toml", &text)?;
+        check(path, &identity, wanted)?;
+        read_peers(path).map(|_| Some(identity.incarnation))
+    }
+
     /// Whether a directory does not belong to any node yet.
     #[must_use]
     pub fn is_new(path: &Path) -> bool {
@@ -326,6 +335,11 @@ fn check(path: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), DataDi
         return Err(DataDirError::Foreign { path, node, cluster, wanted });
     }
     Ok(())
+}
+
+fn read_peers(path: &Path) -> Result<BTreeMap<String, u64>, DataDirError> {
+    let text = read(&path.join("peers.toml"))?;
+    text.map_or(Ok(BTreeMap::new()), |text| parse(path, "peers.toml", &text))
 }
 
 fn read(path: &Path) -> Result<Option<String>, DataDirError> {

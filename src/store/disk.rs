@@ -1,23 +1,42 @@
 //! The real [`Fs`], backed by a directory on disk. Unix only.
 
+use std::collections::BTreeSet;
 use std::fs::{DirBuilder, File as StdFile, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_core::fs::{File, Fs};
 
 /// A directory tree. Files are made readable by their owner only.
 #[derive(Debug)]
 pub struct Disk {
-    root: PathBuf,
+    pub(crate) root: PathBuf,
+    /// The files that were opened or listed, and that this value has not removed or renamed since.
+    known: Mutex<BTreeSet<String>>,
 }
 
 impl Disk {
     /// Uses an existing directory as the root.
     #[must_use]
     pub fn new(root: &Path) -> Self {
-        Self { root: root.to_owned() }
+        Self { root: root.to_owned(), known: Mutex::default() }
+    }
+
+    /// A segment of the log that somebody else has removed.
+    pub(crate) fn missing_segment(&self) -> Option<PathBuf> {
+        let names = self.known().clone();
+        let is_gone = |name: &String| !self.root.join(name).exists() && self.known().contains(name);
+        names
+            .into_iter()
+            .filter(|name| name.ends_with(".wal"))
+            .find(is_gone)
+            .map(|name| self.root.join(name))
+    }
+
+    fn known(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -25,7 +44,9 @@ impl Fs for Disk {
     fn open(&self, path: &str, create: bool) -> io::Result<Box<dyn File>> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(create).truncate(false).mode(0o600);
-        Ok(Box::new(DiskFile(options.open(self.root.join(path))?)))
+        let file = options.open(self.root.join(path))?;
+        self.known().insert(path.to_owned());
+        Ok(Box::new(DiskFile(file)))
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
@@ -39,14 +60,19 @@ impl Fs for Disk {
             names.push(entry?.file_name().to_string_lossy().into_owned());
         }
         names.sort_unstable();
+        self.known().extend(names.iter().map(|name| format!("{dir}/{name}")));
         Ok(names)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        std::fs::rename(self.root.join(from), self.root.join(to))
+        self.known().remove(from);
+        std::fs::rename(self.root.join(from), self.root.join(to))?;
+        self.known().insert(to.to_owned());
+        Ok(())
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
+        self.known().remove(path);
         std::fs::remove_file(self.root.join(path))
     }
 

@@ -15,6 +15,7 @@ pub mod first_start;
 pub mod floor;
 pub mod locks;
 pub mod logs;
+pub mod presence;
 pub mod restoring;
 mod sled_db;
 mod sled_files;
@@ -23,6 +24,7 @@ pub mod space;
 pub mod sync_time;
 #[cfg(test)]
 mod tests;
+pub mod token_request;
 pub mod troubled;
 pub mod values;
 mod watermark;

@@ -30,11 +30,24 @@ pub fn open(
     options: Options,
     keep: Keep,
 ) -> Result<(Box<dyn LogStore>, Recovered), StoreError> {
+    open_on(Arc::new(Disk::new(data_dir)), engine, options, keep)
+}
+
+/// Like [`open`], for a caller that keeps the disk.
+///
+/// # Errors
+/// The same as for [`open`].
+pub fn open_on(
+    disk: Arc<Disk>,
+    engine: &str,
+    options: Options,
+    keep: Keep,
+) -> Result<(Box<dyn LogStore>, Recovered), StoreError> {
     if engine == "sled" {
-        let (log, found) = SledLog::open(&data_dir.join("log"), options.identity, keep)?;
+        let (log, found) = SledLog::open(&disk.root.join("log"), options.identity, keep)?;
         return Ok((Box::new(log), found));
     }
-    let (log, found) = Wal::open_keeping(Arc::new(Disk::new(data_dir)), options, keep)?;
+    let (log, found) = Wal::open_keeping(disk, options, keep)?;
     Ok((Box::new(log), found))
 }
 

@@ -82,6 +82,15 @@ impl ValueFiles {
         Some(self.folder.doubt()).filter(|path| path.exists())
     }
 
+    /// A file that is still in use, but that somebody else has removed.
+    pub(crate) fn missing(&self) -> Option<PathBuf> {
+        let numbers: Vec<u64> = lock(&self.files).keys().copied().collect();
+        let is_gone = |number: &u64| {
+            !self.folder.file(*number).exists() && lock(&self.files).contains_key(number)
+        };
+        numbers.into_iter().find(is_gone).map(|number| self.folder.file(number))
+    }
+
     /// Makes all that was appended durable.
     pub(crate) fn sync(&self) -> Result<(), StoreError> {
         let mut synced = lock(&self.synced);

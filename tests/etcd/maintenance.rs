@@ -38,7 +38,7 @@ fn assert_out_of_space(node: &Gateway, id: &Value) {
 
 #[test]
 fn the_alarm_of_a_leader_that_is_short_of_space_cannot_be_cleared_and_ends_by_itself() {
-    let mut cluster = start(3, "min_free_bytes = 0\n");
+    let mut cluster = start(3, "min_free_bytes = 0\n[raft]\nstep_aside = false\n");
     let node = Gateway::at(cluster.endpoint(2));
     store_key_and_lease(&node);
     let id = member(&node, 1)["ID"].clone();

@@ -52,7 +52,7 @@ fn a_node_serves_what_its_version_promises() {
 
 #[test]
 fn a_follower_is_not_healthy_while_its_leader_is_short_of_space() {
-    let mut cluster = start(3, "min_free_bytes = 0\n");
+    let mut cluster = start(3, "min_free_bytes = 0\n[raft]\nstep_aside = false\n");
     let node = Gateway::at(cluster.endpoint(2));
     let key = json!({"key": b64("a")});
     node.ok("/kv/put", &key);

@@ -44,7 +44,7 @@ struct Cell {
 /// A cluster that is not started yet. Its leader stays in place on a busy machine.
 pub(crate) fn prepare() -> Cluster {
     let config = format!(
-        "[raft]\nheartbeat_ms = 50\nelection_timeout_ms = 2_000\n\
+        "[raft]\nheartbeat_ms = 50\nelection_timeout_ms = 2_000\nstep_aside = false\n\
          [limits]\nkey_bytes = {KEY_BYTES}\nvalue_bytes = {VALUE_BYTES}\n"
     );
     Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 3).more(&config).proxies(1).prepare()

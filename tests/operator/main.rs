@@ -14,7 +14,10 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
 use rustix::process::{Pid, Signal, kill_process};
 
+mod certificates;
 mod panic;
+mod recovery;
+mod self_checks;
 mod service;
 
 fn quorate() -> &'static Path {

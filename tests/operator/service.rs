@@ -64,6 +64,21 @@ fn the_first_of_three_nodes_finishes_its_start_and_feeds_the_watchdog_without_a_
     assert_eq!(node.wait().unwrap().code(), Some(0));
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn a_socket_in_the_abstract_namespace_is_notified() {
+    use std::os::linux::net::SocketAddrExt;
+
+    let cluster = Setup::new(quorate(), 1).prepare();
+    let name = cluster.dir.path().to_str().unwrap();
+    let address = std::os::unix::net::SocketAddr::from_abstract_name(name).unwrap();
+    let socket = UnixDatagram::bind_addr(&address).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut command = cluster.command(&["node", "--id", "1"]);
+    let _node = start(&cluster, command.env("NOTIFY_SOCKET", format!("@{name}")));
+    receive_until(&socket, "READY=1");
+}
+
 #[tokio::test]
 async fn sighup_changes_the_log_level_and_a_broken_file_ends_nothing() {
     let mut cluster = Cluster::start(quorate(), 1, "[log]\nlevel = 'warn'\n");

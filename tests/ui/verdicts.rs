@@ -64,7 +64,8 @@ async fn a_page_in_the_minority_moves_to_the_majority_and_never_shows_two_crowns
 #[ignore = "needs Chromium"]
 async fn the_header_shows_stopped_writes_and_the_remedy_for_a_bad_disk() {
     let mut browser = Browser::start().await;
-    let cluster = Setup::new(quorate(), 1).disk_faults(Shim::compile().unwrap()).start();
+    let setup = Setup::new(quorate(), 1).more("[log]\nslow_sync_ms = 100\n");
+    let cluster = setup.disk_faults(Shim::compile().unwrap()).start();
     let client = cluster.client().await;
     open_healthy(&mut browser, &cluster, 1).await;
     let is_calm = format!("{HEALTH} === 'healthy' && {STALL} + {ALARMS} === ''");
@@ -83,7 +84,7 @@ async fn the_header_shows_stopped_writes_and_the_remedy_for_a_bad_disk() {
     browser.until(&is_calm).await;
 
     cluster.disk(1).delay_us(150_000);
-    for _ in 0..3 {
+    for _ in 0..15 {
         client.put("slow", "1").await.unwrap();
     }
     browser.until(&format!("{ALARMS}.includes('n1 has a slow disk')")).await;
@@ -92,7 +93,9 @@ async fn the_header_shows_stopped_writes_and_the_remedy_for_a_bad_disk() {
     let mut playground = Playground::start(quorate(), &[]);
     browser.open(&playground.page).await;
     browser.until(&is_calm).await;
-    playground.say("disk leader full");
+    for node in 1..=3 {
+        playground.say(&format!("disk n{node} full"));
+    }
     browser.until(&format!("{HEALTH} === 'refuses writes' && {STALL} !== ''")).await;
     browser.until(&format!("{ALARMS}.includes('free some space there')")).await;
     playground.say("heal");

@@ -6,10 +6,13 @@ use quorate_core::types::{Index, NodeId};
 use quorate_core::wire::peer::{
     Challenge, PROTOCOL_VERSION, PeerHello, Prover, Refused, RefusedWhy, transcript,
 };
+use quorate_net::tls::CertificateDer;
+use quorate_net::tls::certificate::judge_peer;
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
 use crate::settings::Settings;
+use crate::view::View;
 
 mod disks;
 
@@ -125,7 +128,7 @@ pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused
     Ok(())
 }
 
-/// Checks the challenge on the dialling side.
+/// Checks the challenge on the dialling side. Returns the answer, made with the same secret.
 ///
 /// # Errors
 /// If the peer does not prove that it knows the shared secret.
@@ -133,11 +136,21 @@ pub fn judge_challenge(
     settings: &Settings,
     hello: &PeerHello,
     challenge: &Challenge,
-) -> Result<(), String> {
-    let expected = prove(settings.secret.as_deref(), Prover::Acceptor, hello, challenge);
-    if !proof_holds(&expected, &challenge.proof) {
-        return Err(format!("node {} does not prove the shared secret", hello.to));
-    }
+) -> Result<Bytes, String> {
+    let is_proven = |secret: &Option<Vec<u8>>| {
+        proof_holds(&prove(secret.as_deref(), Prover::Acceptor, hello, challenge), &challenge.proof)
+    };
+    let Some(secret) = settings.secrets.accepted().into_iter().find(is_proven) else {
+        return Err(format!(
+            "node {} does not prove the shared secret: cluster.secret_file must be the same everywhere",
+            hello.to
+        ));
+    };
+    Ok(prove(secret.as_deref(), Prover::Dialler, hello, challenge))
+}
+
+/// Warns if the two sides of a connection have different election timeouts.
+pub(super) fn compare_timeouts(hello: &PeerHello, challenge: &Challenge) {
     if challenge.election_timeout_ms != hello.election_timeout_ms {
         log::warn!(
             "peer: node {} has raft.election_timeout_ms = {}, this node {}: make them equal",
@@ -146,7 +159,30 @@ pub fn judge_challenge(
             hello.election_timeout_ms
         );
     }
-    Ok(())
+}
+
+/// Checks that a peer's certificate stands for that node. `claimed` is its address according to
+/// itself or this node's dialling, which counts only if the node is not known here.
+///
+/// # Errors
+/// If the certificate names another member or host.
+pub fn judge_certificate(
+    settings: &Settings,
+    view: &View,
+    certificate: &CertificateDer<'_>,
+    (peer, claimed): (NodeId, &str),
+) -> Result<(), String> {
+    let mut addresses = Vec::new();
+    if settings.tls.as_ref().is_some_and(|tls| tls.accepts_hosts) {
+        let raft = view.lock();
+        addresses.extend(raft.membership.member(peer).map(|member| member.peer.clone()));
+        addresses.extend(settings.configured.get(&peer).cloned());
+        // A node that is new or far behind must be able to hear a leader that it does not know.
+        if addresses.is_empty() && raft.leader.is_none_or(|leader| leader == peer) {
+            addresses.push(claimed.to_owned());
+        }
+    }
+    judge_peer(certificate, &settings.cluster, peer.0, &addresses)
 }
 
 /// A refusal.

@@ -105,6 +105,10 @@ pub enum BackupCommand {
         /// Which tools must read it
         #[arg(long, value_enum, default_value_t)]
         format: BackupFormat,
+        /// Without a quorum: save the state of the most advanced node that answers. It may lack
+        /// acknowledged writes
+        #[arg(long, conflicts_with = "format")]
+        stale: bool,
     },
     /// Read a whole backup and verify its checksums
     Verify {
@@ -161,6 +165,13 @@ pub struct RecoverArgs {
     /// The backup to write; `-` is standard output
     #[arg(long)]
     pub out: PathBuf,
+    /// Another node's data directory, whose log must not be longer; may be repeated. The directories
+    /// and running nodes of the configuration are always compared
+    #[arg(long, value_name = "DIRECTORY")]
+    pub compare: Vec<PathBuf>,
+    /// Write the backup even if another node has a longer log
+    #[arg(long)]
+    pub force: bool,
 }
 
 /// The subcommands of `leader`.

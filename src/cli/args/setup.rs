@@ -57,6 +57,9 @@ pub enum CertsCommand {
         /// An additional name or address that clients connect to, such as a load balancer's
         #[arg(long, value_name = "HOST")]
         host: Vec<String>,
+        /// Which CA signs
+        #[command(flatten)]
+        signing: Signing,
         /// The validity and renewal options
         #[command(flatten)]
         validity: Validity,
@@ -65,10 +68,27 @@ pub enum CertsCommand {
     Client {
         /// The client's name
         name: String,
+        /// Which CA signs
+        #[command(flatten)]
+        signing: Signing,
         /// The validity and renewal options
         #[command(flatten)]
         validity: Validity,
     },
+}
+
+/// The CA that signs a new certificate.
+#[derive(Clone, Debug, Args)]
+pub struct Signing {
+    /// The certificate of the CA that signs, such as an intermediate one [default: `tls.ca`]
+    #[arg(long, value_name = "FILE")]
+    pub signer: Option<PathBuf>,
+    /// That CA's key [default: NAME.key or NAME-key.pem beside its certificate]
+    #[arg(long, value_name = "FILE")]
+    pub signer_key: Option<PathBuf>,
+    /// Write a signing request (.csr) for another CA instead. A key that is there is kept
+    #[arg(long, conflicts_with_all = ["signer", "signer_key", "days"])]
+    pub request: bool,
 }
 
 /// How long a new certificate is valid, and whether it may replace an existing one.

@@ -24,6 +24,8 @@ pub enum AuthCommand {
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
+    /// Create an admin token without having one, on the machine of a running node
+    Recover(RecoverTokenArgs),
     /// Show or change whether tokens are required
     Mode {
         /// `off`: tokens are ignored. `accept`: tokens are checked, and a client without one may do
@@ -31,6 +33,24 @@ pub enum AuthCommand {
         #[arg(value_parser = mode())]
         mode: Option<Mode>,
     },
+}
+
+/// The arguments of `auth recover`.
+#[derive(Debug, Args)]
+pub struct RecoverTokenArgs {
+    /// The running node's data directory, which you must be able to write [default: from the
+    /// configuration]
+    #[arg(long, value_name = "DIRECTORY")]
+    pub data_dir: Option<PathBuf>,
+    /// The new token's name [default: admin, and the time]
+    #[arg(long)]
+    pub name: Option<String>,
+    /// Also revoke the lost token, which has this name
+    #[arg(long, value_name = "NAME")]
+    pub revoke: Option<String>,
+    /// Write the token to this new file, which only its owner can read
+    #[arg(long, value_name = "FILE")]
+    pub out: Option<PathBuf>,
 }
 
 /// The subcommands of `token`.

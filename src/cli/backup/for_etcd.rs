@@ -67,6 +67,10 @@ fn unspool(input: &Input, out: &mut OutFile) -> io::Result<()> {
     io::copy(&mut spool.read()?, out).map(drop)
 }
 
+fn quoted(names: &[&String]) -> String {
+    names.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ")
+}
+
 /// What etcd cannot take from the snapshot.
 fn left_out(access: &Access) -> Vec<String> {
     let mut texts = vec![
@@ -74,7 +78,7 @@ fn left_out(access: &Access) -> Vec<String> {
     ];
     let tokens: Vec<_> = access.tokens().map(|(_, stored)| &stored.token.name).collect();
     if !tokens.is_empty() {
-        texts.push(format!("etcd has no place for the tokens {tokens:?}"));
+        texts.push(format!("etcd has no place for the tokens {}", quoted(&tokens)));
     }
     let users = access.users().users.iter();
     let unusable =
@@ -82,7 +86,8 @@ fn left_out(access: &Access) -> Vec<String> {
     let unusable: Vec<_> = unusable.map(|(name, _)| name).collect();
     if !unusable.is_empty() {
         texts.push(format!(
-            "etcd cannot check the passwords of {unusable:?}: run `etcdctl user passwd` for each"
+            "etcd cannot check the passwords of {}: run `etcdctl user passwd` for each",
+            quoted(&unusable)
         ));
     }
     if access.of_anybody().is_none() && !keeps_logins(access.users()) {

@@ -11,6 +11,9 @@ use crate::cli::output::{Failed, exit};
 /// The most bytes to read from an error response.
 const BODY_BYTES: u64 = 16 << 10;
 
+/// How the plain text of a failed probe begins.
+const NOT_READY: &str = "not ready: ";
+
 /// An HTTP error status with the node's message.
 #[derive(Debug, thiserror::Error)]
 #[error("{message} (HTTP {status})")]
@@ -20,6 +23,11 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
+    /// Whether this is the answer of a node's `/readyz`.
+    pub(crate) fn is_not_ready(&self) -> bool {
+        self.message.starts_with(NOT_READY)
+    }
+
     /// The refusal inside an error, if it is one.
     pub(crate) fn of(error: &Error) -> Option<&Self> {
         let Error::Other(inner) = error else { return None };
@@ -47,6 +55,9 @@ pub(super) fn keep_reason(
 
 fn message_of(body: &mut Body) -> Option<String> {
     let bytes = body.with_config().limit(BODY_BYTES).read_to_vec().ok()?;
+    if bytes.starts_with(NOT_READY.as_bytes()) {
+        return Some(String::from_utf8_lossy(&bytes).trim_end().to_owned());
+    }
     let json: serde_json::Value = serde_json::from_slice(&bytes).ok()?;
     Some(json.get("message")?.as_str()?.to_owned())
 }

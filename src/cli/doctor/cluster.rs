@@ -1,7 +1,7 @@
 //! `doctor` for a cluster: its health, with what to do about each fault.
 
 use quorate_core::health::{Condition, MemberHealth, Verdict, alarms, quorum};
-use quorate_core::wire::client::{MemberInfo, Status};
+use quorate_core::wire::client::{DIRECTORY_LOST, MemberInfo, Status};
 
 use super::findings::Findings;
 use super::metrics::Scrapes;
@@ -14,6 +14,8 @@ use crate::cli::status::{Answer, Survey, admitted, as_json, role};
 
 const NO_LEADER: &str =
     "no node leads: a quorum of the voters must run and reach each other's peer addresses";
+
+const NO_LEADER_SEEN: &str = "no node reports a leader: a quorum of the voters must run and reach each other's peer addresses";
 
 const RECOVER: &str = "If a majority of the disks is lost for good, and not just out of reach from \
     here: stop the node with the longest log, keep its directory, and run quorate recover --from \
@@ -83,8 +85,9 @@ async fn problems(
         health.members.iter().filter_map(|member| of_member(survey, member, &named)).collect();
     if health.members.is_empty() {
         let silent = survey.answers.iter().filter(|answer| answer.status.is_err());
-        problems.extend(silent.map(|Answer { address, .. }| {
-            format!("{address} does not answer: start it (quorate node --id N)")
+        problems.extend(silent.map(|Answer { address, runs, .. }| match runs {
+            Some(why) => format!("{address} {}: {why}", Condition::NoReport.words()),
+            None => format!("{address} does not answer: start it (quorate node --id N)"),
         }));
     }
     problems.extend(health.broken_links.iter().map(|[a, b]| {
@@ -104,16 +107,30 @@ async fn problems(
 fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<String> {
     let MemberInfo { id, client, peer, .. } = &it.member;
     let own = survey.report_of(*id);
-    let start = format!("n{id} at {client} does not answer: start it (quorate node --id {id})");
+    let start = format!(
+        "n{id} at {client} does not answer: start it (quorate node --id {id}), or read in its log why it exits"
+    );
     match it.condition {
-        Condition::Well => (own.is_none() && named.contains(client)).then(|| {
-            format!("n{id} follows the leader, but {client} does not answer: check that address")
-        }),
+        Condition::Well => {
+            (own.is_none() && named.contains(client)).then(|| match survey.runs_at(client) {
+                Some(why) => format!("n{id} follows the leader, but gives no status: {why}"),
+                None => format!(
+                    "n{id} follows the leader, but {client} does not answer: check that address"
+                ),
+            })
+        }
+        Condition::NoReport => {
+            Some(format!("n{id} {}: {}", it.condition.words(), survey.runs_at(client)?))
+        }
         Condition::Unreachable => match survey.health.verdict {
             Verdict::Unknown | Verdict::Split => None,
             // A replacement needs a quorum.
-            Verdict::NoQuorum | Verdict::Stalled => Some(start),
-            Verdict::Healthy | Verdict::Degraded | Verdict::NoLeader => {
+            Verdict::NoQuorum | Verdict::Stalled | Verdict::NoLeader => Some(start),
+            _ if survey.reports().all(|report| report.never_met.contains(id)) => Some(format!(
+                "{start}. These nodes have never met it. If they began again with empty disks, it has the \
+                 only copy of the data: keep its directory"
+            )),
+            Verdict::Healthy | Verdict::Degraded => {
                 Some(format!("{start}; if its disk is lost: quorate member replace {id}"))
             }
         },
@@ -139,8 +156,8 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
         Condition::NeedsSnapshot if it.votes => Some(format!(
             "n{id} does not count until it has its snapshot: quorate status shows the progress; {MTU}"
         )),
-        // A new learner normally needs a snapshot, and a hung disk is reported as an alarm.
-        Condition::NeedsSnapshot | Condition::DiskHangs => None,
+        // A new learner normally needs a snapshot, and the others are reported as alarms.
+        Condition::NeedsSnapshot | Condition::DiskHangs | Condition::DirectoryLost => None,
     }
 }
 
@@ -168,6 +185,12 @@ fn of_quorum(survey: &Survey) -> Option<String> {
         Verdict::Healthy | Verdict::Degraded | Verdict::Split => None,
         Verdict::Unknown => Some(format!("{}: name it with --endpoints", health.summary())),
         Verdict::Stalled => Some(format!("writes wait: {too_few}")),
+        // The advice below is to stop a node, and these have their data only in memory.
+        _ if survey.reports().any(|it| it.has_alarm(DIRECTORY_LOST)) => Some(format!(
+            "no node leads: {too_few}. If the files do not come back: quorate backup save --stale FILE, \
+             and only then stop the nodes and run quorate restore FILE"
+        )),
+        _ if survey.running() > survey.reports().count() => Some(NO_LEADER_SEEN.to_owned()),
         Verdict::NoLeader | Verdict::NoQuorum if is_new => Some(format!(
             "{NO_LEADER}. The nodes that answer have no data: their logs say what they wait for. If \
              their disks were lost, keep the directories of the others and see quorate recover"

@@ -1,7 +1,7 @@
 //! What `doctor` learns from the nodes' metrics. The thresholds are those of
 //! `packaging/monitoring/alerts.yml`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
 use crate::cli::connect::http_get;
@@ -96,13 +96,32 @@ fn parse(text: &str) -> Series {
     pairs.filter_map(|(name, value)| Some((name.to_owned(), value.parse().ok()?))).collect()
 }
 
+/// Names the operations that have ever had the bad outcomes which a ratio counts.
+fn operations(series: &Series, ratio: &str) -> String {
+    let outcomes: &[&str] = match ratio {
+        "failed_requests" => &["not_executed", "unknown"],
+        "unknown_outcomes" => &["unknown"],
+        _ => &[],
+    };
+    let is_bad = |name: &str| outcomes.iter().any(|it| name.contains(&format!("outcome=\"{it}\"")));
+    let bad = series.iter().filter(|(name, count)| **count > 0.0 && is_bad(name));
+    let names: BTreeSet<_> =
+        bad.filter_map(|(name, _)| name.split_once("operation=\"")?.1.split('"').next()).collect();
+    if names.is_empty() {
+        String::new()
+    } else {
+        format!(": {}", Vec::from_iter(names).join(" or "))
+    }
+}
+
 fn warnings(series: &Series) -> Vec<String> {
     let value = |name: &str| series.get(&format!("quorate_{name}")).copied();
     let mut found = Vec::new();
     for (label, threshold, text) in RATIOS {
         let ratio = value(&format!("recent_ratio{{of=\"{label}\"}}"));
         if let Some(ratio) = ratio.filter(|ratio| *ratio > threshold) {
-            found.push(format!("in the last 5 minutes, {:.1}% {text}", ratio * 100.0));
+            let operations = operations(series, label);
+            found.push(format!("in the last 5 minutes, {:.1}% {text}{operations}", ratio * 100.0));
         }
     }
     if let Some(count) = value("recent_leader_changes").filter(|it| *it >= MANY_LEADER_CHANGES) {

@@ -58,11 +58,10 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     crate::config::this_machine::warn_of_loopback(&config, node);
     let tls = tls::keyrings(&config, node)?;
     access::prepare_node(&config, &common.trust)?;
-    founding::discard_unused(&config, node, &args.join)?;
     let joins = cluster_to_join(common, &config, node, &args.join)?;
     raise_open_files_limit();
-    let mut start = boot::prepare(&config, node, joins, Share::All)?;
-    reloads.serve(common.clone(), id, log, tls.clone()).map_err(no_signals)?;
+    let mut start = boot::prepare(&config, node, joins, Share::All, reload::reread(common, id))?;
+    reloads.serve(common.clone(), config.clone(), id, log, tls.clone()).map_err(no_signals)?;
     start.settings.tls = tls;
     let first_start = founding::prepare(&config, node, &start)?;
     if let Some(folder) = &args.playground {
@@ -88,10 +87,17 @@ fn cluster_to_join(
     node: &Node,
     join: &[String],
 ) -> Result<Option<ClusterId>, Failed> {
+    let mut join = join.to_vec();
+    if join.is_empty() && founding::seeks_cluster(config, node) {
+        access::prepare_join(config, node.id)?;
+        let client = connect::client();
+        join = connect::run(async { Ok(join::listed_cluster(config, node.id, &client).await) })?;
+    }
+    founding::discard_unused(config, node, &join)?;
     if !DataDir::is_new(&node.data_dir) {
         return Ok(None);
     }
-    let addresses = first_start(common, config, node, join)?;
+    let addresses = first_start(common, config, node, &join)?;
     if addresses.is_empty() {
         return Ok(None);
     }

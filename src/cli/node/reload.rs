@@ -1,15 +1,18 @@
-//! Reloads the log settings and the certificates on SIGHUP. A failed reload keeps what is in use.
+//! Reads the configuration again: on SIGHUP, which reloads the log settings and the certificates,
+//! and for the node's checks of itself. A failed reload keeps what is in use.
 
 use std::io;
 
 use quorate_actors::sockets::tls::Tls;
 use quorate_core::types::NodeId;
+use quorate_node::inspector::Reread;
 use signal_hook::consts::{SIGHUP, SIGUSR1};
 use signal_hook::iterator::Signals;
 
 use super::logging::NodeLog;
 use crate::cli::args::Common;
 use crate::cli::config_file::load_for;
+use crate::config::Config;
 
 /// The signals that ask for a reload. Some log rotators send SIGUSR1 instead of SIGHUP.
 pub(super) struct Reloads(Signals);
@@ -24,6 +27,7 @@ impl Reloads {
     pub(super) fn serve(
         mut self,
         common: Common,
+        config: Config,
         id: NodeId,
         log: NodeLog,
         tls: Tls,
@@ -31,7 +35,7 @@ impl Reloads {
         let serve = move || {
             for _ in self.0.forever() {
                 reload_log(&common, id, &log);
-                reload_certificates(&tls);
+                reload_certificates(&config, id, &tls);
             }
         };
         std::thread::Builder::new().name("reload".into()).spawn(serve).map(drop)
@@ -39,8 +43,7 @@ impl Reloads {
 }
 
 fn reload_log(common: &Common, id: NodeId, log: &NodeLog) {
-    // Reading a pipe again could block forever.
-    if common.config_file().metadata().is_ok_and(|file| !file.is_file()) {
+    if is_pipe(common) {
         log::warn!("reload: the log level is unchanged: the configuration is not a regular file");
         return;
     }
@@ -54,12 +57,25 @@ fn reload_log(common: &Common, id: NodeId, log: &NodeLog) {
     }
 }
 
-fn reload_certificates(tls: &Tls) {
-    let Some(tls) = tls else { return };
-    for (purpose, keyring) in [("client", &tls.clients), ("peer", &tls.peers)] {
-        match keyring.refresh() {
+fn reload_certificates(config: &Config, id: NodeId, tls: &Tls) {
+    let (Some(tls), Ok(node)) = (tls, config.node(id)) else { return };
+    for (purpose, taken) in quorate_node::tls::refresh(config, node, tls) {
+        match taken {
             Ok(_) => log::info!("reload: the {purpose} certificate is up to date"),
             Err(why) => log::error!("reload: the old {purpose} certificate stays in use: {why}"),
         }
     }
+}
+
+/// Loads the configuration as the next start would, unless it cannot be read twice.
+pub(super) fn reread(common: &Common, id: NodeId) -> Option<Reread> {
+    let common = Some(common.clone()).filter(|common| !is_pipe(common))?;
+    Some(Box::new(move || {
+        load_for(&common, Some(id)).map(|(config, _)| config).map_err(|failed| failed.message)
+    }))
+}
+
+/// Reading a pipe again could block forever.
+fn is_pipe(common: &Common) -> bool {
+    common.config_file().metadata().is_ok_and(|file| !file.is_file())
 }

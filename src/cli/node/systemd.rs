@@ -70,7 +70,20 @@ fn notify(state: NotifyState<'_>) {
     // Other messages repeat, and would fill the log.
     let is_ready = matches!(state, NotifyState::Ready);
     let level = if is_ready { log::Level::Warn } else { log::Level::Debug };
-    if let Err(error) = sd_notify::notify(&[state]) {
+    if let Err(error) = send(state) {
         log::log!(level, "node: cannot notify systemd at NOTIFY_SOCKET: {error}");
     }
+}
+
+/// A socket whose name begins with `@` is in Linux's abstract namespace, which sd-notify 0.5 lacks.
+fn send(state: NotifyState<'_>) -> std::io::Result<()> {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = std::env::var("NOTIFY_SOCKET").unwrap_or_default().strip_prefix('@') {
+        use std::os::linux::net::SocketAddrExt;
+        use std::os::unix::net::{SocketAddr, UnixDatagram};
+        let address = SocketAddr::from_abstract_name(name)?;
+        let line = format!("{state}\n");
+        return UnixDatagram::unbound()?.send_to_addr(line.as_bytes(), &address).map(drop);
+    }
+    sd_notify::notify(&[state])
 }

@@ -35,30 +35,39 @@ const NO_RECORD: &str = "an object without \"key\" and \"value\". If its members
 
 type Object = Map<String, Value>;
 
-/// Parses a record. Also returns whether the key had a lease in the store it came from.
-pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, bool), String> {
+/// What a key had in the store that it came from, and an import cannot keep.
+pub(super) enum Lost {
+    Nothing,
+    Lease,
+    Flags,
+}
+
+/// Parses a record.
+pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, Lost), String> {
     let text = std::str::from_utf8(text).map_err(|_| NOT_UTF8)?;
     let value: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let object = value.as_object().ok_or("a record is a JSON object")?;
-    let has_lease = object.get("lease").is_some_and(|it| !it.is_null() && it != 0 && it != "0");
+    let is_set = |name| object.get(name).is_some_and(|it| !it.is_null() && it != 0 && it != "0");
+    let lost = if is_set("lease") { Lost::Lease } else { Lost::Nothing };
     if origin.is_etcd(object, text) {
         let key = decoded(object, "key")?;
         let value = decoded(object, "value")?;
-        return Ok((Record { key, value }, has_lease));
+        return Ok((Record { key, value }, lost));
     }
     for (key, value, flags) in [("key", "value", "flags"), ("Key", "Value", "Flags")] {
         if object.contains_key(flags) {
             let name = object.get(key).and_then(Value::as_str);
             let name = name.ok_or_else(|| format!("`{key}` must be a string"))?;
             let key = Bytes::copy_from_slice(name.as_bytes());
-            return Ok((Record { key, value: decoded(object, value)? }, false));
+            let lost = if is_set(flags) { Lost::Flags } else { Lost::Nothing };
+            return Ok((Record { key, value: decoded(object, value)? }, lost));
         }
     }
     if let (Some(Value::Number(_)), Some(message)) = (object.get("code"), object.get("message")) {
         return Err(format!("the export failed, and this is its error: {message}"));
     }
     check_fields(object)?;
-    Ok((Record { key: field(object, "key")?, value: field(object, "value")? }, has_lease))
+    Ok((Record { key: field(object, "key")?, value: field(object, "value")? }, lost))
 }
 
 /// Decodes a base64 field. A missing or null field is empty.

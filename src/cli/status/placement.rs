@@ -42,7 +42,7 @@ fn outlook(leader: &Status, best: &Status) -> String {
     } else if best.levels.iter().any(|member| member.level < V0_3) {
         "they apply once all members are upgraded".to_owned()
     } else {
-        let needs = "a vote, the whole log, disk space and links to all voters";
+        let needs = "a vote, the whole log, disk space, no alarm and links to all voters";
         format!("node {} is not ready to take over: it needs {needs}", best.node)
     }
 }

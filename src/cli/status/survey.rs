@@ -57,6 +57,7 @@ impl Survey {
             survey.health = assess(&survey.reports().collect::<Vec<_>>());
             let patience = if waits_for_entries { longest_lag(election) } else { election * 2 };
             if survey.is_settled() || started.elapsed() > patience.min(most) {
+                survey.mark_running();
                 return Ok(survey);
             }
             tokio::time::sleep(PAUSE).await;
@@ -67,6 +68,28 @@ impl Survey {
     /// The reports of the nodes that answered.
     pub fn reports(&self) -> impl Iterator<Item = &Status> {
         self.answers.iter().filter_map(|answer| answer.status.as_deref().ok())
+    }
+
+    /// How many of the nodes are running, with or without a report.
+    #[must_use]
+    pub fn running(&self) -> usize {
+        self.answers.iter().filter(|it| it.status.is_ok() || it.runs.is_some()).count()
+    }
+
+    /// Why the node at this address gives no report, if it is running.
+    #[must_use]
+    pub fn runs_at(&self, address: &str) -> Option<&String> {
+        self.answers.iter().find(|it| it.address == address)?.runs.as_ref()
+    }
+
+    fn mark_running(&mut self) {
+        let mut members = std::mem::take(&mut self.health.members);
+        for it in members.iter_mut().filter(|it| it.condition == Condition::Unreachable) {
+            if self.runs_at(&it.member.client).is_some() {
+                it.condition = Condition::NoReport;
+            }
+        }
+        self.health.members = members;
     }
 
     /// The report of node `id`, if it answered.
@@ -164,7 +187,11 @@ impl Survey {
         let agree = self.health.members.iter().all(|it| match it.condition {
             Condition::Well => self.report_of(it.member.id).is_some(),
             Condition::CutOff | Condition::Behind => false,
-            Condition::Unreachable | Condition::DiskHangs | Condition::NeedsSnapshot => true,
+            Condition::Unreachable
+            | Condition::DiskHangs
+            | Condition::NeedsSnapshot
+            | Condition::DirectoryLost
+            | Condition::NoReport => true,
         });
         match self.health.verdict {
             Verdict::Healthy | Verdict::Degraded => agree && self.health.broken_links.is_empty(),

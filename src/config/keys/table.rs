@@ -28,9 +28,19 @@ pub const KEYS: &[Key] = &[
         "A file, readable only by its owner, with a secret of at least 32 bytes that all nodes share. Nodes use it to authenticate each other. Without it, anyone who can reach a peer address can claim to be a node.",
     ),
     key(
+        "cluster.other_secret_file",
+        Kind::Text { optional: true },
+        "A second secret that this node accepts from other nodes, while the secret is being changed. Nodes read both files again every second.",
+    ),
+    key(
         "cluster.join",
         Kind::List,
         "Client addresses (host:port) of a running cluster. A node with an empty data directory joins that cluster instead of starting a new one. It takes part once you add it with `quorate member add`.",
+    ),
+    key(
+        "cluster.first_start",
+        Kind::Choice(&["majority", "all"]),
+        "Which listed nodes must be empty and agree before they start a new cluster. With all, an empty node waits for the others without a time limit, and joins their cluster if they have one.",
     ),
     key(
         "cluster.first_start_wait_ms",
@@ -86,6 +96,11 @@ pub const KEYS: &[Key] = &[
         "raft.lease_margin_percent",
         int(20, 10, 50, "percent"),
         "How much shorter the read lease is than the election timeout. This is the difference in clock speed that lease reads tolerate.",
+    ),
+    key(
+        "raft.step_aside",
+        Kind::Bool(true),
+        "Whether a leader with little disk space, a slow disk or files that it could not restart with hands over to a voter that has less trouble.",
     ),
     key(
         "raft.transfer_on_stop_ms",
@@ -289,6 +304,11 @@ pub const KEYS: &[Key] = &[
         "The private key of tls.peer_cert.",
     ),
     key(
+        "tls.peer_identity",
+        Kind::Choice(&["member", "host"]),
+        "What a peer's certificate must name. With host, the host of its peer address is enough, as in certificates made for etcd. Any certificate of tls.ca for that host can then act as that member.",
+    ),
+    key(
         "tls.client_certificates",
         Kind::Bool(false),
         "Whether clients must present a certificate signed by a CA in tls.ca. Create one with `quorate certs client NAME`. Without this or tokens, anyone who can reach a client address can read and write.",
@@ -356,7 +376,7 @@ pub const KEYS: &[Key] = &[
     key(
         "log.slow_sync_ms",
         int(100, 1, 60_000, "milliseconds"),
-        "Disk syncs of the Raft log that take longer than this are logged.",
+        "Disk syncs of the Raft log that take longer than this are logged. If five in a row do, for two seconds in all, the node reports a slow disk.",
     ),
     key(
         "metrics.enabled",

@@ -12,10 +12,10 @@ const SILENT_SECONDS: u64 = 10;
 /// Explains each of a node's alarms, with advice.
 #[must_use]
 pub fn alarms(status: &Status) -> Vec<String> {
-    let has = |name: &str| status.alarms.iter().any(|alarm| alarm == name);
+    let has = |name| status.has_alarm(name);
     let node = status.node;
     let hangs = has(DISK_HANGS).then(|| {
-        let or = if status.leader.is_some() {
+        let or = if status.leader.as_ref().is_some_and(|leader| leader.id.0 != node) {
             format!("; if it does not come back: quorate member replace {node}")
         } else {
             String::new()
@@ -36,14 +36,15 @@ pub fn alarms(status: &Status) -> Vec<String> {
     let low = has(LOW_SPACE).then(|| {
         let left = status.free_bytes >> 20;
         let means = if status.role == "leader" {
-            "it refuses writes: free some space there, or run: quorate leader transfer"
+            "it refuses writes unless another voter takes over (quorate leader transfer): free some space there"
         } else {
             "it would refuse writes as a leader: free some space there"
         };
         format!("n{node} has {left} MiB of disk left, less than storage.min_free_bytes; {means}")
     });
     let all = [copy(status), quota(status), low, hangs, lacks, ends, slow_link(status)];
-    all.into_iter().flatten().collect()
+    let explained = status.causes.values().map(|cause| format!("n{node} {cause}"));
+    explained.chain(all.into_iter().flatten()).collect()
 }
 
 /// How far the copy of an etcd has got. All nodes have the same, so the leader reports it.

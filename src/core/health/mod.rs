@@ -11,7 +11,9 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::types::NodeId;
-use crate::wire::client::{DISK_HANGS, LACKS_STATE, MemberInfo, PeerStatus, Status};
+use crate::wire::client::{
+    DIRECTORY_LOST, DISK_HANGS, LACKS_STATE, MemberInfo, PeerStatus, Status,
+};
 
 mod alarms;
 mod distance;
@@ -98,6 +100,10 @@ pub enum Condition {
     DiskHangs,
     /// The member is waiting for a snapshot or receiving one.
     NeedsSnapshot,
+    /// The member's data directory is gone, so it takes no part in Raft.
+    DirectoryLost,
+    /// The member is running, but refuses to report. Only the commands can find that out.
+    NoReport,
 }
 
 /// Assesses a cluster from reports that some of its nodes made at about the same time.
@@ -121,6 +127,7 @@ pub fn assess(reports: &[&Status]) -> Health {
     let up = members.iter().filter(|it| it.votes && it.condition == Condition::Well);
     let up: Vec<NodeId> = up.map(|it| it.member.id).collect();
     let broken_links = broken_links(&up, report_of);
+    let can_vote = |id| report_of(id).is_some_and(|it| !it.has_alarm(DIRECTORY_LOST));
     let verdict = match leader {
         _ if split.is_some() => Verdict::Split,
         Some(_) if members.is_empty() => Verdict::Unknown,
@@ -128,7 +135,7 @@ pub fn assess(reports: &[&Status]) -> Health {
         Some(_) if up.len() == voters && broken_links.is_empty() => Verdict::Healthy,
         Some(_) => Verdict::Degraded,
         None if known_leader(best).is_some() => Verdict::Unknown,
-        None if sides.spare(|id| report_of(id).is_some()).is_some() => Verdict::NoLeader,
+        None if sides.spare(can_vote).is_some() => Verdict::NoLeader,
         None => Verdict::NoQuorum,
     };
     let may_lose = match verdict {
@@ -220,8 +227,9 @@ fn known_leader(report: &Status) -> Option<NodeId> {
 }
 
 fn condition(id: NodeId, own: Option<&Status>, leader: Option<&Status>) -> Condition {
-    let has = |alarm: &str| own.is_some_and(|own| own.alarms.iter().any(|it| it == alarm));
+    let has = |alarm: &str| own.is_some_and(|own| own.has_alarm(alarm));
     match leader {
+        _ if has(DIRECTORY_LOST) => Condition::DirectoryLost,
         _ if has(DISK_HANGS) => Condition::DiskHangs,
         _ if has(LACKS_STATE) => Condition::NeedsSnapshot,
         Some(leader) if leader.node != id.0 => as_follower(id, own, leader),

@@ -1,8 +1,8 @@
-//! Decides whether writes would continue if a member were stopped now.
+//! Decides whether writes would continue if a member were stopped now, and it could come back.
 
 use super::{Condition, Health, MemberHealth, Sides, Verdict, best_informed};
 use crate::types::NodeId;
-use crate::wire::client::{LOW_SPACE, Status};
+use crate::wire::client::{CANNOT_RECONNECT, CANNOT_RESTART, LOW_SPACE, Status};
 
 impl Health {
     /// Why member `id` must not be stopped now, or `None` if that is safe. `reports` are those
@@ -16,6 +16,12 @@ impl Health {
             (Verdict::Unknown, _) => return Some("the leading node does not answer".into()),
             (Verdict::Split, _) => return Some("the nodes form two clusters".into()),
         };
+        let own = reports.iter().find(|it| it.node == id.0);
+        let mut causes =
+            [CANNOT_RESTART, CANNOT_RECONNECT].iter().filter_map(|it| own?.causes.get(*it));
+        if let Some(cause) = causes.next() {
+            return Some(format!("node {id} {cause}"));
+        }
         let mut remaining = Vec::new();
         let mut faults = Vec::new();
         for voter in self.members.iter().filter(|it| it.votes && it.member.id != id) {
@@ -50,7 +56,7 @@ impl Health {
 }
 
 fn is_full(report: &Status) -> bool {
-    report.alarms.iter().any(|alarm| alarm == LOW_SPACE)
+    report.has_alarm(LOW_SPACE)
 }
 
 /// Why the cluster cannot rely on this voter.

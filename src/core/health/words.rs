@@ -41,6 +41,8 @@ impl Condition {
             Condition::Behind => "answers the leader, but does not keep up with its log",
             Condition::DiskHangs => "waits for its disk",
             Condition::NeedsSnapshot => "needs a snapshot",
+            Condition::DirectoryLost => "has lost its data directory",
+            Condition::NoReport => "runs, but gives no status",
         }
     }
 }

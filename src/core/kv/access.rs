@@ -89,6 +89,14 @@ impl Access {
         Tokens { mode: self.mode(), tokens }
     }
 
+    /// The number of a token or user that may manage all tokens, except the token with this name.
+    #[must_use]
+    pub fn admin_except(&self, name: Option<&String>) -> Option<u64> {
+        let is_admin = |rights: &Rights| *rights == Rights::Grant(Grant::all());
+        let mut admins = self.lookup.rights.iter().filter(|(_, rights)| is_admin(rights));
+        admins.find(|(number, _)| self.name(**number) != name).map(|(number, _)| *number)
+    }
+
     /// The rights of a client without a token, or `None` if it has no rights.
     #[must_use]
     pub fn of_anybody(&self) -> Option<Grant> {

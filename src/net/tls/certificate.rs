@@ -1,8 +1,7 @@
 //! Reads the parts of a certificate that rustls does not expose: its expiry, its common name, and
 //! the cluster member that it names.
 
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::CertificateDer;
 
 const SEQUENCE: u8 = 0x30;
 const SET: u8 = 0x31;
@@ -89,26 +88,41 @@ pub fn judge_member(
     if names.contains(&wanted.as_str()) {
         return Ok(());
     }
-    let names = if names.is_empty() { "no member".to_owned() } else { names.join(", ") };
+    let (names, or) = match names.is_empty() {
+        true => ("no member".to_owned(), ", and tls.peer_identity = \"host\" accepts host names"),
+        false => (names.join(", "), ""),
+    };
     Err(format!(
-        "the certificate names {names}, and {wanted} is meant: `quorate certs node {node}` makes that one"
+        "the certificate names {names}, and {wanted} is meant: `quorate certs node {node}` makes that one{or}"
     ))
 }
 
-/// Checks that a certificate is valid now and signed by one of the CAs in the PEM text `cas`.
+/// Like [`judge_member`], but a certificate for the host of one of `addresses` is accepted too.
 ///
 /// # Errors
-/// The reason why verification failed.
-pub fn judge_issuer(certificate: &CertificateDer<'_>, cas: &[u8]) -> Result<(), String> {
-    let cas: Vec<_> = CertificateDer::pem_slice_iter(cas).filter_map(Result::ok).collect();
-    let anchors: Vec<_> =
-        cas.iter().filter_map(|ca| webpki::anchor_from_trusted_cert(ca).ok()).collect();
-    let parsed = webpki::EndEntityCert::try_from(certificate).map_err(|error| error.to_string())?;
-    let algorithms = webpki::ALL_VERIFICATION_ALGS;
-    let usage = webpki::KeyUsage::client_auth();
-    let judged =
-        parsed.verify_for_usage(algorithms, &anchors, &[], UnixTime::now(), usage, None, None);
-    judged.map(drop).map_err(|error| error.to_string())
+/// If it names neither.
+pub fn judge_peer(
+    certificate: &CertificateDer<'_>,
+    cluster: &str,
+    node: u64,
+    addresses: &[String],
+) -> Result<(), String> {
+    if addresses.iter().any(|address| names_host(certificate, address)) {
+        return Ok(());
+    }
+    judge_member(certificate, cluster, node).map_err(|why| match addresses.first() {
+        Some(address) => {
+            format!("the certificate names neither node {node} nor the host of {address}")
+        }
+        None => why,
+    })
+}
+
+/// Whether a certificate names the host of an address.
+fn names_host(certificate: &CertificateDer<'_>, address: &str) -> bool {
+    let parsed = webpki::EndEntityCert::try_from(certificate).ok();
+    let host = super::name_of(address).ok();
+    parsed.zip(host).is_some_and(|(it, host)| it.verify_is_valid_for_subject_name(&host).is_ok())
 }
 
 /// Formats seconds since 1970 as a date, such as 2027-03-01.

@@ -12,11 +12,11 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig,
-    SignatureScheme,
+    ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme,
 };
 
 use super::certificate;
+use super::chain::{self, Fault, Usage};
 use super::pem::{self, Content};
 
 /// A certificate and its key.
@@ -109,11 +109,25 @@ impl Keyring {
     /// # Errors
     /// See [`Keyring::open`].
     pub fn refresh(&self) -> Result<bool, String> {
+        self.refresh_if(|_| Ok(()))
+    }
+
+    /// Like [`Keyring::refresh`], but `judge` must accept a keyring of the new files.
+    ///
+    /// # Errors
+    /// See [`Keyring::open`]; or the error of `judge`.
+    pub fn refresh_if(
+        &self,
+        judge: impl FnOnce(&Self) -> Result<(), String>,
+    ) -> Result<bool, String> {
         let read = PemFiles::of(&self.files)?;
         if self.loaded(|loaded| loaded.read == read) {
             return Ok(false);
         }
-        let loaded = Loaded::of(read, &self.files, self.role)?;
+        let loaded = RwLock::new(Loaded::of(read, &self.files, self.role)?);
+        let new = Self { files: self.files.clone(), role: self.role, loaded };
+        judge(&new)?;
+        let loaded = new.loaded.into_inner().unwrap_or_else(PoisonError::into_inner);
         *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
         Ok(true)
     }
@@ -144,27 +158,27 @@ impl Keyring {
         self.loaded(own)
     }
 
-    /// When the certificates expire. Of several CAs only the last to expire is listed, because the
-    /// others are being phased out.
+    /// When this side's chain of certificates expires, and when its CA does.
     #[must_use]
     pub fn ends(&self) -> Vec<End> {
         self.loaded(|loaded| loaded.ends.clone())
     }
 
-    /// Whether this side's own certificate is signed by a CA that it does not trust.
-    #[must_use]
-    pub fn has_unknown_issuer(&self) -> bool {
-        let error = self.loaded(|loaded| {
-            let roots = roots(&loaded.read.ca, &self.files.ca).ok()?;
-            let chain = certificates(&loaded.read.own.as_ref()?.0);
-            let (first, rest) = chain.split_first()?;
-            let first = ParsedCertificate::try_from(first).ok()?;
-            let algorithms = provider().signature_verification_algorithms.all;
-            let now = UnixTime::now();
-            verify_server_cert_signed_by_trust_anchor(&first, &roots, rest, now, algorithms).err()
-        });
-        let Some(Error::InvalidCertificate(why)) = error else { return false };
-        matches!(why, CertificateError::UnknownIssuer | CertificateError::BadSignature)
+    /// Verifies this side's certificate as a party that trusts the same CAs would.
+    ///
+    /// # Errors
+    /// The reason for which that party would refuse it.
+    pub fn verify_own(&self) -> Result<(), Fault> {
+        self.loaded(|loaded| {
+            let Some((own, _)) = &loaded.read.own else { return Ok(()) };
+            let usages = match self.role {
+                Role::Client => &[Usage::Client][..],
+                Role::Server { .. } => &[Usage::Server],
+                Role::Member => &[Usage::Server, Usage::Client],
+            };
+            let cas = certificates(&loaded.read.ca);
+            usages.iter().try_for_each(|usage| chain::verify(&certificates(own), &cas, *usage))
+        })
     }
 
     fn loaded<T>(&self, inspect: impl FnOnce(&Loaded) -> T) -> T {
@@ -210,14 +224,12 @@ impl Loaded {
 }
 
 fn ends(read: &PemFiles, files: &Files) -> Vec<End> {
-    let of = |pem: &[u8]| {
-        let all = CertificateDer::pem_slice_iter(pem).filter_map(Result::ok);
-        all.filter_map(|certificate| certificate::validity(&certificate)).collect::<Vec<_>>()
-    };
-    let own = read.own.as_ref().and_then(|(chain, _)| of(chain).first().copied());
-    let own = files.own.as_ref().zip(own).map(|(pair, at)| (&pair.certificate, at));
-    let ca = of(&read.ca).into_iter().max_by_key(|(_, end)| *end).map(|at| (&files.ca, at));
-    let all = own.into_iter().chain(ca);
+    let own = read.own.as_ref().map(|(own, _)| certificates(own)).unwrap_or_default();
+    let first = own.iter().filter_map(certificate::validity).min_by_key(|(_, end)| *end);
+    let first = files.own.as_ref().zip(first).map(|(pair, at)| (&pair.certificate, at));
+    let cas = chain::anchors_of(&own, certificates(&read.ca));
+    let last = cas.iter().filter_map(certificate::validity).max_by_key(|(_, end)| *end);
+    let all = first.into_iter().chain(last.map(|at| (&files.ca, at)));
     all.map(|(file, (start, at))| End {
         file: file.clone(),
         at,
@@ -237,7 +249,8 @@ pub fn provider() -> Arc<CryptoProvider> {
 type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
 /// The certificates of a text that [`pem::read`] has checked.
-fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+#[must_use]
+pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
     CertificateDer::pem_slice_iter(pem).flatten().collect()
 }
 

@@ -11,13 +11,14 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::{Stream, connect};
 
 pub mod certificate;
+pub mod chain;
 mod keyring;
 pub mod pem;
 mod reason;
 #[cfg(test)]
 mod tests;
 
-pub use keyring::{End, Files, Keyring, Pair, Role, provider};
+pub use keyring::{End, Files, Keyring, Pair, Role, certificates, provider};
 pub use reason::{plain, speaks_no_tls};
 pub use rustls::pki_types::CertificateDer;
 
@@ -85,7 +86,7 @@ async fn encrypt(
 }
 
 /// The host part of an address, which the certificate must name.
-fn name_of(address: &str) -> io::Result<ServerName<'static>> {
+pub(crate) fn name_of(address: &str) -> io::Result<ServerName<'static>> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
     ServerName::try_from(host).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))

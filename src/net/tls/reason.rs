@@ -54,7 +54,8 @@ fn refused(why: &CertificateError) -> String {
         E::NotValidForName | E::NotValidForNameContext { .. } => {
             let names = match why {
                 E::NotValidForNameContext { expected, presented } => {
-                    format!("of another name ({}, not {})", presented.join(", "), expected.to_str())
+                    let names: Vec<_> = presented.iter().map(|name| bare_name(name)).collect();
+                    format!("of another name ({}, not {})", names.join(", "), expected.to_str())
                 }
                 _ => "of another name".to_owned(),
             };
@@ -81,6 +82,11 @@ fn refused(why: &CertificateError) -> String {
     }
 }
 
+/// webpki reports names as `DnsName("db1")` or `IpAddress(10.0.0.1)`.
+fn bare_name(name: &str) -> &str {
+    name.split_once('(').map_or(name, |(_, inner)| inner.trim_matches(['"', ')']))
+}
+
 fn of_webpki(error: &CertificateError) -> Option<&webpki::Error> {
     let CertificateError::Other(other) = error else { return None };
     other.0.downcast_ref()
@@ -104,6 +110,6 @@ fn alerted(alert: AlertDescription) -> String {
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
             "it does not trust the CA of this side's certificate: its tls.ca must hold that CA".to_owned()
         }
-        other => format!("it ended the TLS handshake: {other:?}"),
+        other => format!("it ended the TLS handshake with alert {}: its log says why", u8::from(other)),
     }
 }

@@ -26,7 +26,8 @@ const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const DESTINATION: HeaderName = HeaderName::from_static("sec-fetch-dest");
 
 /// The paths that a link on any page may open, as in a wiki or in Prometheus's list of targets.
-const LINKABLE: [&str; 7] = ["/", "/ui", "/ui/", "/healthz", "/readyz", "/leaderz", "/metrics"];
+const LINKABLE: [&str; 8] =
+    ["/", "/ui", "/ui/", "/healthz", "/readyz", "/leaderz", "/voterz", "/metrics"];
 
 /// Whether the request looks like a browser's. Some programs send one of the last two headers.
 pub(crate) fn is_browser(headers: &HeaderMap) -> bool {

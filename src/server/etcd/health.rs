@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::health::{Verdict, assess};
-use quorate_core::wire::client::{DISK_HANGS, Failure, LACKS_STATE, Status};
+use quorate_core::wire::client::{DIRECTORY_LOST, DISK_HANGS, Failure, LACKS_STATE, Status};
 use tokio::time::timeout;
 
 use super::Api;
@@ -62,7 +62,7 @@ impl Check {
             return Err("ALARM NOSPACE".to_owned());
         }
         status.alarms.iter().try_for_each(|alarm| match alarm.as_str() {
-            DISK_HANGS | LACKS_STATE => Err(format!("ALARM {alarm}")),
+            DISK_HANGS | LACKS_STATE | DIRECTORY_LOST => Err(format!("ALARM {alarm}")),
             _ => Ok(()),
         })
     }

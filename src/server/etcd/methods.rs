@@ -5,6 +5,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use quorate_actors::metrics::Timer;
+use quorate_actors::runtime::logging::or_unknown;
 use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::protobuf::most_elements;
 use quorate_etcd::{Code, Error};
@@ -247,7 +248,7 @@ impl Method {
         api: &Rc<Api>,
         credentials: Credentials,
     ) -> Result<Call, Error> {
-        log::trace!("request {} came in from {:?}", self.grpc_path, credentials.from);
+        log::trace!("request {} came in from {}", self.grpc_path, or_unknown(credentials.from));
         if credentials.idempotency.is_some() && !self.grpc_path.starts_with("/etcdserverpb.") {
             let text =
                 "quorate: `Idempotency-Key` names one write, and locks and elections make several";

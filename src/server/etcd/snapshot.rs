@@ -1,5 +1,7 @@
 //! The snapshot call. It streams a file that both etcd's tools and `quorate restore` read.
 
+use std::sync::Arc;
+
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_actors::runtime::tasks;
 use quorate_core::kv::backup::Head;
@@ -15,7 +17,7 @@ pub(super) fn snapshot(call: Call, encoding: Encoding, _: Messages) -> Responses
 }
 
 async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
-    let (state, download) = call.client.backup().await?;
+    let (state, download) = call.client.backup(false).await?;
     let header = Some(call.header(state.revision()));
     let version = call.api.minor_version();
     let view = &call.gateway().view;
@@ -28,9 +30,13 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
     let head = Head::of(&nameless, view.cluster(), view.cluster_id(), view.version());
     let planned = tasks::spawn_blocking(move || (file::snapshot(state, head), download));
     let ((mut remaining_bytes, pieces), download) = planned.await.map_err(|_| Error::STOPPED)?;
+    let view = Arc::clone(view);
     let responses = stream::iter(pieces).then(move |blob| {
         let _held = &download;
         remaining_bytes -= blob.len() as u64;
+        if remaining_bytes == 0 {
+            view.note_backup();
+        }
         let version = version.clone();
         let response =
             encoding.encode(&SnapshotResponse { header, remaining_bytes, blob, version });

@@ -12,7 +12,7 @@ use quorate_actors::gateway::Gateway;
 use quorate_core::gateway::check_size;
 use quorate_core::kv::backup::Writer;
 use quorate_core::types::StoreId;
-use quorate_core::wire::client::{Failure, SESSION_PATH};
+use quorate_core::wire::client::{Consistency, Failure, SESSION_PATH};
 
 use crate::accept::Connections;
 use crate::ui::Collector;
@@ -56,11 +56,12 @@ type Answer = Result<HttpResponse, Failure>;
 
 /// The health checks and metrics. They answer under any host name, and even above the connection
 /// limit, so that a busy node is not restarted. If `is_open`, the metrics need no token.
-pub(crate) fn health(is_open: bool) -> [Resource; 4] {
+pub(crate) fn health(is_open: bool) -> [Resource; 5] {
     [
         at("/healthz", READ).get(probes::healthz),
         at("/readyz", READ).get(probes::readyz),
         at("/leaderz", READ).get(probes::leaderz),
+        at("/voterz", READ).get(probes::voterz),
         at("/metrics", READ)
             .get(move |request, web, api, body| metrics::serve(request, web, api, body, is_open)),
     ]
@@ -125,15 +126,18 @@ async fn status(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
 /// stops reading, the connection times out and frees them.
 async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
     let answer = async {
-        nothing(&request, body).await?;
+        let consistency = params::Params::of(request.head(), &["consistency"])?.consistency()?;
+        body::no_body(body.into_inner()).await?;
         let client = web.client(request.head()).await?;
-        let (state, slot) = client.backup().await?;
+        let (state, slot) = client.backup(consistency == Consistency::Stale).await?;
         let view = &web.gateway.view;
         let pieces = Writer::new(state, view.cluster(), view.cluster_id(), view.version());
-        let pieces = pieces.map(move |piece| {
-            let _held = (&client, &slot);
-            Ok::<_, actix_web::Error>(piece)
+        let end = std::iter::from_fn(move || {
+            let _held = &slot;
+            client.gateway.view.note_backup();
+            None
         });
+        let pieces = pieces.chain(end).map(Ok::<_, actix_web::Error>);
         Ok(HttpResponse::Ok()
             .insert_header((CONTENT_TYPE, "application/octet-stream"))
             .insert_header(("Content-Disposition", "attachment; filename=\"quorate.backup\""))

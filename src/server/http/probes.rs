@@ -32,6 +32,19 @@ pub(super) async fn leaderz(
     respond(&request, asked.map(|()| ready_unless(view.not_ready().or_else(follows))))
 }
 
+/// Succeeds only on a voter, so that a budget of disruptions counts no learner.
+pub(super) async fn voterz(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+) -> HttpResponse {
+    let asked = nothing(&request, body).await;
+    let view = &web.gateway.view;
+    let votes = view.membership().1.votes(view.node());
+    let learns = || (!votes).then(|| "this node is not a voter".to_owned());
+    respond(&request, asked.map(|()| ready_unless(view.not_ready().or_else(learns))))
+}
+
 fn ready_unless(obstacle: Option<String>) -> HttpResponse {
     match obstacle {
         None => HttpResponse::Ok().body("ready\n"),

@@ -6,14 +6,13 @@ use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_actors::peer::handshake::{
-    Disk, judge_founder, judge_hello, judge_member as judge_disk, nonce, proof_holds, prove,
-    refused,
+    Disk, judge_certificate, judge_founder, judge_hello, judge_member as judge_disk, nonce,
+    proof_holds, prove, refused,
 };
 use quorate_core::wire::peer::{
     Challenge, Handshake, PeerHello, Prover, Refused, RefusedWhy, decode_handshake,
     encode_handshake,
 };
-use quorate_net::tls::certificate::judge_member;
 
 use super::Acceptor;
 use crate::accept::PeerCertificate;
@@ -38,8 +37,13 @@ impl Acceptor {
             }
         })?;
         if let Some(PeerCertificate(certificate)) = shown {
-            judge_member(certificate, &hello.cluster, hello.from.0)
-                .map_err(|why| refused(RefusedWhy::Node, format!("node {}: {why}", hello.from)))?;
+            judge_certificate(
+                &self.settings,
+                &self.view,
+                certificate,
+                (hello.from, &hello.address),
+            )
+            .map_err(|why| refused(RefusedWhy::Node, format!("node {}: {why}", hello.from)))?;
         }
         let challenge = self.challenge(&hello);
         say(session, &Handshake::Challenge(challenge.clone())).await?;
@@ -64,7 +68,8 @@ impl Acceptor {
         let incarnation = settings.incarnation;
         let proof = Bytes::new();
         let mut challenge = Challenge { incarnation, added, election_timeout_ms, nonce, proof };
-        challenge.proof = prove(settings.secret.as_deref(), Prover::Acceptor, hello, &challenge);
+        challenge.proof =
+            prove(settings.secrets.own().as_deref(), Prover::Acceptor, hello, &challenge);
         challenge
     }
 
@@ -74,8 +79,8 @@ impl Acceptor {
         challenge: &Challenge,
         proof: &[u8],
     ) -> Result<(), Refused> {
-        let secret = self.settings.secret.as_deref();
-        let expected = prove(secret, Prover::Dialler, hello, challenge);
+        let expected =
+            prove(self.settings.secrets.own().as_deref(), Prover::Dialler, hello, challenge);
         if proof_holds(&expected, proof) {
             return Ok(());
         }

@@ -132,17 +132,22 @@ async fn serve(
         Lane::Raft => {
             log::info!("peer: node {peer} connected from {address}");
             acceptor.raft.do_send(Introduced { peer, address: hello.address.clone() });
+            acceptor.view.twins.opened(acceptor.view.clock.now(), peer, &address);
             let returning = acceptor.view.return_paths.serve(peer, session.clone());
             let ended = tokio::select! {
                 biased;
-                ended = acceptor.receive(&hello, &mut session, &mut stream, &limit) => ended,
+                ended = acceptor.receive(&hello, &address, &mut session, &mut stream, &limit) => ended,
                 () = returning => "connection lost".to_owned(),
             };
             acceptor.raft.do_send(Silenced { peer });
+            acceptor.view.twins.closed(peer, &address);
             acceptor.view.quota.forget(peer);
             ended
         }
-        Lane::Snapshot if acceptor.view.first_start.is_closed() => {
+        Lane::Snapshot
+            if acceptor.view.first_start.is_closed()
+                || acceptor.view.findings.is_directory_lost() =>
+        {
             "not ready for a snapshot".to_owned()
         }
         Lane::Snapshot => {
@@ -167,6 +172,7 @@ impl Acceptor {
     async fn receive(
         &self,
         hello: &PeerHello,
+        from: &str,
         session: &mut Session,
         stream: &mut AggregatedMessageStream,
         limit: &FrameLimit,
@@ -214,6 +220,7 @@ impl Acceptor {
                 }
                 Ok(AggregatedMessage::Ping(bytes)) => {
                     note_ping(&self.view, peer, &bytes);
+                    self.view.twins.pinged(self.view.clock.now(), peer, from);
                     drop(session.pong(&bytes).await);
                 }
                 Ok(AggregatedMessage::Pong(_)) => {}

@@ -2,7 +2,9 @@
 
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::view::View;
-use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout, names, quorum};
+use quorate_core::health::{
+    Condition, Health, Verdict, alarms, assess, election_timeout, names, quorum,
+};
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::Status;
 use serde_json::{Value, json};
@@ -22,7 +24,7 @@ pub(super) fn add_health(scene: &mut Value, states: &Nodes, view: &View) {
     let health = assess(&reports.iter().collect::<Vec<_>>());
     let sight = Sight { states, health, own: view.node() };
     let current = states.values().filter_map(NodeState::current);
-    let alarms: Vec<String> = current.flat_map(signs::warnings).collect();
+    let alarms: Vec<String> = current.flat_map(|report| alarms(&report.status)).collect();
     let crown = sight.leader().map(|leader| NodeId(leader.node));
     scene["health"] = sight.headline(view);
     scene["alarms"] = json!(alarms);
@@ -129,6 +131,15 @@ impl Sight<'_> {
                 json!(["not a member", "warn", format!("n{own} is not a member of the cluster")])
             }
             _ if self.leader().is_some() => self.with_leader(),
+            Verdict::NoQuorum
+                if self
+                    .health
+                    .members
+                    .iter()
+                    .any(|it| it.condition == Condition::DirectoryLost) =>
+            {
+                json!(["no quorum", "bad", sentence(self.health.clone())])
+            }
             _ if is_asking || self.status(own).is_none() => unknown("the nodes are being asked"),
             _ if self.is_in_minority() => self.without_quorum(),
             Verdict::NoQuorum => unknown("the nodes are being asked"),

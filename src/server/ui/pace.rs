@@ -62,7 +62,3 @@ impl Pace {
 pub(super) fn has_contact(status: &Status) -> bool {
     status.leader_contact_ms.is_none_or(|ms| ms < millis(election_timeout(status)))
 }
-
-pub(super) fn has_alarm(status: &Status, alarm: &str) -> bool {
-    status.alarms.iter().any(|it| it == alarm)
-}

@@ -1,13 +1,12 @@
 //! What the page shows at each node: the crown, silence, and the state of its disk and links.
 
 use quorate_actors::runtime::clock::millis;
-use quorate_core::health::{alarms, election_timeout};
+use quorate_core::health::election_timeout;
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{DISK_HANGS, LOW_SPACE, Status};
 use serde_json::{Value, json};
 
 use super::collector::{NodeState, Nodes, PAUSE};
-use super::pace::has_alarm;
 use super::report::Report;
 
 /// A disk is slow if several syncs in a row take this long.
@@ -38,25 +37,10 @@ pub(super) fn rounded(ms: u64) -> u64 {
     ms / unit * unit
 }
 
-/// A node's alarms, each with its remedy.
-pub(super) fn warnings(report: &Report) -> Vec<String> {
-    let mut warnings = alarms(&report.status);
-    if disk(report) == Some("slow") {
-        let node = report.status.node;
-        let leads = report.status.role == "leader";
-        let or = if leads { ", or run: quorate leader transfer" } else { "" };
-        warnings.push(format!(
-            "n{node} has a slow disk, which takes over {SLOW_SYNC_MS} ms to store a write: \
-             check what else uses that disk{or}"
-        ));
-    }
-    warnings
-}
-
 fn disk(report: &Report) -> Option<&'static str> {
-    if has_alarm(&report.status, DISK_HANGS) {
+    if report.status.has_alarm(DISK_HANGS) {
         Some("hangs")
-    } else if has_alarm(&report.status, LOW_SPACE) {
+    } else if report.status.has_alarm(LOW_SPACE) {
         Some("full")
     } else {
         report.fastest_sync_ms.filter(|ms| *ms >= SLOW_SYNC_MS).map(|_| "slow")

@@ -139,6 +139,10 @@ impl Setup {
             }
             advertised.insert(*id, shown);
         }
+        // Other tests can keep the disk busy for seconds, which must not move the leader.
+        if !self.more.contains("[log]") {
+            text.push_str("\n[log]\nslow_sync_ms = 60_000\n");
+        }
         text.push_str("\n[storage]\npreallocate_bytes = 1_048_576\n");
         // Tests must also run on a nearly full disk. Tests of this limit set it themselves.
         if !self.more.contains("min_free_bytes") {

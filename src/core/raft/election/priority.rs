@@ -40,10 +40,10 @@ pub enum Trouble {
     #[default]
     #[serde(rename = "n")]
     None,
-    /// The node serves well, but may not for long.
+    /// The node serves, but slowly or perhaps not for long.
     #[serde(rename = "m")]
     Minor,
-    /// As leader, the node refuses or delays writes.
+    /// As leader, the node refuses writes.
     #[serde(rename = "s")]
     Severe,
 }

@@ -91,6 +91,13 @@ pub struct Tokens {
 }
 
 impl Token {
+    /// Whether a token may have this name.
+    #[must_use]
+    pub fn is_name(name: &str) -> bool {
+        let is_strange = |letter: char| letter.is_control() || letter.is_whitespace();
+        !name.is_empty() && name.len() <= Self::NAME_BYTES && !name.contains(is_strange)
+    }
+
     /// The longest name, in bytes.
     pub const NAME_BYTES: usize = 64;
     /// The most prefixes of a token.

@@ -1,5 +1,7 @@
 //! Commands for operating a cluster.
 
+use std::fmt;
+
 use crate::types::NodeId;
 
 /// An operator's command. The leader carries it out and answers when it is done.
@@ -46,4 +48,27 @@ pub enum Admin {
     },
     /// `snapshot`: makes the node that receives this request write a checkpoint now.
     Snapshot,
+}
+
+/// The command's arguments, each after a space, for the audit log. Addresses are quoted and escaped.
+impl fmt::Display for Admin {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let flag = |name, is_set: &bool| if *is_set { name } else { "" };
+        match self {
+            Self::AddMember { id, peer, client, standby } => {
+                let standby = flag(" --standby", standby);
+                write!(out, " {id} --peer {peer:?} --client {client:?}{standby}")
+            }
+            Self::PromoteMember { id, force } | Self::RemoveMember { id, force } => {
+                write!(out, " {id}{}", flag(" --force", force))
+            }
+            Self::MoveMember { id, peer, client } => {
+                write!(out, " {id}")?;
+                peer.iter().try_for_each(|peer| write!(out, " --peer {peer:?}"))?;
+                client.iter().try_for_each(|client| write!(out, " --client {client:?}"))
+            }
+            Self::TransferLeadership { to: NodeId(0) } | Self::Snapshot => Ok(()),
+            Self::TransferLeadership { to } => write!(out, " --to {to}"),
+        }
+    }
 }

@@ -211,7 +211,7 @@ impl Grant {
     pub fn named(&self, name: &str) -> String {
         let prefixes: Vec<String> = self.prefixes.iter().map(|prefix| shown(prefix)).collect();
         let of = if prefixes.is_empty() { "all keys".to_owned() } else { prefixes.join(", ") };
-        format!("token \"{name}\" ({} of {of})", self.role.as_str())
+        format!("token {name:?} ({} of {of})", self.role.as_str())
     }
 }
 
@@ -222,7 +222,7 @@ pub fn told(op: &AccessOp) -> String {
         AccessOp::Create { token, .. } => {
             format!("token_create {}", token.grant.named(&token.name))
         }
-        AccessOp::Revoke(name) => format!("token_revoke \"{name}\""),
+        AccessOp::Revoke(name) => format!("token_revoke {name:?}"),
         AccessOp::Set(mode) => format!("access {}", mode.as_str()),
     }
 }

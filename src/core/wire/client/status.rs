@@ -1,5 +1,7 @@
 //! The replies to `status` and `members`.
 
+use std::collections::BTreeMap;
+
 use super::Leader;
 use crate::types::NodeId;
 
@@ -31,6 +33,39 @@ pub const LACKS_STATE: &str = "lacks_state";
 
 /// Alarm: one of the node's certificates expires within 30 days.
 pub const CERTIFICATE_ENDS: &str = "certificate_ends";
+
+/// Alarm: one sync of the node's log after another is slow.
+pub const SLOW_DISK: &str = "slow_disk";
+
+/// Alarm: the node's data directory is gone, incomplete or read-only. It counts in no quorum.
+pub const DIRECTORY_LOST: &str = "directory_lost";
+
+/// Alarm: with its present configuration and certificates, the node would not come back.
+pub const CANNOT_RESTART: &str = "cannot_restart";
+
+/// Alarm: a connection to a peer is open, but a new one fails.
+pub const CANNOT_RECONNECT: &str = "cannot_reconnect";
+
+/// Alarm: the node's configuration lists nodes that are not members.
+pub const NOT_MEMBERS: &str = "not_members";
+
+/// Alarm: two processes are connected to the node as the same member.
+pub const DUPLICATE_MEMBER: &str = "duplicate_member";
+
+/// Every alarm.
+pub const ALARMS: [&str; 11] = [
+    LOW_SPACE,
+    QUOTA_REACHED,
+    DISK_HANGS,
+    LACKS_STATE,
+    CERTIFICATE_ENDS,
+    SLOW_DISK,
+    DIRECTORY_LOST,
+    CANNOT_RESTART,
+    CANNOT_RECONNECT,
+    NOT_MEMBERS,
+    DUPLICATE_MEMBER,
+];
 
 /// A node's status, as returned by `status` and `GET /v1/status`. The field names are used on the
 /// wire.
@@ -65,8 +100,7 @@ pub struct Status {
     pub log_bytes: u64,
     /// The free space on the node's data disk.
     pub free_bytes: u64,
-    /// The active alarms: `low_space` (the node refuses writes), [`QUOTA_REACHED`],
-    /// [`DISK_HANGS`], [`LACKS_STATE`] or [`CERTIFICATE_ENDS`].
+    /// The active [alarms](ALARMS).
     pub alarms: Vec<String>,
     /// The size of the node's newest checkpoint.
     pub snapshot_bytes: u64,
@@ -106,7 +140,7 @@ pub struct Status {
     pub round_trips: Vec<RoundTrip>,
     /// The node's `node.priority`.
     pub priority: u16,
-    /// On the leader, the voter of higher priority that takes over next.
+    /// On the leader, the voter of higher priority, or with less trouble, that takes over next.
     pub successor: Option<Successor>,
     /// The size of the data, as it counts towards the quota.
     pub size_bytes: u64,
@@ -118,6 +152,10 @@ pub struct Status {
     pub history_ms: u64,
     /// The size of the history.
     pub history_bytes: u64,
+    /// The cause and the remedy of each alarm that the other fields do not explain.
+    pub causes: BTreeMap<String, String>,
+    /// The voters that have never connected to the node.
+    pub never_met: Vec<NodeId>,
     /// The copy of an etcd, while one is under way.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copy: Option<CopyStatus>,
@@ -136,7 +174,7 @@ pub struct CopyStatus {
     pub silent_seconds: Option<u64>,
 }
 
-/// A voter that is ready to take over because of its priority.
+/// A voter that is ready to take over because of its priority, or the leader's trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Successor {
     /// The voter.
@@ -182,10 +220,16 @@ impl Conflict {
 }
 
 impl Status {
+    /// Whether this alarm is raised.
+    #[must_use]
+    pub fn has_alarm(&self, name: &str) -> bool {
+        self.alarms.iter().any(|alarm| alarm == name)
+    }
+
     /// Whether the node refuses writes that add data while it leads.
     #[must_use]
     pub fn lacks_space(&self) -> bool {
-        self.alarms.iter().any(|alarm| [LOW_SPACE, QUOTA_REACHED].contains(&alarm.as_str()))
+        self.has_alarm(LOW_SPACE) || self.has_alarm(QUOTA_REACHED)
     }
 
     /// Whether the node appears to receive and apply new entries.

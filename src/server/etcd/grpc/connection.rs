@@ -12,6 +12,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use h2::Reason;
 use h2::server::{Builder, Connection};
+use quorate_actors::runtime::logging::or_unknown;
 use quorate_core::gateway::Way;
 use quorate_net::tls::certificate::common_name;
 use tokio::task::coop::unconstrained;
@@ -88,7 +89,7 @@ async fn open(api: Rc<Api>, web: Web, socket: Observed) {
         Err(_) => Err("its preface is incomplete".to_owned()),
     };
     if let Err(why) = ended {
-        log::debug!("grpc: the connection from {from:?} ended: {why}");
+        log::debug!("grpc: the connection from {} ended: {why}", or_unknown(from));
     }
 }
 

@@ -106,7 +106,8 @@ fn start(
         dial: BTreeMap::new(),
         configured: BTreeMap::new(),
         tls: None,
-        secret: Some(SECRET.to_vec()),
+        secrets: quorate_actors::peer::secrets::Secrets::new(Some(SECRET.to_vec()), None),
+        step_aside: true,
         raft: raft::Config::new(member.id, member.id.0),
         limits: Limits::default(),
         queues,
@@ -133,6 +134,7 @@ fn start(
         floor: Arc::new(Forgetful),
         incarnations: Box::new(known),
         disk: Box::new(Left(Arc::clone(&free))),
+        inspector: None,
     };
     let (stop, stopped) = oneshot::channel::<()>();
     let thread = std::thread::spawn(move || {

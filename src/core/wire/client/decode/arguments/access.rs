@@ -33,8 +33,7 @@ impl<'a> Arguments<'a, '_> {
     /// word.
     fn token_name(&self, raw: Raw<'a>) -> Result<String, Failure> {
         let name = self.text("name", raw)?.unwrap_or_default();
-        let is_strange = |letter: char| letter.is_control() || letter.is_whitespace();
-        if name.is_empty() || name.len() > Token::NAME_BYTES || name.contains(is_strange) {
+        if !Token::is_name(&name) {
             let most = Token::NAME_BYTES;
             return Err(bad(format!(
                 "{}: `name` must have 1 to {most} bytes and no spaces, but is \"{}\"",

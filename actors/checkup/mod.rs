@@ -1,0 +1,110 @@
+//! The thread on which a node checks, every second, that it could restart now. It also reloads the
+//! certificates and secrets, and answers `quorate auth recover`.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use quorate_core::store::TokenRequest;
+use quorate_core::types::{Member, Membership, NodeId};
+
+use crate::gateway::Gateway;
+use crate::peer::dial::Dialler;
+use crate::runtime::tasks;
+use crate::settings::Settings;
+
+mod recovery;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// A node's files, examined with the code of its start. Every call may block.
+pub trait Inspector: Send {
+    /// Checks the data directory.
+    ///
+    /// # Errors
+    /// If it is not what the node has open, or a start would refuse it.
+    fn directory(&self) -> Result<(), String>;
+
+    /// Reads the configuration again, and puts usable certificates and secrets into `settings`.
+    fn reload(&self, settings: &Settings, members: &Membership) -> Reloaded;
+
+    /// Takes a request for an admin token, with the id of the user that made it.
+    fn take_request(&self) -> Option<(TokenRequest, u32)>;
+
+    /// Answers that request.
+    fn answer(&self, request: &TokenRequest, result: Result<(), String>);
+}
+
+/// The result of [`Inspector::reload`].
+#[derive(Debug, Default)]
+pub struct Reloaded {
+    /// Why the node would not come back after a restart.
+    pub fault: Option<String>,
+    /// The nodes in the configuration.
+    pub listed: Vec<NodeId>,
+    /// Whether new connections use other certificates or secrets than before.
+    pub has_changed: bool,
+}
+
+struct Checkup {
+    inspector: Box<dyn Inspector>,
+    dialler: Dialler,
+    /// Whether the previous reload found a fault.
+    had_fault: bool,
+    /// The alarms that are in the log.
+    logged: BTreeMap<String, String>,
+}
+
+/// Starts the thread.
+pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Arc<Gateway>) {
+    let mut checkup = Checkup { inspector, dialler, had_fault: false, logged: BTreeMap::new() };
+    tasks::spawn_thread("checkup", move || {
+        loop {
+            checkup.examine();
+            checkup.log_alarms();
+            if let Some((request, user)) = checkup.inspector.take_request() {
+                checkup.inspector.answer(&request, recovery::execute(&gateway, &request, user));
+            }
+            if !tasks::pause(INTERVAL) {
+                return;
+            }
+        }
+    });
+}
+
+impl Checkup {
+    fn examine(&mut self) {
+        let Dialler { settings, view, incarnations } = &self.dialler;
+        view.findings.set_directory(self.inspector.directory().err());
+        let (_, membership) = view.membership();
+        let Reloaded { fault, listed, has_changed } = self.inspector.reload(settings, &membership);
+        if has_changed {
+            view.findings.note_files_changed();
+        }
+        let disks = incarnations.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_new = |it: &&Member| {
+            it.id != settings.id
+                && membership.votes(it.id)
+                && disks.known(it.id, it.added).is_none()
+        };
+        let never_met = membership.members.iter().filter(is_new).map(|it| it.id).collect();
+        drop(disks);
+        // Files that are being replaced do not fit each other for a moment.
+        let is_repeated = std::mem::replace(&mut self.had_fault, fault.is_some());
+        let mut found = view.findings.lock();
+        found.restart = fault.filter(|_| is_repeated);
+        found.listed = listed;
+        found.never_met = never_met;
+    }
+
+    fn log_alarms(&mut self) {
+        let causes = self.dialler.view.causes();
+        for (alarm, cause) in causes.iter().filter(|(it, _)| !self.logged.contains_key(*it)) {
+            log::warn!("alarm: {alarm}: this node {cause}");
+        }
+        for alarm in self.logged.keys().filter(|alarm| !causes.contains_key(*alarm)) {
+            log::info!("alarm: {alarm} has ended");
+        }
+        self.logged = causes;
+    }
+}

@@ -1,0 +1,5 @@
+apiVersion: v2
+name: quorate
+description: A fault-tolerant key-value store on Raft. Install one release in a namespace.
+version: 0.4.0
+appVersion: 0.4.0

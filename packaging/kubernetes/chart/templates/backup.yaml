@@ -1,0 +1,63 @@
+{{- if .Values.backup.schedule }}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: backups
+  namespace: {{ .Release.Namespace }}
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  {{- include "quorate.claim" .Values.backup | nindent 2 }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- include "quorate.metadata" . | nindent 2 }}
+spec:
+  schedule: {{ quote .Values.backup.schedule }}
+  suspend: {{ .Values.maintenance }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      template:
+        metadata:
+          labels: {app.kubernetes.io/name: quorate-backup}
+        spec:
+          {{- include "quorate.pod" . | nindent 10 }}
+          restartPolicy: OnFailure
+          containers:
+            - name: backup
+              {{- include "quorate.container" . | nindent 14 }}
+              # Old backups are deleted only after a new one is saved.
+              command:
+                - sh
+                - -ec
+                - |
+                  [ ! -e /etc/quorate/backup.token ] || export QUORATE_TOKEN_FILE=/etc/quorate/backup.token
+                  quorate --config /etc/quorate/config.toml backup save "/mnt/$(date -u +%Y%m%dT%H%M%SZ).backup"
+                  find /mnt/*.backup -mtime +{{ sub .Values.backup.keepDays 1 }} -delete
+              volumeMounts:
+                - {name: config, mountPath: /etc/quorate, readOnly: true}
+                - {name: backups, mountPath: /mnt}
+          volumes:
+            {{- include "quorate.configVolume" . | nindent 12 }}
+            - {name: backups, persistentVolumeClaim: {claimName: backups}}
+{{- if .Values.maintenance }}
+---
+# Lets `kubectl exec` read the backups.
+apiVersion: v1
+kind: Pod
+metadata:
+  name: backups
+  namespace: {{ .Release.Namespace }}
+spec:
+  {{- include "quorate.pod" . | nindent 2 }}
+  containers:
+    - name: backups
+      {{- include "quorate.container" . | nindent 6 }}
+      command: [sh, -c, 'trap "exit 0" TERM; sleep infinity & wait']
+      volumeMounts:
+        - {name: backups, mountPath: /mnt, readOnly: true}
+  volumes:
+    - {name: backups, persistentVolumeClaim: {claimName: backups}}
+{{- end }}
+{{- end }}

@@ -1,0 +1,43 @@
+{{- $namespace := .Release.Namespace }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "quorate.metadata" . | nindent 2 }}
+data:
+  # Each pod finds its node by its host name. A pod with an empty volume joins the others, and starts
+  # a new cluster only together with all of them.
+  config.toml: |
+    [cluster]
+    name = "quorate"
+    secret_file = "peer.secret"
+    first_start = "all"
+
+    [http]
+    allowed_hosts = ["client", "client.{{ $namespace }}", "client.{{ $namespace }}.svc", "client.{{ $namespace }}.svc.cluster.local"]
+
+    [metrics]
+    address = "0.0.0.0:7301"
+    {{- if .Values.certManager.issuer }}
+
+    [tls]
+    mode = "require"
+    ca = "ca.crt"
+    client_cert = "tls.crt"
+    client_key = "tls.key"
+    peer_cert = "tls.crt"
+    peer_key = "tls.key"
+    peer_identity = "host"
+    {{- end }}
+    {{- range until (int .Values.size) }}
+
+    [[node]]
+    id = {{ add1 . }}
+    client = "0.0.0.0:7101"
+    peer = "0.0.0.0:7201"
+    client_advertise = "quorate-{{ . }}.nodes.{{ $namespace }}.svc:7101"
+    peer_advertise = "quorate-{{ . }}.nodes.{{ $namespace }}.svc:7201"
+    data_dir = "/var/lib/quorate"
+    {{- if not $.Values.certManager.issuer }}
+    insecure_listen = true
+    {{- end }}
+    {{- end }}

@@ -1,0 +1,27 @@
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "quorate.metadata" . | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: quorate}
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: quorate}
+    - from:
+        - namespaceSelector:
+            matchLabels: {quorate-client: "true"}
+        {{- if .Values.backup.schedule }}
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: quorate-backup}
+        {{- end }}
+      ports:
+        - port: 7101
+    {{- if .Values.monitoring.enabled }}
+    - from:
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: {{ quote .Values.monitoring.namespace }}}
+      ports:
+        - port: 7301
+    {{- end }}

@@ -1,0 +1,81 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "quorate.metadata" . | nindent 2 }}
+spec:
+  serviceName: nodes
+  # Changing this number does not change the members: use `quorate member`.
+  replicas: {{ .Values.size }}
+  # The default waits for the first pod to be ready, which takes a quorum.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels: {app.kubernetes.io/name: quorate}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: quorate}
+    spec:
+      {{- include "quorate.pod" . | nindent 6 }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: quorate}
+      containers:
+        - name: quorate
+          {{- include "quorate.container" . | nindent 10 }}
+          env:
+            - {name: QUORATE_CONFIG, value: /etc/quorate/config.toml}
+          {{- if .Values.maintenance }}
+          command: [sh, -c, 'trap "exit 0" TERM; sleep infinity & wait']
+          {{- else }}
+          command:
+            - quorate
+            {{- range $key, $value := .Values.settings }}
+            - {{ printf "--set=%s=%s" $key $value | quote }}
+            {{- end }}
+            - node
+          # Allows half an hour for loading the state and the log.
+          startupProbe:
+            httpGet: {path: /healthz, port: probes}
+            periodSeconds: 2
+            failureThreshold: 900
+          # Does not depend on a leader, because restarts would not bring back a lost quorum.
+          livenessProbe:
+            httpGet: {path: /healthz, port: probes}
+            timeoutSeconds: 5
+          # A learner is not ready, or the budget below would let a needed voter be evicted.
+          readinessProbe:
+            httpGet: {path: /voterz, port: probes}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          {{- end }}
+          ports:
+            - {name: client, containerPort: 7101}
+            - {name: peer, containerPort: 7201}
+            - {name: probes, containerPort: 7301}
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - {name: config, mountPath: /etc/quorate, readOnly: true}
+            - {name: data, mountPath: /var/lib/quorate}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        {{- include "quorate.configVolume" . | nindent 8 }}
+        # A backup that passes a pipe is verified here.
+        - {name: tmp, emptyDir: {}}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        {{- include "quorate.claim" .Values.storage | nindent 8 }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "quorate.metadata" . | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: quorate}

@@ -1,0 +1,134 @@
+//! Examines a running node's files with the code of its start.
+
+use std::net::TcpListener;
+
+use quorate_actors::checkup::{Inspector, Reloaded};
+use quorate_actors::settings::Settings;
+use quorate_config::{Config, Node};
+use quorate_core::store::TokenRequest;
+use quorate_core::types::Membership;
+use quorate_store::data_dir::{DataDir, Wanted};
+use quorate_store::presence::Presence;
+use quorate_store::token_request;
+
+use crate::{boot, exposure, tls};
+
+/// Reads the configuration as the next start would, or returns the report of its errors.
+pub type Reread = Box<dyn Fn() -> Result<Config, String> + Send + Sync>;
+
+/// The files of one node.
+pub(crate) struct Files {
+    /// The configuration that the node runs with.
+    pub(crate) config: Config,
+    pub(crate) node: Node,
+    /// `None` if the configuration did not come from a file.
+    pub(crate) reread: Option<Reread>,
+    pub(crate) wanted: Wanted,
+    pub(crate) incarnation: u64,
+    pub(crate) presence: Presence,
+}
+
+impl Inspector for Files {
+    fn directory(&self) -> Result<(), String> {
+        self.presence.check()?;
+        self.is_own_directory(&self.node, &self.wanted)
+    }
+
+    fn reload(&self, settings: &Settings, members: &Membership) -> Reloaded {
+        let reread =
+            self.reread.as_ref().map(|reread| reread().map_err(|report| first_error(&report)));
+        let next = reread.as_ref().and_then(|read| read.as_ref().ok()).unwrap_or(&self.config);
+        let has_new_secrets = matches!(reread, Some(Ok(_)))
+            && settings.secrets.replace(next.secret.clone(), next.other_secret.clone());
+        if has_new_secrets {
+            log::info!("peer: new connections use the changed secret");
+        }
+        let loaded = settings.tls.as_ref();
+        let taken = loaded.map_or(Ok(false), |tls| tls::reload(&self.config, &self.node, tls));
+        let check = || {
+            reread.iter().try_for_each(|read| read.as_ref().map(drop).map_err(String::clone))?;
+            let node = next.node(self.node.id)?;
+            self.compare(next, node, members)?;
+            if next.tls != self.config.tls {
+                return tls::judge_files(next, node);
+            }
+            taken.clone()?;
+            loaded.map_or(Ok(()), |tls| tls::judge(next, node, tls))
+        };
+        Reloaded {
+            fault: check().err(),
+            listed: next.nodes.iter().map(|node| node.id).collect(),
+            has_changed: has_new_secrets || taken == Ok(true),
+        }
+    }
+
+    fn take_request(&self) -> Option<(TokenRequest, u32)> {
+        token_request::take(&self.node.data_dir)
+    }
+
+    fn answer(&self, request: &TokenRequest, result: Result<(), String>) {
+        if let Err(error) = token_request::answer(&self.node.data_dir, request, result) {
+            log::warn!("node: cannot answer `quorate auth recover`: {error}");
+        }
+    }
+}
+
+impl Files {
+    fn is_own_directory(&self, node: &Node, wanted: &Wanted) -> Result<(), String> {
+        let dir = node.data_dir.display();
+        match DataDir::verify(&node.data_dir, wanted).map_err(|error| error.to_string())? {
+            Some(incarnation) if incarnation == self.incarnation => Ok(()),
+            Some(_) => Err(format!("{dir} holds the data of another disk")),
+            None => Err(format!("{dir} has no identity.toml")),
+        }
+    }
+
+    /// Checks the settings that differ from those of the running node.
+    fn compare(&self, next: &Config, node: &Node, members: &Membership) -> Result<(), String> {
+        let running = &self.node;
+        if node.data_dir != running.data_dir || next.cluster.name != self.config.cluster.name {
+            let wanted = Wanted { cluster_name: next.cluster.name.clone(), ..self.wanted.clone() };
+            let checked = self.is_own_directory(node, &wanted);
+            checked.map_err(|why| format!("data_dir or cluster.name was changed, and {why}"))?;
+        }
+        if next.storage.log != self.config.storage.log {
+            boot::check_engine(next, node).map_err(|error| error.to_string())?;
+        }
+        if node != running || next.tls.mode != self.config.tls.mode {
+            exposure::check(next, node).map_err(|error| error.to_string())?;
+        }
+        let addresses = [(&node.client, &running.client), (&node.peer, &running.peer)];
+        addresses.iter().filter(|(new, old)| new != old).try_for_each(|(new, _)| has_host(new))?;
+        if members.members.len() < 2 {
+            return Ok(());
+        }
+        let modes = [next.tls.mode.as_str(), &self.config.tls.mode];
+        if modes.contains(&"off") && modes.contains(&"require") {
+            return Err(
+                "between off and require, tls.mode must first be accept on all nodes".to_owned()
+            );
+        }
+        let Node { id, peer_advertise, .. } = node;
+        let is_moved = *peer_advertise != running.peer_advertise;
+        if is_moved && members.member(*id).is_some_and(|member| member.peer != *peer_advertise) {
+            return Err(format!(
+                "the others do not know its new address: quorate member set {id} --peer {peer_advertise}"
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Checks that this machine has the host of an address. The node itself may hold the port.
+fn has_host(address: &str) -> Result<(), String> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let bound = TcpListener::bind(format!("{host}:0"));
+    bound.map(drop).map_err(|error| format!("it cannot listen on {address}: {error}"))
+}
+
+/// Shortens the report about a configuration to one line, without the text that it quotes.
+fn first_error(report: &str) -> String {
+    let mut errors = report.lines().filter_map(|line| line.strip_prefix("error: "));
+    let error = errors.next().or(report.lines().next()).unwrap_or_default();
+    format!("{}. Run quorate config check there", quorate_net::secrets::redact(error))
+}

@@ -1,0 +1,57 @@
+//! Checks that the files which a node has open are still those in its data directory. Writes and
+//! syncs of a deleted file succeed (unlink(2)), so the node would not notice otherwise.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustix::fs::{Access, access};
+
+use super::disk::Disk;
+use super::values::ValueFiles;
+
+/// The names that a running node never removes or replaces.
+const LASTING: [&str; 5] = ["", "log", "log/db", "state", "state/db"];
+
+/// What a running node's data directory must hold.
+#[derive(Debug)]
+pub struct Presence {
+    /// Each lasting path, with its device and inode at the start.
+    lasting: Vec<(PathBuf, [u64; 2])>,
+    log: Arc<Disk>,
+    values: Arc<ValueFiles>,
+}
+
+impl Presence {
+    /// Notes the files of a directory whose log and checkpoint are open.
+    #[must_use]
+    pub fn of(log: Arc<Disk>, values: Arc<ValueFiles>) -> Self {
+        let paths = LASTING.iter().map(|name| log.root.join(name));
+        let lasting = paths.filter_map(|path| Some((path.clone(), inode(&path).ok()?))).collect();
+        Self { lasting, log, values }
+    }
+
+    /// Compares the directory with what the node has open.
+    ///
+    /// # Errors
+    /// Names a file that is gone, replaced or read-only.
+    pub fn check(&self) -> Result<(), String> {
+        for (path, known) in &self.lasting {
+            let name = path.display();
+            match inode(path) {
+                Ok(found) if found == *known => {}
+                Ok(_) => return Err(format!("{name} was replaced or unmounted")),
+                Err(error) => return Err(format!("{name}: {error}")),
+            }
+            access(path, Access::WRITE_OK).map_err(|error| format!("{name}: {error}"))?;
+        }
+        match self.log.missing_segment().or_else(|| self.values.missing()) {
+            Some(path) => Err(format!("{} was removed", path.display())),
+            None => Ok(()),
+        }
+    }
+}
+
+fn inode(path: &Path) -> std::io::Result<[u64; 2]> {
+    path.metadata().map(|found| [found.dev(), found.ino()])
+}

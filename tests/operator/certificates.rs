@@ -1,0 +1,194 @@
+//! Renewals that would break the cluster, certificates of other CAs, and a change of the peer secret.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use quorate_harness::{Cluster, Setup, run, split, wait_until};
+
+use super::quorate;
+use super::self_checks::{await_no_problem, await_problem};
+
+const RSA_CA: &str = "mkdir certs; cd certs; openssl genrsa -traditional -out ca.key 2048
+    openssl req -x509 -key ca.key -subj /O=example/CN=etcd-ca -days 900 -out ca.pem";
+
+fn prepared(size: u64, more: &str) -> Cluster {
+    Setup::new(quorate(), size).more(&format!("[tls]\nmode = 'require'\n{more}")).prepare()
+}
+
+fn sh(cluster: &Cluster, script: &str) {
+    run(Command::new("sh").args(["-ec", script]).current_dir(cluster.dir.path())).success();
+}
+
+fn done(cluster: &Cluster, line: &str) -> String {
+    let dir = cluster.dir.path().to_str().unwrap();
+    cluster.quorate(&split(&line.replace("DIR", dir))).success()
+}
+
+fn start_all(cluster: &mut Cluster) {
+    cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
+    await_no_problem(cluster);
+}
+
+/// The restarted node must connect to both others.
+fn restart(cluster: &mut Cluster, id: u64) {
+    cluster.kill(id);
+    cluster.start_node(id);
+    wait_until("three voters", || {
+        cluster.quorate(&["status"]).out.contains("3 of 3 voters up, may lose 1")
+    });
+}
+
+/// A script that makes a node's peer certificate with these extensions.
+fn peer_certificate(id: u64, names: &str, usages: &str) -> String {
+    format!(
+        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 300 -subj /CN=n{id} \
+         -CA certs/ca.pem -CAkey certs/ca.key -keyout certs/node-{id}/peer.key -out certs/node-{id}/peer.pem \
+         -addext basicConstraints=CA:FALSE -addext subjectAltName={names} -addext extendedKeyUsage={usages}"
+    )
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn a_renewal_that_a_start_or_a_peer_would_refuse_is_not_taken() {
+    let mut cluster = prepared(3, "");
+    done(&cluster, "certs init");
+    done(&cluster, "certs node 1 2 3");
+    start_all(&mut cluster);
+    let member = "URI:quorate://test/node/2";
+    let stranger =
+        peer_certificate(2, member, "serverAuth,clientAuth").replace("certs/ca", "other");
+    let other_ca =
+        "openssl req -x509 -newkey ed25519 -nodes -subj /CN=other -keyout other.key -out other.pem";
+    for (script, wanted) in [
+        ("cp certs/node-3/peer.* certs/node-2".to_owned(), "names quorate://test/node/3"),
+        (peer_certificate(2, "IP:127.0.0.1", "serverAuth,clientAuth"), "tls.peer_identity"),
+        (peer_certificate(2, member, "serverAuth"), "is not meant for this use"),
+        (format!("{other_ca}; {stranger}"), "is not signed by tls.ca"),
+    ] {
+        sh(&cluster, &script);
+        await_problem(&cluster, wanted);
+        assert_eq!(cluster.quorate(&["config", "check"]).code, Some(78));
+        restart(&mut cluster, 1);
+    }
+    done(&cluster, "certs node 2 --renew");
+    await_no_problem(&cluster);
+}
+
+#[test]
+fn certificates_of_a_ca_that_only_one_node_trusts_are_reported_while_the_old_links_last() {
+    let mut cluster = prepared(3, "ca = 'certs/ca-{id}.pem'\n");
+    done(&cluster, "certs init");
+    done(&cluster, "certs node 1 2 3");
+    sh(&cluster, "cd certs; cp ca-1.pem ca-2.pem; cp ca-1.pem ca-3.pem");
+    start_all(&mut cluster);
+    done(&cluster, "certs init --renew");
+    done(&cluster, "certs node 1 --renew");
+    await_problem(&cluster, "n1 is connected to n2, but could not connect again");
+    sh(&cluster, "cd certs; cp ca-1.pem ca-2.pem; cp ca-1.pem ca-3.pem");
+    await_no_problem(&cluster);
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn an_intermediate_of_an_rsa_ca_signs_and_its_expiry_counts() {
+    let mut cluster = prepared(1, "");
+    sh(&cluster, RSA_CA);
+    done(&cluster, "certs node 1");
+    start_all(&mut cluster);
+    sh(
+        &cluster,
+        "openssl ecparam -genkey -name secp384r1 -out middle-key.pem
+         openssl req -x509 -key middle-key.pem -subj /CN=middle -days 2 -CA certs/ca.pem -CAkey certs/ca.key -out middle.pem",
+    );
+    done(&cluster, "certs node 1 --renew --signer DIR/middle.pem");
+    wait_until("a warning", || {
+        cluster.quorate(&["doctor"]).text().contains("peer certificate has under 7 days")
+    });
+    done(&cluster, "put a 1");
+    let wrong = cluster.dir.path().join("middle-key.pem");
+    let refused =
+        cluster.quorate(&["certs", "client", "ann", "--signer-key", wrong.to_str().unwrap()]);
+    assert!(
+        refused.code == Some(78) && refused.err.contains("is not the key of a CA"),
+        "{}",
+        refused.err
+    );
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn requests_are_signed_elsewhere_and_a_renewal_keeps_the_key() {
+    let mut cluster = prepared(1, "");
+    sh(&cluster, &format!("{RSA_CA}; mv ca.key ../elsewhere.key"));
+    assert!(cluster.quorate(&split("certs node 1")).err.contains("--request"));
+    done(&cluster, "certs node 1 --request");
+    sh(
+        &cluster,
+        "for name in certs/node-1/client certs/node-1/peer; do
+            openssl x509 -req -in $name.csr -copy_extensions copy -CA certs/ca.pem -CAkey elsewhere.key -days 90 -out $name.pem
+         done",
+    );
+    start_all(&mut cluster);
+    done(&cluster, "certs node 1 --request --renew");
+    done(&cluster, "config check");
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn certificates_that_name_only_hosts_work_by_a_setting_and_only_for_their_host() {
+    let mut cluster = prepared(3, "peer_identity = 'host'\n");
+    sh(&cluster, RSA_CA);
+    done(&cluster, "certs node 1 2 3");
+    for id in 1..=3 {
+        sh(&cluster, &peer_certificate(id, "IP:127.0.0.1", "serverAuth,clientAuth"));
+    }
+    start_all(&mut cluster);
+    cluster.kill(3);
+    sh(&cluster, &peer_certificate(3, "IP:127.0.0.3", "serverAuth,clientAuth"));
+    assert_eq!(cluster.quorate(&split("node --id 3")).code, Some(78));
+    // It now claims the address in its certificate, which the others do not have for it.
+    let mut impostor = cluster.command(&split("node --id 3"));
+    impostor.env("QUORATE_NODE_PEER_ADVERTISE", "127.0.0.3:1").stderr(std::process::Stdio::null());
+    let _impostor = quorate_harness::Running::start(&mut impostor);
+    let refusal = "refused a connection from 127.0.0.1";
+    let is_refusal =
+        |line: &str| line.contains(refusal) && line.contains("names neither node 3 nor the host");
+    wait_until(refusal, || cluster.last_lines(1, 50).lines().any(is_refusal));
+}
+
+#[test]
+fn the_peer_secret_is_changed_while_any_node_may_restart() {
+    let cluster = Setup::new(quorate(), 3).prepare();
+    let dir = cluster.dir.path().to_owned();
+    let write = |name: String, secret: &str| {
+        let new = dir.join("new");
+        fs::write(&new, secret.repeat(32)).unwrap();
+        fs::set_permissions(&new, PermissionsExt::from_mode(0o600)).unwrap();
+        fs::rename(new, dir.join(name)).unwrap();
+    };
+    let start = |cluster: &Cluster, id: u64| {
+        let files =
+            format!("--set cluster.secret_file=own{id} --set cluster.other_secret_file=other{id}");
+        let mut command = cluster.command(&split(&format!("{files} node --id {id}")));
+        quorate_harness::Running::start(
+            command.stderr(fs::File::create(cluster.log_of(id)).unwrap()),
+        )
+    };
+    let set = |id: u64, own, other| {
+        write(format!("other{id}"), other);
+        write(format!("own{id}"), own);
+    };
+    (1..=3).for_each(|id| set(id, "a", "b"));
+    let mut nodes: Vec<_> = (1..=3).map(|id| start(&cluster, id)).collect();
+    await_no_problem(&cluster);
+    for id in 1..=3 {
+        set(id, "b", "a");
+        wait_until("a reload", || cluster.last_lines(id, 100).contains("the changed secret"));
+        drop(nodes.remove(0));
+        nodes.insert(0, start(&cluster, 1));
+        await_no_problem(&cluster);
+    }
+    set(2, "c", "c");
+    await_problem(&cluster, "does not prove the shared secret");
+}

@@ -1,0 +1,83 @@
+//! The tools for a lost admin token and for a lost quorum.
+
+use quorate_harness::{Cluster, split, wait_until};
+
+use super::quorate;
+
+#[tokio::test]
+async fn a_lost_admin_token_is_replaced_at_a_follower_and_no_other_token_changes() {
+    let mut cluster = Cluster::start(quorate(), 3, "");
+    let follower = cluster.leader().await % 3 + 1;
+    let dir = cluster.dir.path().to_str().unwrap().to_owned();
+    let run = |cluster: &Cluster, line: &str| cluster.quorate(&split(&line.replace("DIR", &dir)));
+    run(&cluster, "auth init --out DIR/root").success();
+    run(&cluster, "--token-file DIR/root token create app --role writer --out DIR/app").success();
+
+    let recover = format!("--token-file DIR/missing auth recover --data-dir DIR/n{follower}");
+    let mistaken = run(&cluster, &format!("{recover} --revoke rot"));
+    assert!(
+        mistaken.code == Some(1) && mistaken.err.contains("only: root, app"),
+        "{}",
+        mistaken.err
+    );
+    run(&cluster, &format!("{recover} --name new --revoke root --out DIR/new")).success();
+    let tokens = run(&cluster, "--token-file DIR/new token list").success();
+    assert_eq!(tokens.trim(), "app  writer  all keys\nnew  admin  all keys");
+    assert_eq!(run(&cluster, "--token-file DIR/root put a 1").code, Some(77));
+    run(&cluster, "--token-file DIR/app put a 1").success();
+    let log = cluster.last_lines(follower, 200);
+    let audited = log.lines().filter(|line| line.contains("audit: auth recover by system user"));
+    assert_eq!(audited.filter(|line| line.contains(": done")).count(), 2, "{log}");
+    assert!(!log.contains(std::fs::read_to_string(format!("{dir}/new")).unwrap().trim()));
+
+    // The configuration names the directory. Without a quorum, no token is handed out.
+    assert!(run(&cluster, "auth recover").success().starts_with("qt_"));
+    (2..=3).for_each(|id| cluster.kill(id));
+    assert_eq!(run(&cluster, "auth recover").code_and_out(), (Some(1), String::new()));
+    cluster.kill(1);
+    assert_eq!(run(&cluster, "auth recover").code, Some(69));
+}
+
+#[tokio::test]
+async fn recover_refuses_a_log_that_is_shorter_than_that_of_a_node_or_a_directory() {
+    let mut cluster = Cluster::start(quorate(), 3, "");
+    cluster.client().await.put("early", "1").await.unwrap();
+    cluster.settled().await;
+    cluster.stop(1);
+    cluster.client().await.put("late", "1").await.unwrap();
+    let dir = cluster.dir.path().to_str().unwrap().to_owned();
+    let recover = |cluster: &Cluster, more: &str| {
+        cluster.quorate(&split(&format!("recover --out DIR/backup {more}").replace("DIR", &dir)))
+    };
+    let refuses = |cluster: &Cluster, more: &str, wanted: &str| {
+        let (code, said) = recover(cluster, more).code_and_text();
+        assert!(code == Some(1) && said.contains(wanted), "{code:?} {said}");
+        assert!(!cluster.dir.path().join("backup").exists());
+    };
+    refuses(&cluster, "--from DIR/n1", "node 2 runs at");
+    (2..=3).for_each(|id| cluster.kill(id));
+    refuses(&cluster, "--from DIR/n1", "/n3 ends at");
+    let moved = [2, 3].map(|id| cluster.move_aside(id).to_str().unwrap().to_owned());
+    refuses(&cluster, &format!("--from DIR/n1 --compare {}", moved[0]), &moved[0]);
+    recover(&cluster, &format!("--from DIR/n1 --compare {} --force", moved[0])).success();
+    recover(&cluster, &format!("--from {} --compare DIR/n1", moved[0])).success();
+    assert!(cluster.quorate(&["backup", "show", &format!("{dir}/backup")]).out.contains("2 keys"));
+}
+
+#[tokio::test]
+async fn audit_lines_escape_names_and_show_commands_as_typed() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.leader().await;
+    let token = cluster.dir.path().join("token");
+    let token = token.to_str().unwrap();
+    cluster.quorate(&["auth", "init", "--name", "a\"\u{202e}b", "--out", token]).success();
+    cluster.quorate(&split(&format!(
+        "--token-file {token} member set 1 --client {}",
+        cluster.endpoint(1)
+    )));
+    let wanted = format!(
+        r#"audit: "a\"\u{{202e}}b" from 127.0.0.1: move_member 1 --client "{}""#,
+        cluster.endpoint(1)
+    );
+    wait_until(&wanted, || cluster.last_lines(1, 100).contains(&wanted));
+}
