@@ -14,7 +14,7 @@ use crate::access::audit;
 use crate::forward::Call;
 use crate::messages::reply::Reply;
 use crate::messages::{Dispatch, PassOn, Question, Submit};
-use crate::view::refusals::not_leader;
+use crate::view::refusals::{not_leader, require_directory};
 
 /// The requests of one client that arrived together. Each is answered through its [`Reply`], also
 /// if it is refused. Nothing happens before [`Batch::send`].
@@ -100,6 +100,7 @@ impl<'a> Batch<'a> {
         has_session: bool,
     ) -> Result<ReadRoute, Failure> {
         self.client.admit(|admission| admission.read(op))?;
+        require_directory(&self.client.gateway.view)?;
         let way = self.client.way();
         Ok(self.client.gateway.view.freshness(self.now(), |node| {
             way.read_route(has_session, op.consistency(), op.max_age_ms(), node)

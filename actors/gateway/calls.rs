@@ -127,7 +127,7 @@ impl Client {
                 format!("{BACKUPS} backups are being taken from this node: retry after a pause");
             Failure::new(ErrorCode::Overloaded, text)
         })?;
-        let state = self.gateway.state().await?;
+        let state = self.gateway.current_state().await?;
         state.require_keys()?;
         Ok((state, slot))
     }

@@ -42,7 +42,7 @@ use crate::settings::Settings;
 use crate::tunnel::TunnelActor;
 use crate::view::View;
 use crate::view::levels::session_number;
-use crate::view::refusals::leaving;
+use crate::view::refusals::{leaving, require_directory};
 
 mod batch;
 mod calls;
@@ -201,6 +201,12 @@ impl Gateway {
 
     /// A copy of the whole state as it is on this node. Taking it is cheap.
     pub async fn state(&self) -> Result<StateMachine, Failure> {
+        require_directory(&self.view)?;
+        self.current_state().await
+    }
+
+    /// Like [`Self::state`], for a caller that reads no history.
+    async fn current_state(&self) -> Result<StateMachine, Failure> {
         self.revision().await?;
         Ok(self.view.state.read().point_in_time())
     }

@@ -134,7 +134,8 @@ impl Incarnations for GatedIncarnations {
     }
     fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()> {
         // A waiting node relies on no peer's disk yet, and must not refuse the real disk later.
-        if self.1.first_start.is_closed() {
+        // Nor does one that has lost its directory, which a failed write would end.
+        if self.1.first_start.is_closed() || self.1.findings.is_directory_lost() {
             return Ok(());
         }
         self.0.remember(node, added, incarnation)

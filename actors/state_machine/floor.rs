@@ -14,6 +14,7 @@ use super::StateMachineActor;
 use crate::log_store::fail;
 use crate::messages::{Attention, Noticed, Notify, Query, Question, Watching};
 use crate::runtime::tasks;
+use crate::view::refusals::require_directory;
 
 /// How long a request waits for the floor before its client is sent elsewhere.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -26,6 +27,8 @@ pub struct Gate {
     /// The waiting requests, each with its deadline.
     questions: VecDeque<(Moment, Question)>,
     watches: Vec<(Moment, Watching)>,
+    /// Whether a timer looks after them.
+    is_checking: bool,
 }
 
 impl Gate {
@@ -40,7 +43,7 @@ impl Gate {
                 synced.sync().unwrap_or_else(|error| fail(&error));
             }
         });
-        Self { floor, store, questions: VecDeque::new(), watches: Vec::new() }
+        Self { floor, store, questions: VecDeque::new(), watches: Vec::new(), is_checking: false }
     }
 
     pub(super) fn is_reached_by(&self, applied: Position) -> bool {
@@ -75,21 +78,30 @@ impl StateMachineActor {
     }
 
     /// A new member is about to get all earlier writes, which a watch would take for new ones. A
-    /// restored store is about to skip revisions, which it would take for a gap.
+    /// restored store is about to skip revisions, which it would take for a gap. Without its data
+    /// directory, a node cannot read the history.
     fn admits_watches(&self) -> bool {
         let mark = self.view.state.mark();
-        mark.is_above_floor && mark.answerable > Index(0)
+        mark.is_above_floor && mark.answerable > Index(0) && !self.view.findings.is_directory_lost()
     }
 
     /// Keeps a message about watches if it must wait.
-    pub(super) fn pass_watching(&mut self, message: Watching) -> Option<Watching> {
+    pub(super) fn pass_watching(
+        &mut self,
+        message: Watching,
+        ctx: &mut Context<Self>,
+    ) -> Option<Watching> {
         if self.admits_watches() {
             return Some(message);
         }
         if matches!(message.what, Attention::Ended(_)) {
             self.gate.watches.retain(|(_, held)| held.connection != message.connection);
-        } else {
-            self.gate.watches.push((self.view.clock.now() + PATIENCE, message));
+            // Its watches may have begun before the gate closed.
+            return Some(message);
+        }
+        self.gate.watches.push((self.view.clock.now() + PATIENCE, message));
+        if !self.gate.is_checking {
+            self.refuse_overdue(ctx);
         }
         None
     }
@@ -110,11 +122,13 @@ impl StateMachineActor {
     /// Refuses the requests that have waited too long, again and again until the floor is reached.
     /// Streams go on waiting, because etcd's clients take a refused watch as final.
     pub(super) fn refuse_overdue(&mut self, ctx: &mut Context<Self>) {
-        if self.admits_watches() {
-            return;
+        self.gate.is_checking = !self.admits_watches();
+        if !self.gate.is_checking {
+            return self.release_held(ctx);
         }
         let now = self.view.clock.now();
-        let failure = below_floor(self.view.node());
+        let failure =
+            require_directory(&self.view).err().unwrap_or_else(|| below_floor(self.view.node()));
         let overdue = self.gate.questions.partition_point(|(deadline, _)| *deadline <= now);
         for (_, question) in self.gate.questions.drain(..overdue) {
             question.refuse(failure.clone());

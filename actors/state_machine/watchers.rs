@@ -188,7 +188,7 @@ impl StateMachineActor {
 impl Handler<Watching> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, message: Watching, ctx: &mut Self::Context) {
-        let Some(message) = self.pass_watching(message) else { return };
+        let Some(message) = self.pass_watching(message, ctx) else { return };
         self.open_history(&message.what);
         self.watchers.attend(message);
         self.catch_up_later(ctx);

@@ -98,6 +98,12 @@ pub(crate) fn lost_directory(view: &View) -> Failure {
     Failure::new(ErrorCode::NoLeader, text)
 }
 
+/// Refuses a read while the data directory is lost. An old value is in a file, and the failure to
+/// read it would end the node.
+pub(crate) fn require_directory(view: &View) -> Result<(), Failure> {
+    if view.findings.is_directory_lost() { Err(lost_directory(view)) } else { Ok(()) }
+}
+
 /// The error for a request that arrives while the node is stopping.
 pub fn leaving() -> Failure {
     Failure::new(ErrorCode::NoLeader, "this node is stopping: nothing was done, go to another one")

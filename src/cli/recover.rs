@@ -46,7 +46,7 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     }
     state.require_keys().map_err(|failure| Failed::new(exit::NO, "not_found", failure.message))?;
     if !args.force {
-        longest::require(common, args, &data, state.position())?;
+        longest::require(common, args, &data, &state)?;
     }
     let state = state.nameless();
     let entries = state.applied().0 - from.0;

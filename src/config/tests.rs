@@ -63,7 +63,7 @@ fn the_shipped_file_holds_the_defaults_also_when_all_is_uncommented() {
             KEYS.iter().any(|known| known.name.ends_with(&format!(".{key}")))
         });
         let line = if known { line.trim_start_matches("# ") } else { line };
-        if line.starts_with("secret_file") { String::new() } else { line.to_owned() }
+        if line.contains("secret_file =") { String::new() } else { line.to_owned() }
     };
     let all: Vec<String> = shipped("data").lines().map(live).collect();
     let (all, _) = parse(&all.join("\n")).unwrap();
@@ -87,9 +87,9 @@ fn every_key_has_a_field_and_every_field_a_key() {
         Log::FIELDS,
         Metrics::FIELDS,
     ];
-    // The file's content is `Config::secret`.
-    let secret = ("cluster.secret_file", "text");
-    let fields: BTreeSet<_> = sections.concat().into_iter().chain([secret]).collect();
+    // The files' contents are `Config::secret` and `Config::other_secret`.
+    let secrets = [("cluster.secret_file", "text"), ("cluster.other_secret_file", "text")];
+    let fields: BTreeSet<_> = sections.concat().into_iter().chain(secrets).collect();
     let kind = |key: &keys::Key| match key.kind {
         Kind::Integer { .. } => "integer",
         Kind::Bool(_) => "bool",

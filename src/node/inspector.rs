@@ -38,7 +38,9 @@ impl Inspector for Files {
         let reread =
             self.reread.as_ref().map(|reread| reread().map_err(|report| first_error(&report)));
         let next = reread.as_ref().and_then(|read| read.as_ref().ok()).unwrap_or(&self.config);
+        // A mistake in the file must not open a running node to strangers.
         let has_new_secrets = matches!(reread, Some(Ok(_)))
+            && next.secret.is_some()
             && settings.secrets.replace(next.secret.clone(), next.other_secret.clone());
         if has_new_secrets {
             log::info!("peer: new connections use the changed secret");
@@ -49,6 +51,13 @@ impl Inspector for Files {
             reread.iter().try_for_each(|read| read.as_ref().map(drop).map_err(String::clone))?;
             let node = next.node(self.node.id)?;
             self.compare(next, node, members)?;
+            self.presence.check_access()?;
+            if next.secret.is_none()
+                && settings.secrets.own().is_some()
+                && members.members.len() > 1
+            {
+                return Err("cluster.secret_file was removed, but running nodes go on asking for the secret".to_owned());
+            }
             if next.tls != self.config.tls {
                 return tls::judge_files(next, node);
             }
@@ -76,10 +85,12 @@ impl Inspector for Files {
 impl Files {
     fn is_own_directory(&self, node: &Node, wanted: &Wanted) -> Result<(), String> {
         let dir = node.data_dir.display();
-        match DataDir::verify(&node.data_dir, wanted).map_err(|error| error.to_string())? {
-            Some(incarnation) if incarnation == self.incarnation => Ok(()),
-            Some(_) => Err(format!("{dir} holds the data of another disk")),
-            None => Err(format!("{dir} has no identity.toml")),
+        match DataDir::verify(&node.data_dir, wanted) {
+            Ok(Some(incarnation)) if incarnation == self.incarnation => Ok(()),
+            Ok(Some(_)) => Err(format!("{dir} holds the data of another disk")),
+            Ok(None) => Err(format!("{dir} has no identity.toml")),
+            Err(error) if error.is_shortage() => Ok(()),
+            Err(error) => Err(error.to_string()),
         }
     }
 
@@ -97,8 +108,12 @@ impl Files {
         if node != running || next.tls.mode != self.config.tls.mode {
             exposure::check(next, node).map_err(|error| error.to_string())?;
         }
-        let addresses = [(&node.client, &running.client), (&node.peer, &running.peer)];
-        addresses.iter().filter(|(new, old)| new != old).try_for_each(|(new, _)| has_host(new))?;
+        let own = [&running.client, &running.peer, &self.config.metrics.address];
+        for address in [&node.client, &node.peer, &next.metrics.address] {
+            if !address.is_empty() && !own.contains(&address) {
+                can_listen(address, &own)?;
+            }
+        }
         if members.members.len() < 2 {
             return Ok(());
         }
@@ -119,10 +134,11 @@ impl Files {
     }
 }
 
-/// Checks that this machine has the host of an address. The node itself may hold the port.
-fn has_host(address: &str) -> Result<(), String> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let bound = TcpListener::bind(format!("{host}:0"));
+/// Checks that an address can be bound. If the node itself holds its port, only the host is tried.
+fn can_listen(address: &str, own: &[&String]) -> Result<(), String> {
+    let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
+    let is_held = own.iter().any(|it| it.rsplit_once(':').is_some_and(|(_, held)| held == port));
+    let bound = TcpListener::bind(format!("{host}:{}", if is_held { "0" } else { port }));
     bound.map(drop).map_err(|error| format!("it cannot listen on {address}: {error}"))
 }
 

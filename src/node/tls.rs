@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_actors::sockets::tls::{Keyrings, Tls};
 use quorate_config::{Config, Node};
-use quorate_net::tls::certificate::{day, judge_peer};
+use quorate_net::tls::certificate::{day, judge_peer, names_host};
 use quorate_net::tls::chain::Fault;
 use quorate_net::tls::{Files, Keyring, Pair, Role, Security};
 
@@ -70,16 +70,34 @@ fn judge_clients(node: &Node, clients: &Keyring) -> Result<(), String> {
     if clients.verify_own() == Err(Fault::UnknownIssuer) { Ok(()) } else { verify(clients, node) }
 }
 
+/// Refuses a certificate for clients that lacks what the one in use has.
+fn judge_renewal(node: &Node, old: &Keyring, new: &Keyring) -> Result<(), String> {
+    judge_clients(node, new)?;
+    let faults = [verify, check_host]
+        .map(|check| check(old, node).ok().and_then(|()| check(new, node).err()));
+    let fault = faults.into_iter().flatten().next();
+    fault.map_or(Ok(()), |why| Err(format!("{why}. If that is intended, restart the node")))
+}
+
+fn check_host(clients: &Keyring, node: &Node) -> Result<(), String> {
+    let address = &node.client_advertise;
+    let is_named = clients.own().is_none_or(|own| names_host(&own, address));
+    if is_named {
+        Ok(())
+    } else {
+        Err(format!("tls.client_cert does not name the host of {address}"))
+    }
+}
+
 /// Takes the certificates that have changed, unless a start, a peer or a client would refuse them.
 /// Returns for each purpose whether its files were new, or why they were not taken.
-#[must_use]
 pub fn refresh(
     config: &Config,
     node: &Node,
     tls: &Keyrings,
 ) -> [(&'static str, Result<bool, String>); 2] {
     [
-        ("client", tls.clients.refresh_if(|new| judge_clients(node, new))),
+        ("client", tls.clients.refresh_if(|new| judge_renewal(node, &tls.clients, new))),
         ("peer", tls.peers.refresh_if(|new| judge_peers(config, node, new))),
     ]
 }
@@ -148,6 +166,9 @@ fn check_node_certificates(config: &Config, node: &Node) -> Result<String, Error
     keyrings.iter().try_for_each(|tls| judge(config, node, tls)).map_err(unusable)?;
     if let Some(why) = keyrings.as_ref().and_then(|tls| verify(&tls.clients, node).err()) {
         return Ok(format!("n{id}: warning: clients that trust only tls.ca will refuse it: {why}"));
+    }
+    if let Some(why) = keyrings.as_ref().and_then(|tls| check_host(&tls.clients, node).err()) {
+        return Ok(format!("n{id}: warning: {why}"));
     }
     Ok(format!("n{id}: its certificates are valid until {until}"))
 }

@@ -337,7 +337,7 @@ impl Observer {
             | Note::Members { .. }
             | Note::Transfers { cause: TransferCause::Asked, .. } => {}
             Note::Transfers { cause: TransferCause::Trouble, .. } => {
-                self.sometimes(Sometimes::SteppedAside)
+                self.sometimes(Sometimes::SteppedAside);
             }
             Note::Transfers { .. } => self.sometimes(Sometimes::PriorityTransfer),
             Note::TransferFailed { .. } => self.sometimes(Sometimes::TransferFailed),

@@ -89,6 +89,14 @@ pub enum DataDirError {
 }
 
 impl DataDirError {
+    /// Whether the process lacked descriptors or memory, which says nothing about the directory.
+    #[must_use]
+    pub fn is_shortage(&self) -> bool {
+        use rustix::io::Errno;
+        let Self::Io { error, .. } = self else { return false };
+        matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+    }
+
     /// The exit code for this error.
     #[must_use]
     pub fn exit_code(&self) -> i32 {

@@ -1,6 +1,6 @@
 //! The real [`Fs`], backed by a directory on disk. Unix only.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File as StdFile, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
@@ -9,12 +9,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_core::fs::{File, Fs};
 
+use crate::presence::{Inode, inode};
+
 /// A directory tree. Files are made readable by their owner only.
 #[derive(Debug)]
 pub struct Disk {
     pub(crate) root: PathBuf,
-    /// The files that were opened or listed, and that this value has not removed or renamed since.
-    known: Mutex<BTreeSet<String>>,
+    /// The segments that were opened or listed, and that this value has not removed or renamed since.
+    known: Mutex<BTreeMap<String, Inode>>,
 }
 
 impl Disk {
@@ -24,18 +26,31 @@ impl Disk {
         Self { root: root.to_owned(), known: Mutex::default() }
     }
 
-    /// A segment of the log that somebody else has removed.
-    pub(crate) fn missing_segment(&self) -> Option<PathBuf> {
-        let names = self.known().clone();
-        let is_gone = |name: &String| !self.root.join(name).exists() && self.known().contains(name);
-        names
-            .into_iter()
-            .filter(|name| name.ends_with(".wal"))
-            .find(is_gone)
-            .map(|name| self.root.join(name))
+    /// The paths of the log's segments.
+    pub(crate) fn segments(&self) -> Vec<PathBuf> {
+        self.known().keys().map(|name| self.root.join(name)).collect()
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeSet<String>> {
+    /// A segment that somebody else has removed or replaced.
+    pub(crate) fn missing_segment(&self) -> Option<PathBuf> {
+        let segments = self.known().clone();
+        let is_gone = |(name, known): &(String, Inode)| {
+            inode(&self.root.join(name)).ok() != Some(*known)
+                && self.known().get(name) == Some(known)
+        };
+        segments.into_iter().find(is_gone).map(|(name, _)| self.root.join(name))
+    }
+
+    /// Remembers which file a segment is. One that is known already keeps its record.
+    fn note(&self, name: &str) {
+        if name.ends_with(".wal")
+            && let Ok(found) = inode(&self.root.join(name))
+        {
+            self.known().entry(name.to_owned()).or_insert(found);
+        }
+    }
+
+    fn known(&self) -> MutexGuard<'_, BTreeMap<String, Inode>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -45,7 +60,7 @@ impl Fs for Disk {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(create).truncate(false).mode(0o600);
         let file = options.open(self.root.join(path))?;
-        self.known().insert(path.to_owned());
+        self.note(path);
         Ok(Box::new(DiskFile(file)))
     }
 
@@ -60,14 +75,14 @@ impl Fs for Disk {
             names.push(entry?.file_name().to_string_lossy().into_owned());
         }
         names.sort_unstable();
-        self.known().extend(names.iter().map(|name| format!("{dir}/{name}")));
+        names.iter().for_each(|name| self.note(&format!("{dir}/{name}")));
         Ok(names)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.known().remove(from);
+        self.known().retain(|name, _| name != from && name != to);
         std::fs::rename(self.root.join(from), self.root.join(to))?;
-        self.known().insert(to.to_owned());
+        self.note(to);
         Ok(())
     }
 

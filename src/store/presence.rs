@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::fs::{Access, access};
+use rustix::io::Errno;
 
 use super::disk::Disk;
 use super::values::ValueFiles;
@@ -13,11 +14,14 @@ use super::values::ValueFiles;
 /// The names that a running node never removes or replaces.
 const LASTING: [&str; 5] = ["", "log", "log/db", "state", "state/db"];
 
+/// A file's device and inode, which tell it from a copy under the same name.
+pub(crate) type Inode = [u64; 2];
+
 /// What a running node's data directory must hold.
 #[derive(Debug)]
 pub struct Presence {
     /// Each lasting path, with its device and inode at the start.
-    lasting: Vec<(PathBuf, [u64; 2])>,
+    lasting: Vec<(PathBuf, Inode)>,
     log: Arc<Disk>,
     values: Arc<ValueFiles>,
 }
@@ -46,12 +50,26 @@ impl Presence {
             access(path, Access::WRITE_OK).map_err(|error| format!("{name}: {error}"))?;
         }
         match self.log.missing_segment().or_else(|| self.values.missing()) {
-            Some(path) => Err(format!("{} was removed", path.display())),
+            Some(path) => Err(format!("{} was removed or replaced", path.display())),
             None => Ok(()),
         }
     }
+
+    /// Checks that a start could open the files that the node has open.
+    ///
+    /// # Errors
+    /// Names a file that this user may no longer read or write.
+    pub fn check_access(&self) -> Result<(), String> {
+        let small = ["LOCK", "applied"].map(|name| self.log.root.join(name));
+        small.into_iter().chain(self.log.segments()).try_for_each(|path| {
+            match access(&path, Access::READ_OK | Access::WRITE_OK) {
+                Ok(()) | Err(Errno::NOENT) => Ok(()),
+                Err(error) => Err(format!("{}: {error}", path.display())),
+            }
+        })
+    }
 }
 
-fn inode(path: &Path) -> std::io::Result<[u64; 2]> {
+pub(crate) fn inode(path: &Path) -> std::io::Result<Inode> {
     path.metadata().map(|found| [found.dev(), found.ino()])
 }

@@ -16,6 +16,7 @@ use quorate_core::store::StoreError;
 
 use self::file::{Folder, StoredFile};
 use crate::disk::make_dir;
+use crate::presence::{Inode, inode};
 use crate::sled_db::io_error;
 
 mod file;
@@ -82,13 +83,15 @@ impl ValueFiles {
         Some(self.folder.doubt()).filter(|path| path.exists())
     }
 
-    /// A file that is still in use, but that somebody else has removed.
+    /// A file that is still in use, but that somebody else has removed or replaced.
     pub(crate) fn missing(&self) -> Option<PathBuf> {
-        let numbers: Vec<u64> = lock(&self.files).keys().copied().collect();
-        let is_gone = |number: &u64| {
-            !self.folder.file(*number).exists() && lock(&self.files).contains_key(number)
+        let files: Vec<_> =
+            lock(&self.files).iter().map(|(number, file)| (*number, file.inode)).collect();
+        let is_gone = |(number, known): &(u64, Option<Inode>)| {
+            inode(&self.folder.file(*number)).ok() != *known
+                && lock(&self.files).contains_key(number)
         };
-        numbers.into_iter().find(is_gone).map(|number| self.folder.file(number))
+        files.into_iter().find(is_gone).map(|(number, _)| self.folder.file(number))
     }
 
     /// Makes all that was appended durable.

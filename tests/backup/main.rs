@@ -103,6 +103,7 @@ async fn recover_from_a_survivor(settings: &str) {
     for id in 1..=3 {
         cluster.kill(id);
     }
+    (1..=3).filter(|id| *id != leader).for_each(|id| cluster.wipe(id));
     let survivor = cluster.dir.path().join(format!("n{leader}"));
     let Finished { code, out, err, .. } = cluster.quorate(&["doctor", survivor.to_str().unwrap()]);
     assert_eq!(code, Some(0), "{out}{err}");

@@ -157,6 +157,8 @@ async fn the_operators_commands_work_in_their_order() {
         }
         if command.contains("recover") {
             cluster.ids().into_iter().for_each(|id| cluster.kill(id));
+            // The page is about a cluster of which only node 2's disk survives.
+            [1, 3].into_iter().for_each(|id| cluster.wipe(id));
         }
         run(&cluster, &command);
     }

@@ -32,12 +32,17 @@ fn what_etcd_answers_over_http_is_decoded() {
 }
 
 #[test]
-fn a_spreadsheet_is_imported_right_or_refused() {
+fn empty_rows_are_skipped_and_consuls_flags_get_a_warning() {
     let place = Place::new();
     place.write("rows", "a\t1\r\n\t\r\n\t\t\r\nb\t2\r\n");
     place.ok("quorate import rows; quorate verify rows");
     place.write("consul", r#"[{"key": "c", "flags": 42, "value": "MQ=="}]"#);
     assert!(place.ok("quorate import consul").contains("flags are not imported"));
+}
+
+#[test]
+fn a_spreadsheet_is_imported_right_or_refused() {
+    let place = Place::new();
     place.write("table", "Name\tValue\r\nlist\t\"one, two\"\r\n");
     place.refused("quorate import table", "--quoted");
     place.ok("quorate import --quoted --header table; quorate verify --quoted --header table");

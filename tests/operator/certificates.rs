@@ -73,6 +73,8 @@ fn a_renewal_that_a_start_or_a_peer_would_refuse_is_not_taken() {
     }
     done(&cluster, "certs node 2 --renew");
     await_no_problem(&cluster);
+    sh(&cluster, &peer_certificate(2, "DNS:other", "serverAuth").replace("/peer.", "/client."));
+    await_problem(&cluster, "tls.client_cert does not name the host");
 }
 
 #[test]
@@ -191,4 +193,22 @@ fn the_peer_secret_is_changed_while_any_node_may_restart() {
     }
     set(2, "c", "c");
     await_problem(&cluster, "does not prove the shared secret");
+}
+
+#[test]
+fn a_secret_that_is_taken_out_of_the_file_stays_in_force() {
+    let mut cluster = Setup::new(quorate(), 2).prepare();
+    sh(&cluster, "umask 077; head -c 32 /dev/urandom | base64 > secret");
+    cluster.edit_config("[cluster]\n", "[cluster]\nsecret_file = 'secret'\n");
+    start_all(&mut cluster);
+    cluster.edit_config("secret_file = 'secret'\n", "");
+    await_problem(
+        &cluster,
+        "n1 would not come back after a restart: cluster.secret_file was removed",
+    );
+    cluster.kill(2);
+    cluster.start_node(2);
+    wait_until("a refusal", || {
+        cluster.last_lines(2, 50).contains("does not prove the shared secret")
+    });
 }

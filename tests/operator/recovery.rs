@@ -60,7 +60,12 @@ async fn recover_refuses_a_log_that_is_shorter_than_that_of_a_node_or_a_director
     let moved = [2, 3].map(|id| cluster.move_aside(id).to_str().unwrap().to_owned());
     refuses(&cluster, &format!("--from DIR/n1 --compare {}", moved[0]), &moved[0]);
     recover(&cluster, &format!("--from DIR/n1 --compare {} --force", moved[0])).success();
-    recover(&cluster, &format!("--from {} --compare DIR/n1", moved[0])).success();
+    let longest = recover(&cluster, &format!("--from {} --compare DIR/n1", moved[0]));
+    assert!(
+        longest.code == Some(0) && longest.err.contains("not compared with n3"),
+        "{}",
+        longest.err
+    );
     assert!(cluster.quorate(&["backup", "show", &format!("{dir}/backup")]).out.contains("2 keys"));
 }
 

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use quorate_harness::bare::http;
 use quorate_harness::disk::Shim;
+use quorate_harness::etcd::Gateway;
 use quorate_harness::{Cluster, Running, Setup, free_addresses, split, wait_for, wait_until};
+use serde_json::json;
 
 use super::quorate;
 
@@ -96,7 +98,7 @@ async fn the_data_is_saved_from_memory_after_all_directories_were_emptied() {
 }
 
 #[tokio::test]
-async fn one_missing_file_of_the_log_or_of_the_values_is_noticed() {
+async fn one_replaced_file_of_the_log_or_of_the_values_is_noticed() {
     for folder in ["log", "state/values"] {
         let cluster = Cluster::start(quorate(), 1, "");
         let client = cluster.client().await;
@@ -110,9 +112,33 @@ async fn one_missing_file_of_the_log_or_of_the_values_is_noticed() {
             .filter(|it| it.extension().is_some_and(|it| it == "wal") || folder != "log")
             .max()
             .unwrap();
-        fs::remove_file(&file).unwrap();
-        await_problem(&cluster, &format!("{} was removed", file.display()));
+        let copy = cluster.dir.path().join("copy");
+        fs::copy(&file, &copy).unwrap();
+        fs::rename(copy, &file).unwrap();
+        await_problem(&cluster, &format!("{} was removed or replaced", file.display()));
     }
+}
+
+#[tokio::test]
+async fn readers_of_the_history_do_not_end_a_node_that_has_lost_its_directory() {
+    let mut cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    for number in 0..30 {
+        client.put("a", vec![number; 1 << 20]).await.unwrap();
+    }
+    empty_directory(&cluster, 1);
+    await_problem(&cluster, "cannot use its data directory");
+    let node = Gateway::at(cluster.endpoint(1));
+    let old = json!({"key": "YQ==", "revision": 5, "serializable": true});
+    let mut watch =
+        node.stream("/watch", &json!({"create_request": {"key": "YQ==", "start_revision": 5}}));
+    std::thread::spawn(move || watch.nth(1));
+    assert_eq!(node.post("/kv/range", &old).0, 503);
+    assert_eq!(node.post("/kv/txn", &json!({"success": [{"request_range": old}]})).0, 503);
+    assert_eq!(node.post("/maintenance/hashkv", &json!({})).0, 503);
+    let file = cluster.dir.path().join("all.backup");
+    cluster.quorate(&["backup", "save", "--stale", file.to_str().unwrap()]).success();
+    assert!(cluster.is_running(1));
 }
 
 #[tokio::test]
@@ -131,6 +157,7 @@ async fn a_configuration_that_would_not_come_back_is_reported_and_the_node_is_no
         ("data_dir = \"n2\"", "data_dir = \"other\"", "has no identity.toml"),
         ("name = \"test\"", "name = \"other\"", "cluster.name was changed"),
         ("[storage]", "[storage]\nlog = \"sled\"", "keeps its log in segments"),
+        ("[storage]", "[metrics]\naddress = \"192.0.2.1:7301\"\n[storage]", "cannot listen on"),
         ("[storage]", "[tls]\nmode = \"require\"\n[storage]", "must first be accept"),
         ("[storage]", "[tls]\nmode = \"accept\"\n[storage]", "needs certificates"),
     ] {

@@ -91,7 +91,8 @@ fn each_node_holds_the_state(cluster: &Cluster, stored: &Stored) {
     for (id, (index, hash)) in cluster.ids().into_iter().zip(stored.ends) {
         let dir = copies.path().join(stored.log).join(format!("n{id}"));
         let backup = copies.path().join(format!("n{id}.backup"));
-        let words = ["--json", "recover", "--from", path(&dir), "--out", path(&backup)];
+        // The cluster has gone on since.
+        let words = ["--json", "recover", "--force", "--from", path(&dir), "--out", path(&backup)];
         let said = cluster.quorate(&words).success();
         let said: Value = serde_json::from_str(said.lines().next().unwrap()).unwrap();
         assert_eq!((&said["index"], &said["hash"]), (&index.into(), &hash.into()));

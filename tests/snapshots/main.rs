@@ -341,7 +341,15 @@ async fn a_checkpoint_that_was_moved_aside_can_be_put_back_if_no_other_node_has_
         );
         let copy = cluster.copy_aside(1);
         let file = cluster.dir.path().join("rescued.backup");
-        let words = ["recover", "--from", copy.to_str().unwrap(), "--out", file.to_str().unwrap()];
+        // The node that stopped last may have a longer log.
+        let words = [
+            "recover",
+            "--force",
+            "--from",
+            copy.to_str().unwrap(),
+            "--out",
+            file.to_str().unwrap(),
+        ];
         let (code, said) = cluster.quorate(&words).code_and_text();
         assert_eq!((code, said.contains("100 keys")), (Some(0), true), "{said}");
         for _ in 0..3 {

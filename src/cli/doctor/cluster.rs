@@ -1,7 +1,7 @@
 //! `doctor` for a cluster: its health, with what to do about each fault.
 
 use quorate_core::health::{Condition, MemberHealth, Verdict, alarms, quorum};
-use quorate_core::wire::client::{DIRECTORY_LOST, MemberInfo, Status};
+use quorate_core::wire::client::{MemberInfo, Status};
 
 use super::findings::Findings;
 use super::metrics::Scrapes;
@@ -179,17 +179,23 @@ fn of_quorum(survey: &Survey) -> Option<String> {
     let health = &survey.health;
     let needed = quorum(health.voters);
     let is_new = survey.reports().map(|it| it.last_index).max().is_some_and(|last| last <= 1);
+    let lost = health
+        .members
+        .iter()
+        .filter(|it| it.votes && it.condition == Condition::DirectoryLost)
+        .count();
     let too_few =
         format!("{} of {} voters up, {needed} are needed", health.voters_up, health.voters);
     match health.verdict {
         Verdict::Healthy | Verdict::Degraded | Verdict::Split => None,
         Verdict::Unknown => Some(format!("{}: name it with --endpoints", health.summary())),
         Verdict::Stalled => Some(format!("writes wait: {too_few}")),
-        // The advice below is to stop a node, and these have their data only in memory.
-        _ if survey.reports().any(|it| it.has_alarm(DIRECTORY_LOST)) => Some(format!(
-            "no node leads: {too_few}. If the files do not come back: quorate backup save --stale FILE, \
-             and only then stop the nodes and run quorate restore FILE"
+        // The advice further down is to stop a node, and these have their data only in memory.
+        _ if lost > health.voters.saturating_sub(needed) => Some(format!(
+            "no node leads: {too_few}. If the files do not come back: start all other nodes, run quorate \
+             backup save --stale FILE, and only then stop the nodes and run quorate restore FILE"
         )),
+        _ if lost > 0 => Some(NO_LEADER.to_owned()),
         _ if survey.running() > survey.reports().count() => Some(NO_LEADER_SEEN.to_owned()),
         Verdict::NoLeader | Verdict::NoQuorum if is_new => Some(format!(
             "{NO_LEADER}. The nodes that answer have no data: their logs say what they wait for. If \

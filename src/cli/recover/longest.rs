@@ -1,8 +1,11 @@
 //! Refuses to recover from a log that is shorter than another node's, which would lose writes.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
-use quorate_core::types::Position;
+use quorate_core::health::names;
+use quorate_core::kv::StateMachine;
+use quorate_core::types::{Membership, NodeId, Position};
 
 use crate::cli::args::{Common, RecoverArgs};
 use crate::cli::config_file::found_config;
@@ -12,14 +15,16 @@ use crate::cli::status::{Answer, Survey};
 use crate::cli::{access, connect};
 use crate::store::data_dir::DataDir;
 
-/// Compares the log that ends at `own` with those of the named directories, and with the directories
+/// Compares the log that gave `state` with those of the named directories, and with the directories
 /// and running nodes of the configuration.
 pub(super) fn require(
     common: &Common,
     args: &RecoverArgs,
     data: &DataDir,
-    own: Position,
+    state: &StateMachine,
 ) -> Result<(), Failed> {
+    let own = state.position();
+    let mut compared = BTreeSet::from([data.node()]);
     let is_other = |dir: &&Path| dir.canonicalize().ok() != args.from.canonicalize().ok();
     let mut longer = Vec::new();
     for dir in args.compare.iter().map(AsRef::as_ref).filter(is_other) {
@@ -28,6 +33,7 @@ pub(super) fn require(
         if other.cluster_id() != data.cluster_id() {
             return Err(Failed::usage(format!("{} belongs to another cluster", dir.display())));
         }
+        compared.insert(other.node());
         longer.extend(of_directory(common, dir, &other, own)?);
     }
     let config = found_config(common).filter(|config| config.cluster.name == data.cluster());
@@ -37,13 +43,28 @@ pub(super) fn require(
         if let Some(other) =
             DataDir::look(dir).ok().filter(|it| it.cluster_id() == data.cluster_id())
         {
+            compared.insert(other.node());
             longer.extend(of_directory(common, dir, &other, own)?);
         }
     }
     if config.is_some() || !common.endpoints.is_empty() {
-        longer.extend(answers(common).iter().filter_map(|answer| of_node(answer, data, own)));
+        let answers = answers(common);
+        let reports = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
+        compared.extend(
+            reports.filter(|it| it.cluster_id == data.cluster_id().0).map(|it| NodeId(it.node)),
+        );
+        longer.extend(answers.iter().filter_map(|answer| of_node(answer, data, own)));
     }
     if longer.is_empty() {
+        let voters = state.membership().into_iter().flat_map(Membership::voters);
+        let others = names(voters.filter(|id| !compared.contains(id)));
+        if !others.is_empty() {
+            let text = format!(
+                "this log ends at {own}, and was not compared with {others}: if their disks survive, \
+                 `quorate doctor DIRECTORY` there shows where their logs end"
+            );
+            warn(common.json(), &text);
+        }
         return Ok(());
     }
     let text = format!(
@@ -83,11 +104,18 @@ fn answers(common: &Common) -> Vec<Answer> {
     })
 }
 
+/// A node does not report the term of its last entry, so its current term stands in.
 fn of_node(answer: &Answer, data: &DataDir, own: Position) -> Option<String> {
     let Answer { address, status, runs, .. } = answer;
     match status {
-        Ok(it) if it.cluster_id == data.cluster_id().0 && it.last_index > own.index.0 => {
-            Some(format!("node {} runs at {address} and has {} entries", it.node, it.last_index))
+        Ok(it)
+            if it.cluster_id == data.cluster_id().0
+                && (it.term > own.term.0 || it.last_index > own.index.0) =>
+        {
+            Some(format!(
+                "node {} runs at {address} and has {} entries in term {}",
+                it.node, it.last_index, it.term
+            ))
         }
         Ok(_) => None,
         Err(_) => {

@@ -119,7 +119,8 @@ pub fn judge_peer(
 }
 
 /// Whether a certificate names the host of an address.
-fn names_host(certificate: &CertificateDer<'_>, address: &str) -> bool {
+#[must_use]
+pub fn names_host(certificate: &CertificateDer<'_>, address: &str) -> bool {
     let parsed = webpki::EndEntityCert::try_from(certificate).ok();
     let host = super::name_of(address).ok();
     parsed.zip(host).is_some_and(|(it, host)| it.verify_is_valid_for_subject_name(&host).is_ok())

@@ -62,7 +62,6 @@ pub(super) fn anchors_of<'a>(
     cas
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 fn fault(error: Error) -> Fault {
     let reissue = |fault, remedy| Fault::Other(format!("{fault}: sign it again with {remedy}"));
     match error {

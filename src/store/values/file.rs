@@ -12,6 +12,7 @@ use quorate_core::kv::{Usage, ValueFile};
 use quorate_core::store::StoreError;
 
 use super::lock;
+use crate::presence::{Inode, inode};
 use crate::sled_db::io_error;
 
 /// The most files that stay open for reading.
@@ -66,6 +67,8 @@ impl Folder {
 pub(super) struct StoredFile {
     folder: Arc<Folder>,
     number: u64,
+    /// Which file it was when it was created or found.
+    pub(super) inode: Option<Inode>,
     usage: Usage,
     pub(super) length: AtomicU64,
     /// Whether values are still appended to it.
@@ -79,6 +82,7 @@ impl StoredFile {
         Self {
             folder: Arc::clone(folder),
             number,
+            inode: inode(&folder.file(number)).ok(),
             usage: Usage::default(),
             length: AtomicU64::new(length),
             is_head: AtomicBool::new(false),

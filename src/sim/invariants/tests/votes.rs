@@ -276,7 +276,7 @@ fn i38_an_unasked_transfer_needs_a_higher_bid_a_majority_and_a_wait() {
     let mut feed = Feed::of("I38");
     assert!(feed.drain(&status).unwrap_err().contains("not a fit voter"));
     feed.send(2, 1, &bid(0)).unwrap();
-    assert!(feed.drain(&status).unwrap_err().contains("no higher priority"));
+    assert!(feed.drain(&status).unwrap_err().contains("no higher rank"));
     feed.send(2, 1, &bid(1)).unwrap();
     assert!(feed.drain(&status).unwrap_err().contains("majority"));
     feed.send(3, 2, &say(PriorityStep::Echo)).unwrap();
