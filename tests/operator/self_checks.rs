@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_harness::bare::http;
 use quorate_harness::disk::Shim;
-use quorate_harness::etcd::Gateway;
+use quorate_harness::json::Gateway;
 use quorate_harness::{Cluster, Running, Setup, free_addresses, split, wait_for, wait_until};
 use serde_json::json;
 

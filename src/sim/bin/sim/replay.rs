@@ -84,7 +84,9 @@ pub(crate) fn claim(id: &str) -> String {
         "L3" => "logs are trimmed to the entries that must be kept",
         "L4" => "after healing, every watch catches up",
         "L5" => "after healing, an idle client keeps its connection and session",
-        "L6" => "after healing, a voter of the highest priority leads or has its turn announced",
+        "L6" => {
+            "after healing, a voter with the least trouble, and then the highest priority, leads or has its turn announced"
+        }
         _ => "an assertion in the code",
     };
     sentence.to_owned()
