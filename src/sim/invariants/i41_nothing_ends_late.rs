@@ -36,6 +36,9 @@ struct Stretch {
 pub(super) struct NothingEndsLate {
     /// The rate of each node's clock, in parts per million.
     rates: BTreeMap<NodeId, u64>,
+    /// The newest batch that each node has not applied, and when it was staged. A stretch may
+    /// begin while one waits.
+    unapplied: BTreeMap<NodeId, (Index, u64)>,
     stretch: Option<Stretch>,
 }
 
@@ -50,7 +53,7 @@ impl NothingEndsLate {
         let rate = self.rates.get(&leader.0).copied().unwrap_or(1_000_000);
         let true_us = |ms: u64| ms * 1_000 * 1_000_000 / rate;
         if self.stretch.as_ref().is_none_or(|stretch| stretch.leader != leader) {
-            self.stretch = Some(Stretch::new(leader, now));
+            self.stretch = Some(Stretch::new(leader, now, self.unapplied.get(&leader.0).copied()));
         }
         let Some(stretch) = &mut self.stretch else { return Ok(()) };
         let oldest = stretch.staged.front().map(|(_, at)| *at).or(stretch.asked).unwrap_or(now);
@@ -79,8 +82,8 @@ impl NothingEndsLate {
 }
 
 impl Stretch {
-    fn new(leader: (NodeId, Term), now: u64) -> Self {
-        let staged = VecDeque::new();
+    fn new(leader: (NodeId, Term), now: u64, waiting: Option<(Index, u64)>) -> Self {
+        let staged = waiting.into_iter().collect();
         Self {
             leader,
             last_tick: now,
@@ -127,11 +130,14 @@ impl Invariant for NothingEndsLate {
                 self.stretch_of(*node).into_iter().for_each(|stretch| stretch.asked = None);
             }
             Fact::Staged { node, persist } => {
+                self.unapplied
+                    .extend(persist.entries.last().map(|last| (*node, (last.index, known.now))));
                 if let Some((stretch, last)) = self.stretch_of(*node).zip(persist.entries.last()) {
                     stretch.staged.push_back((last.index, stretch.asked.unwrap_or(known.now)));
                 }
             }
             Fact::Applied { node, entry, .. } => {
+                self.unapplied.retain(|id, (last, _)| id != node || *last > entry.index);
                 if known.newly_executed.is_some()
                     && let Some(stretch) = &mut self.stretch
                 {
