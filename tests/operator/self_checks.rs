@@ -130,9 +130,10 @@ async fn readers_of_the_history_do_not_end_a_node_that_has_lost_its_directory() 
     await_problem(&cluster, "cannot use its data directory");
     let node = Gateway::at(cluster.endpoint(1));
     let old = json!({"key": "YQ==", "revision": 5, "serializable": true});
-    let mut watch =
-        node.stream("/watch", &json!({"create_request": {"key": "YQ==", "start_revision": 5}}));
-    std::thread::spawn(move || watch.nth(1));
+    let watcher = Gateway::at(cluster.endpoint(1));
+    let create = json!({"create_request": {"key": "YQ==", "start_revision": 5}}).to_string();
+    // The watch waits for the files, and ends with the node.
+    std::thread::spawn(move || watcher.send("POST", "/v3/watch", &create).is_ok());
     assert_eq!(node.post("/kv/range", &old).0, 503);
     assert_eq!(node.post("/kv/txn", &json!({"success": [{"request_range": old}]})).0, 503);
     assert_eq!(node.post("/maintenance/hashkv", &json!({})).0, 503);

@@ -39,7 +39,7 @@ fn a_snapshot_goes_there_and_back_with_its_revisions_leases_and_users() {
     let saved =
         cluster.quorate(&["backup", "save", "--format=etcd", back_name, "--token-file", token]);
     assert!(
-        saved.err.contains("passwords of [\"root\"]") && saved.err.contains("open to everybody")
+        saved.err.contains("passwords of \"root\":") && saved.err.contains("open to everybody")
     );
     let again = Etcd::restored(&back);
     assert_same(&original, &contents(&again.gateway(), compacted));
