@@ -181,7 +181,8 @@ impl Wal {
     fn remove_until(&mut self, through: Index) -> Result<(), StoreError> {
         let current = self.segment.extent();
         let mut keep = 0;
-        let mut cuts_from = None::<Index>;
+        // A truncation that is not written yet needs its segments too.
+        let mut cuts_from = self.staged.cuts_from;
         let all = self.sealed.iter().chain([&current]).enumerate();
         for (place, extent) in all.collect::<Vec<_>>().into_iter().rev() {
             cuts_from = match (cuts_from, extent.cuts_from) {

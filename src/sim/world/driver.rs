@@ -394,6 +394,15 @@ impl Process {
         for persist in &self.syncing {
             persist.stage(&mut self.wal)?;
         }
+        if !self.handed.iter().any(|persist| persist.truncate_from.is_some())
+            && let Some(to) = self.trim_after.take()
+        {
+            self.wal.trim(to)?;
+        }
         self.wal.make_durable()
+    }
+
+    pub(super) fn has_unwritten_truncation(&self) -> bool {
+        self.syncing.iter().chain(&self.handed).any(|persist| persist.truncate_from.is_some())
     }
 }

@@ -305,6 +305,7 @@ impl Machine {
             dirty: false,
             handed: VecDeque::new(),
             syncing: Vec::new(),
+            trim_after: None,
             work: VecDeque::new(),
             storing: VecDeque::new(),
             stores: false,

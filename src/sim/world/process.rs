@@ -37,6 +37,8 @@ pub(super) struct Process {
     pub(super) handed: VecDeque<Persist>,
     /// Changes that are being written and synced.
     pub(super) syncing: Vec<Persist>,
+    /// A trim that waits for a truncation among these changes.
+    pub(super) trim_after: Option<Index>,
     /// Work that is queued for the state machine.
     pub(super) work: VecDeque<Work>,
     /// Checkpoints that are waiting to be written, in order.

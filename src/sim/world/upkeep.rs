@@ -27,6 +27,13 @@ impl World {
         let now = self.now;
         self.observer.tell(now, &Fact::Trimmed { node: id, to });
         let Some(process) = &mut self.machine_mut(id).process else { return false };
+        // The log's writer takes requests in order, so a trim never overtakes a truncation.
+        if process.has_unwritten_truncation() {
+            process.trim_after = Some(to);
+            self.machine_mut(id).trimmed = true;
+            return true;
+        }
+        process.trim_after = None;
         let before = process.wal.bytes();
         // Reclaim only one step per trim, so that most restarts find leftover segments.
         if let Err(error) =

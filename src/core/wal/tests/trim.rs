@@ -135,3 +135,18 @@ fn a_segment_stays_while_a_later_one_reaches_back_before_its_own_beginning() {
     let segments = names(&fs).iter().filter(|name| name.ends_with("wal")).count();
     assert_eq!(segments, 1, "{:?}", names(&fs));
 }
+
+#[test]
+fn a_segment_stays_while_a_staged_truncation_reaches_into_it() {
+    let fs = MemoryFs::default();
+    let mut wal = long_log(&fs, 40);
+    let entries: Vec<Entry> = (20..=45).map(|index| entry(index, 41, 1)).collect();
+    wal.save_hard_state(hard(41, 1)).unwrap();
+    wal.truncate_from(Index(20)).unwrap();
+    wal.append(&entries).unwrap();
+    wal.trim(Index(45)).unwrap();
+    wal.sync().unwrap();
+    fs.crash(Crash::SyncedOnly);
+    let (_, found) = open(&fs, 5_000).unwrap();
+    assert!(found.entries.ends_with(&entries));
+}
