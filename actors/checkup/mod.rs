@@ -87,14 +87,14 @@ impl Checkup {
                 && membership.votes(it.id)
                 && disks.known(it.id, it.added).is_none()
         };
-        let never_met = membership.members.iter().filter(is_new).map(|it| it.id).collect();
+        view.findings.lock().never_met =
+            membership.members.iter().filter(is_new).map(|it| it.id).collect();
         drop(disks);
         // Files that are being replaced do not fit each other for a moment.
         let is_repeated = std::mem::replace(&mut self.had_fault, fault.is_some());
         let mut found = view.findings.lock();
         found.restart = fault.filter(|_| is_repeated);
         found.listed = listed;
-        found.never_met = never_met;
     }
 
     fn log_alarms(&mut self) {

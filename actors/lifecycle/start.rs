@@ -138,6 +138,7 @@ impl Incarnations for GatedIncarnations {
         if self.1.first_start.is_closed() || self.1.findings.is_directory_lost() {
             return Ok(());
         }
+        self.1.findings.lock().never_met.retain(|id| *id != node);
         self.0.remember(node, added, incarnation)
     }
     fn level(&self) -> u64 {

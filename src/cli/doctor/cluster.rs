@@ -125,12 +125,12 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
         Condition::Unreachable => match survey.health.verdict {
             Verdict::Unknown | Verdict::Split => None,
             // A replacement needs a quorum.
-            Verdict::NoQuorum | Verdict::Stalled | Verdict::NoLeader => Some(start),
+            Verdict::NoQuorum | Verdict::Stalled => Some(start),
             _ if survey.reports().all(|report| report.never_met.contains(id)) => Some(format!(
                 "{start}. These nodes have never met it. If they began again with empty disks, it has the \
                  only copy of the data: keep its directory"
             )),
-            Verdict::Healthy | Verdict::Degraded => {
+            Verdict::Healthy | Verdict::Degraded | Verdict::NoLeader => {
                 Some(format!("{start}; if its disk is lost: quorate member replace {id}"))
             }
         },
