@@ -144,9 +144,12 @@ impl Stage {
 
     /// Sets every key to "new", and makes sure that the follower does not know.
     pub(crate) fn outdate(&self, scene: &mut Scene) {
-        let before = self.applied(self.leader);
+        // Not the applied index: the leader's clock can raise that at any time.
+        let revision = |node| self.admin_at(node).get("/v1/status").1["revision"].as_u64();
+        let before = revision(self.leader).expect("the leader's revision");
         in_parallel(&mut scene.cells, &self.at_leader(), |cell, admin| cell.put(admin, "new"));
-        assert!((1..=before).contains(&self.applied(self.follower)), "the follower must lag");
+        let known = revision(self.follower).expect("the follower's revision");
+        assert!(known <= before, "the follower must lag");
     }
 
     /// Sends the requests, lets the follower catch up, and checks the answers and their effects.
