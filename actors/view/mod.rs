@@ -10,10 +10,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_core::gateway::Freshness;
-use quorate_core::health::member_rows;
 use quorate_core::raft::{RoleKind, Status};
-use quorate_core::types::{ClusterId, Index, Membership, Moment, NodeId, StoreId};
-use quorate_core::wire::client::{Leader, MemberInfo};
+use quorate_core::types::{ClusterId, Moment, NodeId, StoreId};
+use quorate_core::wire::client::Leader;
 
 use crate::runtime::clock::Clock;
 use crate::settings::Settings;
@@ -29,6 +28,7 @@ pub mod first_start;
 pub mod former;
 pub mod levels;
 pub mod links;
+mod members;
 pub mod pulse;
 mod readiness;
 pub mod refusals;
@@ -45,19 +45,11 @@ use events::EventLog;
 use first_start::Gate;
 use levels::Levels;
 use links::{ReturnPaths, RoundTrips};
+pub use members::Standing;
 use pulse::Pulses;
 use space::Space;
 use state::SharedState;
 use status::leader_of;
-
-/// How far this node can rely on its current membership.
-#[derive(Clone, Copy, Debug)]
-pub struct Standing {
-    /// Whether the membership is known to be committed.
-    pub committed: bool,
-    /// Whether this node leads. A leader relies on its own entries until it is replaced.
-    pub leads: bool,
-}
 
 /// The value of [`View::receiving`] while no snapshot is being received.
 pub const NOT_RECEIVING: u64 = 101;
@@ -193,21 +185,9 @@ impl View {
         }
     }
 
-    /// A counter that increases whenever the membership or its [`Standing`] changes.
-    pub fn members_changed(&self) -> u64 {
-        self.members_changed.load(Ordering::SeqCst)
-    }
-
     /// The latest published Raft status.
     pub fn raft(&self) -> Status {
         self.lock().clone()
-    }
-
-    /// The current membership, and how far it can be relied on.
-    pub fn membership(&self) -> (Standing, Membership) {
-        let raft = self.lock();
-        let leads = raft.role == RoleKind::Leader;
-        (Standing { committed: raft.membership_committed, leads }, raft.membership.clone())
     }
 
     /// The cluster's name.
@@ -269,21 +249,6 @@ impl View {
     pub fn contact_age(&self) -> Option<Duration> {
         let now = self.clock.now();
         self.lock().leader_contact.map(|contact| now.since(contact))
-    }
-
-    /// The index of the entry that added this node, if known; see `PeerHello::added`.
-    pub fn added(&self) -> Option<Index> {
-        self.lock().added
-    }
-
-    /// Whether all members support this level, as far as this node knows.
-    pub fn members_reach(&self, level: u64) -> bool {
-        self.levels.reach(level, &self.lock().membership)
-    }
-
-    /// The members, as rows of `members`.
-    pub fn members(&self) -> Vec<MemberInfo> {
-        member_rows(&self.lock().membership)
     }
 
     /// The store's number, as applied here.

@@ -1,0 +1,48 @@
+//! What a node knows about the cluster's members.
+
+use std::sync::atomic::Ordering;
+
+use quorate_core::health::member_rows;
+use quorate_core::raft::RoleKind;
+use quorate_core::types::{Index, Membership};
+use quorate_core::wire::client::MemberInfo;
+
+use super::View;
+
+/// How far this node can rely on its current membership.
+#[derive(Clone, Copy, Debug)]
+pub struct Standing {
+    /// Whether the membership is known to be committed.
+    pub committed: bool,
+    /// Whether this node leads. A leader relies on its own entries until it is replaced.
+    pub leads: bool,
+}
+
+impl View {
+    /// A counter that increases whenever the membership or its [`Standing`] changes.
+    pub fn members_changed(&self) -> u64 {
+        self.members_changed.load(Ordering::SeqCst)
+    }
+
+    /// The current membership, and how far it can be relied on.
+    pub fn membership(&self) -> (Standing, Membership) {
+        let raft = self.lock();
+        let leads = raft.role == RoleKind::Leader;
+        (Standing { committed: raft.membership_committed, leads }, raft.membership.clone())
+    }
+
+    /// The index of the entry that added this node, if known; see `PeerHello::added`.
+    pub fn added(&self) -> Option<Index> {
+        self.lock().added
+    }
+
+    /// Whether all members support this level, as far as this node knows.
+    pub fn members_reach(&self, level: u64) -> bool {
+        self.levels.reach(level, &self.lock().membership)
+    }
+
+    /// The members, as rows of `members`.
+    pub fn members(&self) -> Vec<MemberInfo> {
+        member_rows(&self.lock().membership)
+    }
+}
