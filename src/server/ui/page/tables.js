@@ -184,9 +184,10 @@ export function drawHeld({ sessions, leases, watches }) {
     part(
       "Leases",
       "their keys are deleted when they expire: locks, elections, services",
-      ["lease", "ends in", "its keys"],
+      ["lease", "as etcdctl writes it", "ends in", "its keys"],
       leases.map(({ lease, left_ms: left, ttl_ms: ttl, keys, more }) => [
         lease,
+        BigInt(lease).toString(16).padStart(16, "0"),
         `${seconds(left)} of ${seconds(ttl)}`,
         keys.join(", ") + (more ? ` and ${counted(more)} more` : ""),
       ]),
