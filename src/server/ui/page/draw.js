@@ -95,25 +95,46 @@ export const colour = (term) => `t${term % 6}`;
  * A small curve with its name and newest value.
  * @param {string} name
  * @param {string} unit
- * @param {number[]} values
+ * @param {(number | null)[]} values null where nothing was measured, which leaves a gap
  */
 export function curve(name, unit, values) {
-  const top = Math.max(1e-9, ...values) * 1.15;
-  const points = values.map((value, place) => {
-    const x = (place / Math.max(1, values.length - 1)) * 120;
-    return `${x.toFixed(1)},${(34 - (value / top) * 32).toFixed(1)}`;
-  });
-  const last = values.at(-1) ?? 0;
-  const shown = last < 10 ? last.toFixed(1).replace(".0", "") : counted(Math.round(last));
+  const last = values.at(-1) ?? null;
   return element(
     "figure",
     {},
-    element("figcaption", {}, name, element("b", {}, shown), unit),
+    element("figcaption", {}, name, element("b", {}, last === null ? "–" : rounded(last)), unit),
     shape(
       "svg",
       { viewBox: "0 0 120 36", preserveAspectRatio: "none", "aria-hidden": "true" },
-      shape("polyline", { class: "area", points: `0,36 ${points.join(" ")} 120,36` }),
-      shape("polyline", { class: "curve", points: points.join(" ") }),
+      ...stretches(values).flatMap(drawStretch),
     ),
   );
+}
+
+/** @param {number} value */
+const rounded = (value) =>
+  value < 10 ? value.toFixed(1).replace(".0", "") : counted(Math.round(value));
+
+/** The points of a curve, split at its gaps. @param {(number | null)[]} values */
+function stretches(values) {
+  const top = Math.max(1e-9, ...values.map(Number)) * 1.15;
+  const step = 120 / Math.max(1, values.length - 1);
+  /** @type {string[][][]} */
+  const found = [[]];
+  values.forEach((value, place) => {
+    if (value === null) found.push([]);
+    else found.at(-1)?.push([(place * step).toFixed(1), (34 - (value / top) * 32).toFixed(1)]);
+  });
+  return found.filter((points) => points.length > 0);
+}
+
+/** @param {string[][]} points */
+function drawStretch(points) {
+  const last = points[points.length - 1];
+  // With its last point twice, a single measurement shows as a dot.
+  const line = [...points, last].join(" ");
+  return [
+    shape("polyline", { class: "area", points: `${points[0][0]},36 ${line} ${last[0]},36` }),
+    shape("polyline", { class: "curve", points: line }),
+  ];
 }

@@ -49,7 +49,7 @@ const scene = {
   newest: [],
   rates: { writes: 0 },
 };
-/** The last minute of each curve. @type {Record<string, number[]>} */
+/** The last minute of each curve. @type {Record<string, (number | null)[]>} */
 const past = { writes: [], wait: [], sync: [], memory: [] };
 /** How long a new event is shown on the ring, in milliseconds. */
 const MOMENT = 1500;
@@ -162,10 +162,11 @@ function measure() {
   measure.before = { id, revision: node.revision ?? 0, at: performance.now() };
   scene.rates.writes = Math.round(Math.max(0, rate));
   const now = {
-    writes: scene.rates.writes,
-    wait: (node.write?.[1] ?? 0) / 1000,
-    sync: (node.sync?.[0] ?? 0) / 1000,
-    memory: node.memory ?? 0,
+    writes: id && same === id ? scene.rates.writes : null,
+    wait: node.write ? node.write[1] / 1000 : null,
+    sync: node.sync ? node.sync[0] / 1000 : null,
+    // A node that cannot measure its memory reports 0.
+    memory: node.memory || null,
   };
   for (const [name, value] of Object.entries(now)) past[name] = [...past[name].slice(-59), value];
   const curves = element(
