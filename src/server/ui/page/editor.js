@@ -6,6 +6,8 @@ import { element } from "./draw.js";
 import { decoded, encoded } from "./key-address.js";
 import { button, errorLine, heading, tools } from "./key-parts.js";
 import { Conflict } from "./key-store.js";
+import { isSecret } from "./kubernetes.js";
+import { folded, valueBox } from "./value-box.js";
 import { asText, keyName, laidOut, lineEnds, marked } from "./values.js";
 
 /** @typedef {import("./client/wire.js").Entry} Entry */
@@ -69,7 +71,9 @@ export class Editor {
       "div",
       { input: () => this.#keep() },
       ...title,
-      this.#text,
+      this.key && this.seen && isSecret(this.key, this.seen.value)
+        ? folded(this.#text)
+        : this.#text,
       tools(
         button("Write", () => this.#write(), { class: "first" }),
         button("Cancel", () => this.#cancel()),
@@ -140,11 +144,12 @@ export class Editor {
     if (theirs === yours) return say("The key has this value already.");
     const cause = this.key ? "Somebody else wrote it meanwhile" : "This key exists already";
     say(`${cause}. Write again to overwrite the current value.`);
+    const box = valueBox(current, "text", marked(theirs, yours));
     this.#problem.append(
       element(
         "div",
         { class: "both" },
-        element("section", {}, element("h2", {}, "Current value"), marked(theirs, yours)),
+        element("section", {}, element("h2", {}, "Current value"), box),
         element("section", {}, element("h2", {}, "Yours"), marked(yours, theirs)),
       ),
     );

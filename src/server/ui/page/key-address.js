@@ -15,7 +15,7 @@ import { asBytes, sameBytes } from "./client/wire.js";
  */
 
 export const SLASH = 47;
-export const FORMS = ["text", "json", "hex"];
+export const FORMS = ["auto", "text", "json", "hex"];
 
 /** @param {number} byte */
 const percent = (byte) => `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
@@ -46,7 +46,7 @@ export function addressOf({ folder, find, isFlat, key, form, pane }) {
     !sameBytes(folder, folderOf(key ?? folder)) && `in=${encoded(folder)}`,
     find && `find=${encoded(asBytes(find))}`,
     isFlat && "list",
-    form !== "text" && form,
+    form !== "auto" && form,
     pane !== "value" && pane,
   ];
   const query = options.filter(Boolean).join("&");
@@ -73,7 +73,7 @@ export function placeOf(address) {
     find: new TextDecoder().decode(options.get("find")),
     isFlat: options.has("list"),
     key,
-    form: FORMS.find((form) => options.has(form)) ?? "text",
+    form: FORMS.find((form) => options.has(form)) ?? "auto",
     pane: isNew ? "new" : pane,
   };
 }

@@ -5,6 +5,7 @@ import { entryOrNull } from "./client/wire.js";
 import { counted, element } from "./draw.js";
 import { button, copyButton, heading, sentence, tools } from "./key-parts.js";
 import { mayWrite } from "./token.js";
+import { valueBox } from "./value-box.js";
 import { keyName, laidOut, marked, toCopy } from "./values.js";
 
 /** @typedef {import("./client/wire.js").Entry} Entry */
@@ -85,7 +86,8 @@ export class HistoryPane {
       line.append(button("Restore this value", () => this.#restore(entry), attributes));
     }
     const { form } = this.keys.place;
-    return [line, marked(laidOut(entry.value, form), laidOut(older.value, form))];
+    const drawn = marked(laidOut(entry.value, form), laidOut(older.value, form));
+    return [line, valueBox(entry, form, drawn)];
   }
 
   /** @param {Entry} entry */

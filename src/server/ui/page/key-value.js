@@ -5,6 +5,7 @@ import { editable } from "./editor.js";
 import { FORMS } from "./key-address.js";
 import { button, copyButton, errorLine, heading, tools } from "./key-parts.js";
 import { mayWrite } from "./token.js";
+import { valueBox } from "./value-box.js";
 import { command, keyName, laidOut, toCopy, valueText } from "./values.js";
 
 /** @typedef {import("./client/wire.js").Entry} Entry */
@@ -72,6 +73,7 @@ export class ValuePane {
     const written = `written at revision ${counted(entry.modRevision)}`;
     const size = entry.value.length === 1 ? "1 byte" : `${counted(entry.value.length)} bytes`;
     const lease = entry.lease ? `Deleted when lease ${entry.lease} expires.` : "";
+    const text = valueText(laidOut(entry.value, keys.place.form));
     const writes = [
       button("Edit", () => keys.edit(this.#entry ?? null), editable(entry)),
       button("Delete", () => this.#delete()),
@@ -89,7 +91,7 @@ export class ValuePane {
         copyButton("link", () => location.href),
         copyButton("value", () => toCopy((this.#entry ?? entry).value)),
       ),
-      element("pre", { tabindex: 0 }, ...valueText(laidOut(entry.value, keys.place.form))),
+      valueBox(entry, keys.place.form, element("pre", { tabindex: 0 }, ...text)),
       tools(
         heading("The same as a command", ""),
         copyButton("command", () => command(key)),

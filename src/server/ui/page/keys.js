@@ -200,7 +200,7 @@ export class Keys {
 
   /** @param {Uint8Array} [wanted] a key that a new list must include */
   #drawList(wanted) {
-    const listed = addressOf({ ...this.place, key: undefined, form: "text", pane: "value" });
+    const listed = addressOf({ ...this.place, key: undefined, form: "auto", pane: "value" });
     this.#kind.textContent = this.place.isFlat ? "As a tree" : "As a list";
     if (listed === this.#listed) this.#list.mark();
     else this.#list.open(wanted);

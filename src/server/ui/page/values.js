@@ -23,6 +23,8 @@ const HIDDEN_IN_KEYS = /((?! )[\p{Cc}\p{Cf}\p{Z}\p{DI}]|^ +|(?<! ) +$)/u;
 const HIDDEN_IN_VALUES = /((?![\n\t\p{Join_C}]|\r\n)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}])/u;
 /** The most marks in one text that get an element of their own. */
 const MARKS = 2000;
+/** The most levels of JSON that are indented, which bounds the size of the text. */
+const DEEPEST = 32;
 /** @type {Record<string, string>} */
 const SIGNS = { " ": "␣", "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
@@ -79,6 +81,12 @@ function hex(bytes) {
   return rows.join("\n");
 }
 
+/** Kubernetes' envelope can be valid UTF-8. @param {Uint8Array} value @param {string} form */
+export function isHex(value, form) {
+  const text = asText(value);
+  return form === "hex" || text === undefined || (form === "auto" && text.startsWith("k8s\0"));
+}
+
 /**
  * Formats a value as text, indented JSON or a hex dump.
  * @param {Uint8Array} value
@@ -86,12 +94,12 @@ function hex(bytes) {
  */
 export function laidOut(value, form) {
   const text = asText(value);
-  if (form === "hex" || text === undefined) return hex(value);
-  if (form !== "json") return text;
+  if (text === undefined || isHex(value, form)) return hex(value);
+  if (form === "text") return text;
   try {
     JSON.parse(text);
   } catch {
-    return `This value is not valid JSON.\n\n${text}`;
+    return form === "json" ? `This value is not valid JSON.\n\n${text}` : text;
   }
   return indented(text);
 }
@@ -101,7 +109,7 @@ function indented(json) {
   let depth = 0;
   const line = (/** @type {number} */ by) => {
     depth += by;
-    return `\n${"  ".repeat(depth)}`;
+    return `\n${"  ".repeat(Math.min(depth, DEEPEST))}`;
   };
   const parts = json.match(/"(?:[^"\\]|\\.)*"|\[\s*\]|\{\s*\}|[[\]{}:,]|[^\s[\]{}:,"]+/g) ?? [];
   return parts
