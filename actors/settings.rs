@@ -166,6 +166,8 @@ pub struct Queues {
     pub watches: Bounds,
     /// Bytes of recent events kept for watches; 0 disables watches.
     pub history_bytes: usize,
+    /// Whether changes get times even if that keeps the nodes from going back to version 0.3.0.
+    pub history_times: bool,
 }
 
 impl Default for Queues {
@@ -185,6 +187,7 @@ impl Default for Queues {
             range_page: Page { entries: 1_000, bytes: 1 << 20 },
             watches: Bounds::default(),
             history_bytes: 4 << 20,
+            history_times: false,
         }
     }
 }

@@ -56,7 +56,9 @@ impl<'a> Batch<'a> {
     pub(crate) fn write(&mut self, op: WriteOp, id: WriteId, reply: Reply) -> bool {
         let client = self.client;
         let admitted = client.admit(|admission| admission.write(&op));
-        let reply = reply.audited(audit::describe(&op).map(|what| client.act(&what)));
+        let removal = || audit::describe_removal(&op).map(|what| client.act(&what).if_large());
+        let act = audit::describe(&op).map(|what| client.act(&what));
+        let reply = reply.audited(act.or_else(removal));
         if let Err(failure) = admitted {
             reply.fail(failure);
             return false;

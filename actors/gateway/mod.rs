@@ -48,6 +48,7 @@ mod batch;
 mod calls;
 mod client;
 mod selections;
+mod surveys;
 mod turns;
 mod watches;
 

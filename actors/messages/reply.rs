@@ -176,7 +176,7 @@ impl Answers {
             Some(Waiter::Once(to)) => self.single.push((to, outcome)),
             Some(Waiter::Audited(audited)) => {
                 let (act, reply) = *audited;
-                act.ended(outcome.index, outcome.result.as_ref().map(drop));
+                act.answered(outcome.index, &outcome.result);
                 self.add(reply, outcome);
             }
             Some(Waiter::Nobody) | None => {}

@@ -21,6 +21,7 @@ use crate::messages::{
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::pace::Pace;
+use crate::settings::Queues;
 use crate::snapshot::SnapshotActor;
 use crate::state_machine::StateMachineActor;
 use crate::state_machine::reads::answer_from_mark;
@@ -34,6 +35,7 @@ mod seclusion;
 mod storage;
 mod tickets;
 mod upkeep;
+mod wall_clock;
 mod witness;
 
 pub(crate) use peers::{PeerFactory, Peers};
@@ -72,13 +74,15 @@ impl RaftActor {
     /// Creates the actor for a recovered node.
     pub(crate) fn new(node: raft::Node, below: Below, metrics: Metrics, pace: Arc<Pace>) -> Self {
         let dialler = &below.peers.factory.dialler;
+        let Queues { history_bytes, history_times, .. } = dialler.settings.queues;
+        let wall_clock = wall_clock::WallClock::new(node.status().last_index, history_times);
         Self {
             node,
             witness: Witness::new(Arc::clone(&dialler.view)),
             view: Arc::clone(&dialler.view),
             metrics,
             tickets: Tickets::default(),
-            upkeep: Upkeep::new(pace, dialler.settings.queues.history_bytes as u64),
+            upkeep: Upkeep::new(pace, history_bytes as u64, wall_clock),
             seclusion: seclusion::Seclusion::default(),
             batch: dialler.settings.queues.batch,
             absorbed: 0,

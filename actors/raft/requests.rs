@@ -20,6 +20,7 @@ impl Handler<Propose> for RaftActor {
             return proposals.into_iter().for_each(|proposal| proposal.reply.fail(leaving()));
         }
         self.initialize_store(ctx);
+        self.propose_time(ctx);
         self.advance_before_commands(ctx);
         let ticketed = admitted(self, proposals).into_iter().map(|proposal| {
             let Proposal { command, reply, place } = proposal;

@@ -3,16 +3,17 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use actix::prelude::*;
 use bytes::Bytes;
-use quorate_core::kv::{Command, Pacemaker, Timed, first_revision};
+use quorate_core::kv::{Command, DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, first_revision};
 use quorate_core::levels::{V0_3, V0_4};
 use quorate_core::raft::{Input, Node, Surroundings};
 use quorate_core::types::{Moment, StoreId, Ticket};
 
 use super::storage::Storage;
+use super::wall_clock::{WallClock, unix_us};
 use super::{RaftActor, Waiting};
 use crate::messages::Question;
 use crate::messages::reply::Reply;
@@ -38,6 +39,7 @@ pub(super) struct Upkeep {
     /// The history size that this node proposes when it leads.
     history_bytes: u64,
     pub(super) storage: Storage,
+    pub(super) wall_clock: WallClock,
     /// Whether a tick was handled since the last drain.
     ticked: bool,
     last_tick: Moment,
@@ -46,7 +48,7 @@ pub(super) struct Upkeep {
 }
 
 impl Upkeep {
-    pub(super) fn new(pace: Arc<Pace>, history_bytes: u64) -> Self {
+    pub(super) fn new(pace: Arc<Pace>, history_bytes: u64, wall_clock: WallClock) -> Self {
         Self {
             pacemaker: Pacemaker::default(),
             timed: Timed::default(),
@@ -54,6 +56,7 @@ impl Upkeep {
             pace,
             history_bytes,
             storage: Storage::default(),
+            wall_clock,
             ticked: false,
             last_tick: Moment(0),
             rests: false,
@@ -182,6 +185,11 @@ impl RaftActor {
 
     /// Proposes an advance with the first `count` renewals.
     fn propose_advance(&mut self, advance_ms: u64, count: usize, ctx: &mut Context<Self>) {
+        // The advance may end leases, which removes keys. It can follow others that are in flight.
+        let soon = Duration::from_millis(advance_ms) + DEFAULT_CLOCK_INTERVAL;
+        if self.upkeep.timed.next_end.is_some_and(|end| end <= soon) {
+            self.propose_time(ctx);
+        }
         let (mut renewed, questions): (Vec<u64>, Vec<Question>) =
             self.upkeep.renewals.drain(..count).unzip();
         renewed.sort_unstable();
@@ -218,8 +226,7 @@ fn naming(view: &View) -> Command {
 }
 
 fn revision_after(backup: u64) -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now_us = u64::try_from(since.as_micros()).unwrap_or(u64::MAX);
+    let now_us = unix_us();
     let revision = first_revision(backup, now_us);
     log::info!("raft: raising the restored store's revision from {backup} to {revision}");
     if revision != now_us {

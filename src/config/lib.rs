@@ -92,6 +92,7 @@ section!(
     Storage, "storage" {
         log: text, segment_bytes: integer, preallocate_bytes: integer, sled_cache_bytes: integer,
         min_free_bytes: integer, quota_bytes: integer, history_bytes: integer, history_ms: integer,
+        start_times: bool,
     }
 );
 section!(

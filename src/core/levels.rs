@@ -45,8 +45,8 @@ pub const V0_2: u64 = 1;
 pub const V0_3: u64 = 2;
 
 /// The level of version 0.4.0: transactions that check in the log that an old revision can be read,
-/// those without a limit on the keys that they remove or attach to a lease, a history by age, and copies
-/// of another store.
+/// those without a limit on the keys that they remove or attach to a lease, a history by age, times
+/// in the history, and copies of another store.
 pub const V0_4: u64 = 3;
 
 /// The level of this version.

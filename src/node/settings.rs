@@ -151,6 +151,7 @@ fn queues(config: &Config) -> Queues {
             ..Bounds::default()
         },
         history_bytes: size(config.storage.history_bytes),
+        history_times: config.storage.start_times,
         ..Queues::default()
     }
 }

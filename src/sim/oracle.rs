@@ -144,7 +144,7 @@ impl Oracle {
                 self.sessions.remove(&session);
                 Ok(Success::Empty)
             }
-            Command::NameStore { .. } => Ok(Success::Empty),
+            Command::NameStore { .. } | Command::Time { .. } => Ok(Success::Empty),
             Command::KeepHistory { bytes } => {
                 self.keep_history(bytes);
                 Ok(Success::Empty)

@@ -177,6 +177,11 @@ pub const KEYS: &[Key] = &[
         int(900_000, 0, 86_400_000, "milliseconds"),
         "Unless storage.history_bytes is set, changes are kept for this long, as far as memory and disk allow. The keys of a large delete are kept for this long in any case. Kubernetes needs ten minutes.",
     ),
+    key(
+        "storage.start_times",
+        Kind::Bool(false),
+        "Whether a small store of an older version starts to record the times and authors of changes as soon as all members are upgraded. Its nodes cannot go back to that version then. Other stores always record them.",
+    ),
     key("limits.key_bytes", int(4_096, 1, 64 * KIB, "bytes"), "The longest key."),
     key(
         "limits.value_bytes",

@@ -114,8 +114,9 @@ pub(super) fn copy(copy: Option<CopyState>) -> u64 {
 pub(super) fn history(head: &HistoryHead, bytes: u64) -> u64 {
     let HistoryHead { bound, first, chunks, complete_after, begun_after, .. } = *head;
     let plain = row([kind::HISTORY, bound, first, chunks, complete_after, begun_after, bytes]);
-    let rule = head.retained.as_ref().map(|retained| xxh3_64(&encode(&retained.rule)));
-    plain.wrapping_add(rule.unwrap_or(0))
+    let rule = head.retained.iter().flatten().map(|retained| xxh3_64(&encode(&retained.rule)));
+    let timeline = head.timeline.iter().map(|timeline| xxh3_64(&encode(timeline)));
+    rule.chain(timeline).fold(plain, u64::wrapping_add)
 }
 
 /// The hash of a cached reply.

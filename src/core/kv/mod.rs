@@ -24,7 +24,7 @@
 //! | `sessions/` | the cluster clock and session expiry; at-most-once execution |
 //! | `data/` | keys and leases; executes writes, ranges and transactions |
 //! | `changes.rs` | tracks which records changed since the last checkpoint |
-//! | `history/` | recent changes to keys, for watches and old revisions |
+//! | `history/` | recent changes to keys, for watches and old revisions; their times |
 //! | `item.rs`, `digest.rs` | one key's value and revisions; the state hash |
 //! | `value/` | a value, which is in memory or in a file |
 //! | `record.rs` | the stored form of each part of the state |
@@ -98,11 +98,14 @@ pub use command::write::{
 pub use command::{Command, CommandError, Retention, drawn};
 pub use data::ranges::Page;
 pub use history::retention::Reach;
+pub use history::times::{RevisionAt, Stamp, due_time};
 pub use history::{History, KeyChange};
 pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
 pub use read::counts::{Counts, KnownCount};
+pub use read::locks::{Contender, Line, LineKind};
 pub use read::overview::Holder;
 pub use read::selection::{Order, Selected, Selection};
+pub use read::usage::{Folder, Folders};
 pub use read::{ReadOp, Summary};
 pub use record::{Record, RecordError};
 pub(crate) use record::{decode_reply, encode_reply};

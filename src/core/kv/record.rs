@@ -22,6 +22,7 @@ use super::access::Access;
 use super::command::write::is_zero;
 use super::copy::CopyState;
 use super::history::stored::RetainedHead;
+use super::history::times::Timeline;
 use crate::types::{Membership, NodeId, Position, StoreId};
 use crate::wire::client::{ErrorCode, Failure, KeyValue, Leader, Lease, OpResult, Success};
 use crate::wire::pack;
@@ -48,6 +49,18 @@ pub struct Record {
     pub name: Bytes,
     /// The record's encoded contents.
     pub value: Bytes,
+}
+
+impl Record {
+    /// The key and its value, if this is the record of a key in a snapshot or backup.
+    #[must_use]
+    pub fn entry(&self) -> Option<KeyValue> {
+        let Name::Key(key) = Name::parse(&self.name)? else { return None };
+        let KeyRecord { value, create_revision, mod_revision, version, lease } =
+            decode(&self.value).ok()?;
+        let key = Bytes::copy_from_slice(key);
+        Some(KeyValue { key, value, create_revision, mod_revision, version, lease })
+    }
 }
 
 /// An error from decoding records or building a state from them.
@@ -181,9 +194,12 @@ pub(super) struct HistoryHead {
     pub(super) complete_after: u64,
     #[serde(rename = "begun_behind")]
     pub(super) begun_after: u64,
-    /// Version 0.3.0 cannot read a state that has this.
+    /// Version 0.3.0 cannot read a state that has this. `Some(None)` fills its place before the
+    /// next field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) retained: Option<RetainedHead>,
+    pub(super) retained: Option<Option<RetainedHead>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) timeline: Option<Timeline>,
 }
 
 /// The stored form of a lease.

@@ -58,7 +58,7 @@ pub fn of_command(command: &Command) -> u64 {
         Command::Clock { advance_ms: _, renewed } => of_optional(!renewed.is_empty(), V0_2),
         Command::NameStore { number: _, revision } => of_optional(*revision != 0, V0_4).max(V0_2),
         Command::KeepHistory { bytes: _ } | Command::Resolve { session: _, id: _ } => V0_2,
-        Command::Retain(_) => V0_4,
+        Command::Retain(_) | Command::Time { unix_ms: _ } => V0_4,
         Command::By { token: _, command } => of_command(command).max(V0_2),
         Command::Write { session: _, id: _, acked: _, value_bytes: _, op } => of_write(op),
     }

@@ -31,6 +31,7 @@ mod probes;
 mod revisions;
 mod sessions;
 mod shortcut;
+mod surveys;
 pub(crate) mod ui;
 mod writes;
 
@@ -80,6 +81,7 @@ pub(crate) fn others(keys: bool, page: bool, session: Route) -> Scope {
     let scope = scope.service(at("/v1/session/{id}", "DELETE, OPTIONS").delete(sessions::close));
     let pages = if page { ui::routes() } else { vec![] };
     let scope = pages.into_iter().fold(scope, Scope::service);
+    let scope = surveys::routes().into_iter().fold(scope, Scope::service);
     let scope = scope.default_service(web::to(answers::no_path));
     if !keys {
         return scope.service(web::resource(["/v1/kv", "/v1/kv/{key:.*}"]).to(answers::no_keys));

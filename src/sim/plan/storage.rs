@@ -38,6 +38,9 @@ pub struct Storage {
     pub queue_bytes: usize,
     /// The percentage of calls that write a large value.
     pub large_percent: u64,
+    /// Whether leaders put their wall clocks in the log.
+    #[serde(default)]
+    pub has_times: bool,
 }
 
 impl Plan {
@@ -57,6 +60,7 @@ impl Plan {
             retire_percent: chance.pick(&[0, 10, 50]),
             queue_bytes: chance.pick(&[0, 30_000, 64 << 20]),
             large_percent: chance.pick(&[5, 20, 40]),
+            has_times: !self.seed.is_multiple_of(3),
         });
         self.upkeep.history_bytes = chance.pick(&[2_000, 2_000, 8_000, 20_000, 200_000]);
         self.workload.watchers = self.workload.watchers.max(1);

@@ -301,6 +301,7 @@ impl Machine {
             spill: Spill::new(self.files.clone(), spill_bytes),
             capacities: None,
             catches_up: false,
+            time_ms: None,
             pacemaker: Pacemaker::new(Duration::from_millis(knobs.clock_interval_ms)),
             dirty: false,
             handed: VecDeque::new(),
@@ -363,7 +364,11 @@ impl Machine {
 
 /// A hash of a state and its history. It is equal on all nodes at the same applied index.
 pub(super) fn fingerprint(state: &StateMachine) -> u64 {
-    state.hash() ^ state.history().fingerprint()
+    let history = state.history();
+    // The newest and the oldest stamp stand for all of them: each is the oldest at some time.
+    let stamps = [state.revision(), history.oldest()].map(|revision| history.stamp(revision));
+    let stamps = stamps.into_iter().flatten().map(|it| it.unix_ms << 8 | it.by.len() as u64);
+    stamps.fold(state.hash() ^ history.fingerprint(), u64::wrapping_add)
 }
 
 fn bounds(plan: &Plan) -> Bounds {

@@ -27,6 +27,8 @@ pub(super) struct Process {
     /// Whether watches are catching up from the history, one part at a time.
     pub(super) catches_up: bool,
     pub(super) pacemaker: Pacemaker,
+    /// The wall clock that it has last proposed.
+    pub(super) time_ms: Option<u64>,
     /// The status that the core last reported.
     pub(super) status: Status,
     /// When the process started, by the node's clock.

@@ -2,7 +2,7 @@
 //! cluster's clock, which carry lease renewals. This simulates that part of `RaftActor`.
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::kv::{Command, WriteOp, drawn};
+use quorate_core::kv::{Command, WriteOp, drawn, due_time};
 use quorate_core::raft::Input;
 use quorate_core::types::{NodeId, StoreId, Ticket};
 use quorate_core::wire::client::Failure;
@@ -45,6 +45,20 @@ impl World {
             && process.node.refused().iter().any(|(refused, _)| tickets.contains(refused))
         {
             process.pacemaker.founding_refused();
+        }
+    }
+
+    /// Has the leader put its wall clock in the log. The nodes' clocks are 0.7 s apart.
+    pub(super) fn propose_time(&mut self, id: NodeId) {
+        let machine = self.machine(id);
+        let Some(process) = machine.process.as_ref().filter(|_| machine.leads()) else { return };
+        let due = due_time(self.now / 1_000 + id.0 * 700, process.time_ms);
+        let is_wanted = self.plan.storage.is_some_and(|storage| storage.has_times);
+        let Some(unix_ms) = due.filter(|_| is_wanted && !self.calm) else { return };
+        let command = Command::Time { unix_ms };
+        if self.may_found_with(id, &command) {
+            self.machine_mut(id).process.iter_mut().for_each(|it| it.time_ms = due);
+            self.propose_itself(id, vec![(command.encode(), Waiting::Nobody)]);
         }
     }
 

@@ -161,6 +161,7 @@ impl World {
             return;
         }
         self.found_store(node);
+        self.propose_time(node);
         self.advance_before_commands(node);
         let now = self.now;
         if self.postponed(node, &bytes).is_some() || self.exceeds_quota(node, &bytes) {

@@ -86,6 +86,12 @@ pub enum Command {
     /// Sets how much more history every node keeps, and lets large values move to files.
     #[serde(rename = "r")]
     Retain(Retention),
+    /// Gives the following changes a time. It affects no outcome.
+    #[serde(rename = "d")]
+    Time {
+        /// The leader's wall clock, in milliseconds since 1970.
+        unix_ms: u64,
+    },
     /// Reports the outcome of a write. If the write has not been executed, it never will be.
     #[serde(rename = "q")]
     Resolve {
@@ -295,6 +301,7 @@ impl Command {
             | Command::NameStore { .. }
             | Command::KeepHistory { .. }
             | Command::Retain(_)
+            | Command::Time { .. }
             | Command::Resolve { .. }
             | Command::Clock { .. } => None,
         }
@@ -318,6 +325,7 @@ impl Command {
             | Command::NameStore { .. }
             | Command::KeepHistory { .. }
             | Command::Retain(_)
+            | Command::Time { .. }
             | Command::Clock { .. } => None,
         }
     }
@@ -333,6 +341,7 @@ impl Command {
             | Command::NameStore { .. }
             | Command::KeepHistory { .. }
             | Command::Retain(_)
+            | Command::Time { .. }
             | Command::Resolve { .. }
             | Command::Clock { .. } => 0,
         }

@@ -30,6 +30,7 @@ impl Data {
             | Command::CloseSession { .. }
             | Command::NameStore { .. }
             | Command::KeepHistory { .. }
+            | Command::Time { .. }
             | Command::Resolve { .. } => false,
         }
     }

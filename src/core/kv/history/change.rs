@@ -23,6 +23,8 @@ pub struct KeyChange {
     pub(super) kind: EventKind,
     /// When it happened, by the cluster clock.
     pub(super) second: u32,
+    /// The place of its time and author in its chunk.
+    pub(super) stamp: Option<u8>,
     /// The lease whose end removed the key; 0 for none.
     pub(super) ended: u64,
     pub(super) key: SmallBytes,
@@ -48,6 +50,17 @@ impl KeyChange {
     #[must_use]
     pub fn kind(&self) -> EventKind {
         self.kind
+    }
+
+    /// The lease whose end removed the key; 0 for none.
+    #[must_use]
+    pub fn ended_lease(&self) -> u64 {
+        self.ended
+    }
+
+    /// What the change counts towards the history's size.
+    pub(in crate::kv) fn bytes(&self) -> u64 {
+        self.weight().bytes
     }
 
     /// The item that the change replaced.

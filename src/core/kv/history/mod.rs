@@ -48,11 +48,13 @@ mod index;
 mod opening;
 pub(super) mod retention;
 pub(super) mod stored;
+pub(super) mod times;
 
 pub use change::KeyChange;
 use forgotten::Forgotten;
 use index::{ChangeIndex, Place};
 use retention::{Removal, Rule, Weight};
+use times::{Stamp, Timeline};
 
 /// The most changes in a chunk. Replicas must agree on this constant and the next two, so they
 /// must never change.
@@ -69,6 +71,7 @@ const DROPPED_AT_ONCE: usize = 64;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Chunk {
     changes: Vec<KeyChange>,
+    stamps: Vec<Stamp>,
     weight: Weight,
     last_revision: u64,
 }
@@ -97,6 +100,10 @@ pub struct History {
     removing: Removal,
     /// The cluster clock after the last entry.
     second: u32,
+    /// The wall clock, from the first [`Command::Time`](super::Command::Time) on.
+    timeline: Option<Arc<Timeline>>,
+    /// The token or user of the current entry.
+    author: Arc<str>,
     forgotten: Forgotten,
     pub(super) replaced: Replaced,
     /// Whether the history is the same on every node.
@@ -261,7 +268,8 @@ impl History {
         }
         let now = self.is_open.then(|| Box::new(now.clone()));
         let key = SmallBytes::copied(key);
-        self.add(KeyChange { revision, kind, second: self.second, ended, key, before, now });
+        let second = self.second;
+        self.add(KeyChange { revision, kind, second, stamp: None, ended, key, before, now });
     }
 
     /// Records the removal of `key`. `ended` is the lease whose end caused it, or 0.
@@ -282,8 +290,9 @@ impl History {
         let kind = EventKind::Delete;
         let key = SmallBytes::copied(key);
         let before = before.cloned();
+        let second = self.second;
         let change =
-            KeyChange { revision, kind, second: self.second, ended, key, before, now: None };
+            KeyChange { revision, kind, second, stamp: None, ended, key, before, now: None };
         self.removing.add(&change);
         self.add(change);
     }
@@ -306,7 +315,7 @@ impl History {
         self.here_after = revision;
     }
 
-    fn add(&mut self, change: KeyChange) {
+    fn add(&mut self, mut change: KeyChange) {
         let weight = change.weight();
         let is_full = |chunk: &Chunk| {
             chunk.changes.len() == CHUNK || chunk.weight.bytes + weight.bytes > self.bound / SHARE
@@ -320,9 +329,12 @@ impl History {
         }
         self.weight += weight;
         let position = self.dropped + self.chunks.len() - 1;
+        let time = self.time_ms();
         if let Some(chunk) = self.chunks.back_mut() {
             // This copies the chunk only if a clone of the state shares it.
-            Arc::make_mut(chunk).push(change, position, &mut self.index);
+            let chunk = Arc::make_mut(chunk);
+            change.stamp = time.and_then(|time| chunk.place_of(time, &self.author));
+            chunk.push(change, position, &mut self.index);
         }
         self.shorten();
     }

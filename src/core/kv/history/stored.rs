@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::forgotten::Forgotten;
 use super::retention::{Rule, second_of};
+use super::times::Stamp;
 use super::{Chunk, History, KeyChange};
-use crate::kv::command::write::is_zero;
 use crate::kv::digest;
 use crate::kv::item::Item;
 use crate::kv::keyed::small_bytes::SmallBytes;
@@ -18,15 +18,19 @@ use crate::kv::value::stored::{Decoded, Form, Loader};
 use crate::wire::client::EventKind;
 
 /// The stored form of a change: its revision, whether it is a delete, the lease that ended, the
-/// key, the replaced item, and with a retention its second.
+/// key, the replaced item, with a retention its second, the place of its stamp, and that stamp if no
+/// earlier change of the chunk has it. Each of the last three is stored if a later one is.
 #[derive(Serialize, Deserialize)]
-struct ChangeRecord<K, V>(
+struct ChangeRecord<K, V, Name>(
     u64,
     bool,
     u64,
     K,
     Option<KeyRecord<V>>,
-    #[serde(default, skip_serializing_if = "is_zero")] u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")] Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")] Option<u8>,
+    #[serde(default = "Option::default", skip_serializing_if = "Option::is_none")]
+    Option<(u64, Name)>,
 );
 
 /// The part of a history's head that exists only with a retention.
@@ -48,12 +52,16 @@ pub(in crate::kv) struct StoredChunk {
 impl StoredChunk {
     /// The record borrows keys and values, because sharing either would allocate.
     pub(in crate::kv) fn encode(&self, form: Form) -> Bytes {
+        let mut stamps = self.chunk.stamps.iter().enumerate().peekable();
         let changes = self.chunk.changes.iter().map(|change| {
-            let KeyChange { revision, kind, second, ended, key, before, .. } = change;
+            let KeyChange { revision, kind, second, stamp, ended, key, before, .. } = change;
             let before = before.as_ref().map(|item| item.to_stored(form));
             let second = if *second > self.since { (*second).into() } else { 0 };
+            let second = (second != 0 || stamp.is_some()).then_some(second);
+            let new = stamps.next_if(|(place, _)| Some(*place) == stamp.map(usize::from));
+            let new = new.map(|(_, stamp)| (stamp.unix_ms, &*stamp.by));
             let is_gone = *kind == EventKind::Delete;
-            ChangeRecord(*revision, is_gone, *ended, RawBytes(key), before, second)
+            ChangeRecord(*revision, is_gone, *ended, RawBytes(key), before, second, *stamp, new)
         });
         let weight = self.chunk.weight;
         let bytes = if form == Form::Placed { weight.memory } else { weight.bytes };
@@ -85,6 +93,11 @@ impl History {
             return HistoryHead::default();
         }
         let (first, end) = self.chunk_numbers();
+        let retained = self.rule.map(|rule| RetainedHead {
+            rule,
+            compacted: self.compacted,
+            forgotten: self.forgotten.clone(),
+        });
         HistoryHead {
             is_shared: true,
             bound: self.bound,
@@ -92,11 +105,8 @@ impl History {
             chunks: end - first,
             complete_after: self.complete_after,
             begun_after: self.begun_after,
-            retained: self.rule.map(|rule| RetainedHead {
-                rule,
-                compacted: self.compacted,
-                forgotten: self.forgotten.clone(),
-            }),
+            retained: (retained.is_some() || self.timeline.is_some()).then_some(retained),
+            timeline: self.timeline.as_deref().cloned(),
         }
     }
 
@@ -131,7 +141,7 @@ impl History {
     /// Starts loading a stored history. Its chunks must then be inserted in order.
     pub(in crate::kv) fn of_head(head: &HistoryHead, clock_ms: u64) -> Self {
         let HistoryHead { is_shared, bound, first, complete_after, begun_after, .. } = *head;
-        let retained = head.retained.as_ref();
+        let retained = head.retained.iter().flatten().next();
         let unknown = || Forgotten::after(complete_after);
         Self {
             bound,
@@ -141,6 +151,7 @@ impl History {
             here_after: complete_after,
             begun_after,
             second: second_of(clock_ms),
+            timeline: head.timeline.clone().map(Arc::new),
             rule: retained.map(|retained| retained.rule),
             compacted: retained.and_then(|retained| retained.compacted),
             forgotten: retained.map_or_else(unknown, |retained| retained.forgotten.clone()),
@@ -159,14 +170,16 @@ impl History {
             return Err(RecordError(format!("chunk {number} of the history is out of order")));
         }
         let since = self.rule.map_or(self.second, |rule| rule.since);
-        let changes = record::decode::<Vec<ChangeRecord<&[u8], Decoded<'_>>>>(record)?;
+        let changes = record::decode::<Vec<ChangeRecord<&[u8], Decoded<'_>, &str>>>(record)?;
         let mut chunk = Chunk { changes: Vec::with_capacity(changes.len()), ..Chunk::default() };
-        for ChangeRecord(revision, is_gone, ended, key, before, second) in changes {
+        for ChangeRecord(revision, is_gone, ended, key, before, second, stamp, new) in changes {
+            chunk.stamps.extend(new.map(|(unix_ms, by)| Stamp { unix_ms, by: by.into() }));
             let before = before.map(|before| Item::of_stored(key, &before, loader, true));
             let change = KeyChange {
                 revision,
                 kind: if is_gone { EventKind::Delete } else { EventKind::Put },
-                second: u32::try_from(second).unwrap_or(u32::MAX).max(since),
+                second: u32::try_from(second.unwrap_or(0)).unwrap_or(u32::MAX).max(since),
+                stamp,
                 ended,
                 key: SmallBytes::copied(key),
                 before: before.transpose()?,

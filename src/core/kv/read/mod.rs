@@ -14,10 +14,12 @@ use crate::types::Index;
 use crate::wire::client::{Consistency, ErrorCode, Failure, Get, OpResult, Range, Success};
 
 pub(super) mod counts;
+pub(super) mod locks;
 pub(super) mod overview;
 mod past;
 mod quiet;
 pub(super) mod selection;
+pub(super) mod usage;
 
 use counts::KnownCount;
 use past::Past;

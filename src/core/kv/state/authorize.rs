@@ -73,6 +73,7 @@ impl StateMachine {
             | Command::Clock { .. }
             | Command::KeepHistory { .. }
             | Command::Retain(_)
+            | Command::Time { .. }
             | Command::By { .. } => false,
         };
         if is_clients && self.access.mode() == Mode::Require {

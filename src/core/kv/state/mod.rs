@@ -245,6 +245,8 @@ impl StateMachine {
 
     /// Executes an authorized command on behalf of `token`; 0 means no token.
     pub(super) fn run(&mut self, index: Index, token: u64, command: Command) -> OpResult {
+        let author = (token != 0).then(|| self.access.name(token)).flatten();
+        self.changes.history.set_author(author.map_or("", String::as_str));
         match command {
             Command::By { .. } => {
                 Err(Failure::new(ErrorCode::BadRequest, "the command has two tokens"))
@@ -277,6 +279,10 @@ impl StateMachine {
             }
             Command::Retain(retention) => {
                 self.changes.history.retain(retention);
+                Ok(Success::Empty)
+            }
+            Command::Time { unix_ms } => {
+                self.changes.history.set_time(unix_ms, self.data.revision());
                 Ok(Success::Empty)
             }
             Command::Resolve { session, id } => {

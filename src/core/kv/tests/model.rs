@@ -66,7 +66,7 @@ impl Model {
             Command::KeepAlive { session } => self.touch(session)?,
             Command::CloseSession { session } => drop(self.sessions.remove(&session)),
             Command::NameStore { .. } => {}
-            Command::Retain(_) => {}
+            Command::Retain(_) | Command::Time { .. } => {}
             Command::KeepHistory { bytes } => self.keeps_history = bytes > 0,
             Command::Clock { advance_ms, renewed } => {
                 for lease in renewed {

@@ -36,6 +36,15 @@ impl Rights {
         }
     }
 
+    /// Whether these rights allow reading a key.
+    #[must_use]
+    pub fn may_read(&self, key: &[u8]) -> bool {
+        match self {
+            Self::Grant(grant) => grant.has_key(key),
+            Self::Roles(roles) => roles.iter().any(|role| role.readable.has(key)),
+        }
+    }
+
     /// Checks all needs of an operation. `name` is the caller's name, for the error message.
     ///
     /// # Errors

@@ -1,0 +1,29 @@
+//! Answers the questions that visit many keys or changes, such as what takes the space. They read a
+//! copy of the state on another thread, so that they hold up no other read or write.
+
+use quorate_core::kv::StateMachine;
+use quorate_core::wire::client::Failure;
+use quorate_core::wire::client::rights::Rights;
+
+use super::Client;
+use crate::runtime::tasks;
+use crate::view::refusals::{leaving, require_directory};
+
+impl Client {
+    /// Runs `survey` on a state with every acknowledged write. It must leave out all that the rights
+    /// do not cover.
+    pub async fn survey<T: Send + 'static>(
+        &self,
+        survey: impl FnOnce(&StateMachine, &Rights) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        require_directory(&self.gateway.view)?;
+        self.catch_up().await?;
+        self.take_large_read().await?;
+        let thread = self.take(&self.gateway.budgets.readers, 1).await?;
+        let rights = self.caller()?.rights()?.clone();
+        let state = self.gateway.view.state.read().point_in_time();
+        state.require_keys()?;
+        let reading = tasks::spawn_blocking(move || (survey(&state, &rights), drop(thread)).0);
+        reading.await.map_err(|_| leaving())?
+    }
+}

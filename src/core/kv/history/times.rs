@@ -1,0 +1,156 @@
+//! When changes were made, and by whom. This is for people only: no outcome depends on it.
+//!
+//! The leader puts its wall clock in the log before the first command of each tenth of a second
+//! ([`Command::Time`](crate::kv::Command::Time)). Each change gets the latest time and the name of
+//! its token. Leaders' clocks may differ, so times can go back.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Chunk, History, KeyChange};
+use crate::kv::item::FIRST_REVISION;
+
+/// The precision of times.
+const TICK_MS: u64 = 100;
+
+/// The most marks in a [`Timeline`]. Replicas must agree on it, so it must never change.
+const MARKS: usize = 96;
+
+/// The time for the log at `unix_ms`, if it differs from the one that was proposed `last`.
+#[must_use]
+pub fn due_time(unix_ms: u64, last: Option<u64>) -> Option<u64> {
+    Some(unix_ms - unix_ms % TICK_MS).filter(|time| Some(*time) != last)
+}
+
+/// The time and author of a change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    /// Milliseconds since 1970, by the leader's clock.
+    pub unix_ms: u64,
+    /// The name of the token or user. It is empty without one, and for an expired lease.
+    pub by: Arc<str>,
+}
+
+/// The revisions that the store had at a time. They differ if leaders' clocks did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RevisionAt {
+    /// No change up to this revision has that time or a later one.
+    pub revision: u64,
+    /// No change after this revision has an earlier time.
+    pub latest: u64,
+}
+
+/// Rough times of revisions, which outlast their changes. Marks thin out as they get older.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::kv) struct Timeline {
+    /// The first time in the log.
+    since_ms: u64,
+    /// Revisions, each with the last time at which it was the newest. The last mark is the present.
+    marks: Vec<(u64, u64)>,
+}
+
+impl Timeline {
+    fn now_ms(&self) -> u64 {
+        self.marks.last().map_or(self.since_ms, |(_, time)| *time)
+    }
+
+    fn mark(&mut self, revision: u64, unix_ms: u64) {
+        self.marks.pop_if(|(last, _)| *last == revision);
+        self.marks.push((revision, unix_ms));
+        if self.marks.len() <= MARKS {
+            return;
+        }
+        let gap_by_age = |marks: &[(u64, u64)]| match marks {
+            [(_, before), (_, time), (_, after)] => {
+                before.abs_diff(*after).saturating_mul(1 << 20) / time.abs_diff(unix_ms).max(1)
+            }
+            _ => u64::MAX,
+        };
+        let gaps = self.marks.windows(3).map(gap_by_age).zip(1..);
+        if let Some((_, least_needed)) = gaps.min() {
+            self.marks.remove(least_needed);
+        }
+    }
+}
+
+impl Chunk {
+    /// The place of a stamp in this chunk. It is added unless it is there.
+    pub(super) fn place_of(&mut self, unix_ms: u64, by: &Arc<str>) -> Option<u8> {
+        let newest = self.stamps.iter().enumerate().rev();
+        let mut of_that_time = newest.take_while(|(_, stamp)| stamp.unix_ms == unix_ms);
+        let found = of_that_time.find(|(_, stamp)| stamp.by == *by).map(|(place, _)| place);
+        let place = found.unwrap_or_else(|| {
+            self.stamps.push(Stamp { unix_ms, by: Arc::clone(by) });
+            self.stamps.len() - 1
+        });
+        u8::try_from(place).ok()
+    }
+
+    pub(super) fn stamp_of(&self, change: &KeyChange) -> Option<&Stamp> {
+        self.stamps.get(usize::from(change.stamp?))
+    }
+}
+
+impl History {
+    /// Sets the time of the changes after `revision`. A local history ignores it.
+    pub(in crate::kv) fn set_time(&mut self, unix_ms: u64, revision: u64) {
+        if self.is_shared {
+            let first = || Arc::new(Timeline { since_ms: unix_ms, marks: Vec::new() });
+            Arc::make_mut(self.timeline.get_or_insert_with(first)).mark(revision, unix_ms);
+        }
+    }
+
+    /// Sets the author of the following changes.
+    pub(in crate::kv) fn set_author(&mut self, name: &str) {
+        if *self.author != *name {
+            self.author = name.into();
+        }
+    }
+
+    /// The latest time in the log, if it has one.
+    #[must_use]
+    pub fn time_ms(&self) -> Option<u64> {
+        self.timeline.as_deref().map(Timeline::now_ms)
+    }
+
+    /// The retained changes in order, with their stamps.
+    pub fn stamped(&self) -> impl DoubleEndedIterator<Item = (&KeyChange, Option<&Stamp>)> {
+        let chunks = self.chunks.range(self.evicted..);
+        let all = chunks.flat_map(|chunk| chunk.changes.iter().map(|it| (it, chunk.stamp_of(it))));
+        all.filter(|(change, _)| change.revision >= self.oldest())
+    }
+
+    /// The stamp of a retained revision.
+    #[must_use]
+    pub fn stamp(&self, revision: u64) -> Option<&Stamp> {
+        let chunk = self.chunks.get(self.chunk_with(revision))?;
+        let place = chunk.changes.partition_point(|change| change.revision < revision);
+        let change = chunk.changes.get(place).filter(|change| change.revision == revision)?;
+        chunk.stamp_of(change).filter(|_| revision >= self.oldest())
+    }
+
+    /// Estimates when a revision was made, even if it is no longer retained. It errs early.
+    #[must_use]
+    pub fn rough_time_ms(&self, revision: u64) -> Option<u64> {
+        let marks = &self.timeline.as_ref()?.marks;
+        marks.iter().rev().find(|(marked, _)| *marked < revision).map(|(_, time)| *time)
+    }
+
+    /// The revision at a time, if the history still knows it. The store is at `now`.
+    #[must_use]
+    pub fn revision_at(&self, unix_ms: u64, now: u64) -> Option<RevisionAt> {
+        let timeline = self.timeline.as_ref()?;
+        let is_later = |stamp: &Option<&Stamp>| stamp.is_some_and(|it| it.unix_ms >= unix_ms);
+        let first_later = self.stamped().find(|(_, stamp)| is_later(stamp));
+        let revision = first_later.map_or(now, |(change, _)| change.revision - 1);
+        let last_earlier = self.stamped().rev().find(|(_, stamp)| !is_later(stamp));
+        let latest = last_earlier.map_or(0, |(change, _)| change.revision).max(revision);
+        let is_complete = self.complete_after == self.begun_after;
+        let is_known = revision == FIRST_REVISION
+            || self.stamp(revision).is_some()
+            || (unix_ms > timeline.since_ms && (is_complete || revision >= self.oldest()))
+            || (revision == now && unix_ms > timeline.now_ms());
+        is_known.then_some(RevisionAt { revision, latest })
+    }
+}

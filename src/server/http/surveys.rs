@@ -1,0 +1,149 @@
+//! What takes the space, which locks are held, and when keys were changed. Any node answers, and
+//! leaves out the keys that the caller may not read.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use actix_web::{HttpRequest, HttpResponse, Resource, web};
+use quorate_core::kv::{Contender, Folder, KeyChange, Line, LineKind, Stamp, StateMachine};
+use quorate_core::wire::client::rights::{Need, Rights};
+use quorate_core::wire::client::{ErrorCode, Failure};
+use serde_json::{Map, Value, json};
+
+use super::body::no_body;
+use super::params::{Params, bad_request, text_or_base64};
+use super::{READ, Web, at, respond};
+
+/// The most rows in an answer.
+const MOST_ROWS: u64 = 10_000;
+
+type Survey = fn(&StateMachine, &Rights, &Params) -> Result<Value, Failure>;
+
+pub(super) fn routes() -> [Resource; 4] {
+    [
+        route("/v1/usage", &["prefix", "depth", "limit"], usage),
+        route("/v1/locks", &["prefix", "limit"], locks),
+        route("/v1/history", &["key", "before", "limit"], history),
+        route("/v1/revision", &["time_ms"], revision),
+    ]
+}
+
+fn route(path: &str, known: &'static [&str], survey: Survey) -> Resource {
+    at(path, READ).get(
+        move |request: HttpRequest, web: web::Data<Web>, body: web::Payload| async move {
+            let answer = async {
+                let client = web.client(request.head()).await?;
+                let params = Params::of(request.head(), known)?;
+                no_body(body.into_inner()).await?;
+                let found = client.survey(move |state, rights| survey(state, rights, &params));
+                Ok(HttpResponse::Ok().json(found.await?))
+            };
+            respond(&request, answer.await)
+        },
+    )
+}
+
+fn count(params: &Params, name: &str, usual: u64) -> Result<usize, Failure> {
+    match params.number(name)?.unwrap_or(usual) {
+        count @ 1..=MOST_ROWS => Ok(usize::try_from(count).unwrap_or(usize::MAX)),
+        _ => Err(bad_request(format!("`{name}` must be from 1 to {MOST_ROWS}"))),
+    }
+}
+
+/// The fields of a JSON object, and some bytes beside them.
+fn with_bytes(row: Value, fields: &[(&str, &[u8])]) -> Value {
+    let mut row = if let Value::Object(row) = row { row } else { Map::new() };
+    fields.iter().for_each(|(name, bytes)| text_or_base64(&mut row, name, bytes));
+    row.into()
+}
+
+fn usage(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {
+    let prefix = params.bytes("prefix").unwrap_or_default();
+    let depth = count(params, "depth", 1)?;
+    let found = state.usage(&prefix, depth, count(params, "limit", 100)?, rights);
+    let row = |Folder { prefix, keys, bytes, history_bytes }: &Folder| {
+        let row = json!({"keys": keys, "bytes": bytes, "history_bytes": history_bytes});
+        with_bytes(row, &[("prefix", prefix)])
+    };
+    Ok(json!({
+        "revision": state.revision(), "total": row(&found.total),
+        "rows": found.rows.iter().map(row).collect::<Value>(), "omitted": found.omitted,
+    }))
+}
+
+fn locks(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {
+    let prefix = params.bytes("prefix").unwrap_or_default();
+    let (lines, omitted) = state.lines(&prefix, count(params, "limit", 200)?, rights);
+    let row = |Line { kind, name, holder, waiters, waiting }: &Line| {
+        let kind = match kind {
+            LineKind::Lock => "lock",
+            LineKind::Election => "election",
+            LineKind::Etcd => "etcd",
+        };
+        let waiters: Value = waiters.iter().map(|waiter| contender(state, waiter)).collect();
+        let holder = contender(state, holder);
+        let row = json!({"kind": kind, "holder": holder, "waiters": waiters, "waiting": waiting});
+        with_bytes(row, &[("name", name)])
+    };
+    let locks: Value = lines.iter().map(row).collect();
+    Ok(json!({"revision": state.revision(), "locks": locks, "omitted": omitted}))
+}
+
+fn contender(state: &StateMachine, Contender { entry, since }: &Contender) -> Value {
+    let history = state.history();
+    let exact_ms = history.stamp(*since).map(|stamp| stamp.unix_ms);
+    let since_ms = exact_ms.or_else(|| history.rough_time_ms(*since));
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+    // A lease is a string, because JavaScript rounds numbers above 2^53.
+    let row = json!({
+        "lease": entry.lease.to_string(), "lease_hex": format!("{:016x}", entry.lease),
+        "revision": entry.create_revision,
+        "by": history.stamp(entry.create_revision).map(|stamp| &*stamp.by),
+        "for_ms": since_ms.map(|since_ms| now_ms.saturating_sub(since_ms)),
+        "is_exact": exact_ms.is_some(),
+    });
+    with_bytes(row, &[("key", &entry.key), ("value", &entry.value)])
+}
+
+fn history(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {
+    let key = params.bytes("key").ok_or_else(|| bad_request("this request needs `key`"))?;
+    rights.check("of this request", || vec![Need::ReadKey(key.clone())])?;
+    let before = params.number("before")?.unwrap_or(u64::MAX);
+    let most = count(params, "limit", 1_000)?;
+    let newest = state.history().stamped().rev();
+    let mut found = newest.filter(|(change, _)| change.revision() < before && change.key() == key);
+    let changes: Value = found.by_ref().take(most).map(change).collect();
+    Ok(json!({
+        "revision": state.revision(), "oldest": state.history().oldest(),
+        "changes": changes, "more": found.next().is_some(),
+    }))
+}
+
+fn change((change, stamp): (&KeyChange, Option<&Stamp>)) -> Value {
+    let mut row = json!({
+        "revision": change.revision(), "kind": change.kind().as_str(),
+        "time_ms": stamp.map(|stamp| stamp.unix_ms), "by": stamp.map(|stamp| &*stamp.by),
+    });
+    if change.ended_lease() != 0 {
+        row["lease"] = change.ended_lease().to_string().into();
+    }
+    row
+}
+
+/// The revision at a time. It is null if the history does not reach back that far.
+fn revision(state: &StateMachine, _: &Rights, params: &Params) -> Result<Value, Failure> {
+    let time =
+        params.number("time_ms")?.ok_or_else(|| bad_request("this request needs `time_ms`"))?;
+    let history = state.history();
+    if history.time_ms().is_none() && state.revision() > 1 {
+        let text = "this store records no times yet: upgrade all members, and set \
+                    storage.start_times. Until then, name a revision";
+        return Err(Failure::new(ErrorCode::Unsupported, text));
+    }
+    let found = history.revision_at(time, state.revision());
+    let oldest_ms = history.stamped().find_map(|(_, stamp)| Some(stamp?.unix_ms));
+    Ok(json!({
+        "revision": found.map(|at| at.revision).or((state.revision() == 1).then_some(1)),
+        "latest": found.map(|at| at.latest), "oldest_ms": oldest_ms,
+    }))
+}
