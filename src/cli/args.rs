@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use super::words::{milliseconds, node_id, typed, waiting};
+use super::times::past_time;
+use super::words::{lease_id, milliseconds, node_id, typed, waiting};
 
 /// A fault-tolerant key-value store on Raft.
 #[derive(Debug, Parser)]
@@ -101,6 +102,7 @@ mod migrate;
 mod operator;
 mod playground;
 mod range;
+mod rollback;
 mod setup;
 mod time;
 mod tokens;
@@ -115,7 +117,8 @@ pub use operator::{
 pub use playground::{Chaos, MAX_NODES, PlaygroundArgs};
 #[cfg(test)]
 pub(crate) use range::TXN_FORMS;
-pub use range::{ListArgs, RangeArgs, TxnArgs};
+pub use range::{DuArgs, ListArgs, RangeArgs, TxnArgs};
+pub use rollback::{RollbackArgs, Then};
 pub use setup::{CertsCommand, ConfigCommand, InitArgs, Signing, Trust, Validity};
 pub use time::{ElectArgs, HistoryArgs, LeaseCommand, LockArgs, SessionCommand};
 pub use tokens::{AuthCommand, CreateArgs, RecoverTokenArgs, TokenCommand};
@@ -230,6 +233,10 @@ pub enum Command {
     Import(ImportArgs),
     /// Check that the store matches an imported file
     Verify(VerifyArgs),
+    /// Undo the changes to a prefix, from the history or from a backup
+    Rollback(RollbackArgs),
+    /// Show the keys, bytes and history of each prefix, largest first
+    Du(DuArgs),
     /// Print all keys as JSON lines
     Export(ExportArgs),
     /// Measure the cluster's throughput and latency
@@ -318,7 +325,7 @@ pub struct PutArgs {
     #[arg(long, value_name = "TIME", value_parser = milliseconds, conflicts_with = "lease")]
     pub ttl: Option<u64>,
     /// Remove the key when this lease expires or is revoked
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", value_parser = lease_id)]
     pub lease: Option<u64>,
     /// Whether to decode escape sequences
     #[command(flatten)]
@@ -339,6 +346,10 @@ pub struct GetArgs {
     /// Read the value at this revision, if it is still in the history
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     pub revision: Option<u64>,
+    /// Read as of this time: 14:03, -10m or a full date
+    #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true)]
+    #[arg(conflicts_with = "revision")]
+    pub at: Option<jiff::Zoned>,
     /// Also print the key's version, revisions and size
     #[arg(long)]
     pub meta: bool,

@@ -2,6 +2,7 @@
 
 pub(super) mod etcd;
 mod for_etcd;
+pub(super) mod saved;
 pub(super) mod spool;
 pub(super) mod verified;
 

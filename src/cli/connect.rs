@@ -14,6 +14,7 @@ use super::config_file::{is_there, load};
 use super::output::{Failed, exit, unescape};
 use crate::config::address_of;
 
+pub(super) mod http;
 pub(super) mod refusal;
 pub(super) mod short;
 pub(super) mod sieve;

@@ -4,9 +4,11 @@ use quorate_client::{Client, KeyRange, Range};
 use serde_json::{Map, Value};
 
 use super::args::{Common, ExportArgs};
+use super::backup::saved;
 use super::connect::{key, run, short};
 use super::output::{Failed, exit, insert_bytes, is_read, print_line};
 use super::range::warn_if_torn;
+use super::times;
 
 mod http;
 
@@ -16,22 +18,27 @@ mod http;
 /// If no node answers, or standard output cannot be written.
 pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
     let prefix = key(&args.prefix, &args.escapes)?;
+    if let Some(file) = &args.from {
+        return saved::each_entry(common, file, &prefix, |it| print_entry(&it.key, &it.value));
+    }
+    let revision = times::revision(common, args.revision, args.at.as_ref())?;
     let mut has_connected = false;
     let result = run(async {
         let client = short::sessionless(common).await?;
         has_connected = true;
-        print_range(common, &client, KeyRange::Prefix(prefix.clone())).await
+        let range = Range { revision, ..Range::of(KeyRange::Prefix(prefix.clone())) };
+        print_range(common, &client, range).await
     });
     match result {
         Err(failed) if !has_connected && failed.exit == exit::UNREACHABLE => {
-            http::export(common, &prefix, failed)
+            http::export(common, &prefix, revision, failed)
         }
         result => result,
     }
 }
 
-async fn print_range(common: &Common, client: &Client, keys: KeyRange) -> Result<(), Failed> {
-    let mut pages = client.pages(Range::of(keys)).await?;
+async fn print_range(common: &Common, client: &Client, range: Range) -> Result<(), Failed> {
+    let mut pages = client.pages(range).await?;
     while is_read()
         && let Some(entries) = pages.next().await?
     {

@@ -37,8 +37,8 @@ const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Care and repair",
         &[
-            "doctor", "backup", "restore", "migrate", "recover", "snapshot", "compact", "bench",
-            "fsync",
+            "doctor", "du", "rollback", "backup", "restore", "migrate", "recover", "snapshot",
+            "compact", "bench", "fsync",
         ],
     ),
     ("Help", &["help", "man", "completions", "version"]),

@@ -14,7 +14,7 @@ use super::args::{
 };
 use super::connect::{self, short};
 use super::output::{Failed, entry_json, escape, exit, insert_bytes, print_bytes, print_line};
-use super::{lease, range};
+use super::{lease, range, times};
 
 /// The client connection of one command.
 struct Session<'a> {
@@ -111,7 +111,7 @@ pub async fn get(common: &Common, args: &GetArgs) -> Result<(), Failed> {
         Freshness::Stale => Consistency::Stale,
     };
     let max_age_ms = args.max_age_ms;
-    let revision = args.revision.unwrap_or(0);
+    let revision = times::revision(common, args.revision, args.at.as_ref())?;
     let get = Get { key, consistency, max_age_ms, revision, ..Get::default() };
     if get.max_age_ms.is_some() && consistency != Consistency::Stale {
         return Err(Failed::usage("--max-age-ms requires --consistency stale"));

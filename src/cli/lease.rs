@@ -1,5 +1,6 @@
 //! `lease`: grants, renews, revokes and shows leases.
 
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use quorate_client::{Client, Error};
@@ -93,12 +94,22 @@ async fn list(common: &Common, client: &Client) -> Result<(), Failed> {
 }
 
 fn as_json(lease: &Lease) -> Value {
-    json!({"lease": lease.lease, "ttl_ms": lease.ttl_ms, "left_ms": lease.left_ms})
+    let Lease { lease, ttl_ms, left_ms, .. } = lease;
+    json!({"lease": lease, "lease_hex": format!("{lease:016x}"), "ttl_ms": ttl_ms, "left_ms": left_ms})
 }
 
 fn in_words(lease: &Lease) -> String {
     let Lease { lease, ttl_ms, left_ms, .. } = lease;
-    format!("{lease}  {} left of {}", span(left_ms.unwrap_or(0)), span(*ttl_ms))
+    format!("{}  {} left of {}", named(*lease), span(left_ms.unwrap_or(0)), span(*ttl_ms))
+}
+
+/// A lease's number, and on a terminal also its id as etcdctl writes it. Scripts get the number alone.
+pub(super) fn named(lease: u64) -> String {
+    if std::io::stdout().is_terminal() {
+        format!("{lease} ({lease:016x})")
+    } else {
+        lease.to_string()
+    }
 }
 
 /// Formats a duration in seconds, or in days if it is longer than 30 days.

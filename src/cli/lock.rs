@@ -12,6 +12,7 @@ use super::connect::builder;
 use super::output::{Failed, escape, exit, insert_bytes, is_read, print_line, print_list};
 use endings::Endings;
 
+mod all;
 mod descendants;
 mod detach;
 mod endings;
@@ -27,9 +28,10 @@ const LEAVING: Duration = Duration::from_secs(3);
 /// # Errors
 /// The job's exit code, or 75 if the lock was not acquired in time or was lost.
 pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
+    let Some(name) = &args.name else { return all::list(common) };
     let mut endings = Endings::listen();
     let client = unless_ended(&mut endings, builder(common)?.connect()).await?;
-    let mut lock = client.lock(&args.name).slots(args.slots);
+    let mut lock = client.lock(name).slots(args.slots);
     if let Some(ttl) = args.ttl {
         lock = lock.ttl(Duration::from_millis(ttl));
     }
@@ -47,12 +49,10 @@ pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
     };
     let Some(held) = wait(&client, &mut endings, ask).await? else {
         if !leave(&client).await {
-            let text =
-                format!("the lock \"{}\" was not acquired in time, and no node answers", args.name);
+            let text = format!("the lock \"{name}\" was not acquired in time, and no node answers");
             return Err(Failed::new(exit::OVERLOADED, "locked", text));
         }
-        let text =
-            format!("somebody else has the lock \"{}\": `quorate lock {0} --list`", args.name);
+        let text = format!("somebody else has the lock \"{name}\": `quorate lock {name} --list`");
         return Err(Failed::new(exit::OVERLOADED, "locked", text));
     };
     let done = work(held, &mut endings, &args.command).await;
@@ -158,7 +158,7 @@ fn as_json(Contender { value, fence, lease, holds, .. }: &Contender) -> Value {
 
 fn in_words(Contender { value, fence, lease, holds, .. }: &Contender) -> String {
     let does = if *holds { "holds" } else { "waits" };
-    format!("{does}  {}  fence {fence}  lease {lease}", escape(value))
+    format!("{does}  {}  fence {fence}  lease {}", escape(value), super::lease::named(*lease))
 }
 
 /// Prints the fencing number, and holds the lock until a signal arrives or the lock is lost.

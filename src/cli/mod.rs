@@ -16,6 +16,7 @@ mod config_file;
 pub mod configuration;
 pub mod connect;
 pub mod doctor;
+pub mod du;
 pub mod export;
 pub mod fsync;
 mod grpc;
@@ -39,10 +40,12 @@ pub mod recover;
 #[cfg(test)]
 mod released;
 pub mod restore;
+pub mod rollback;
 pub mod say;
 mod signals;
 pub mod status;
 mod this_machine;
+mod times;
 mod token_file;
 pub mod tokens;
 pub mod txn;
@@ -126,6 +129,8 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Doctor { directory: None } => block_on(doctor::cluster(common)),
         Command::Import(args) => block_on(bulk::import(common, &args)),
         Command::Verify(args) => block_on(bulk::verify(common, &args)),
+        Command::Rollback(args) => rollback::rollback(common, &args),
+        Command::Du(args) => du::du(common, &args),
         Command::Export(args) => export::export(common, &args),
         Command::Bench(args) => block_on(bench::bench(common, &args)),
         Command::Fsync(args) => fsync::fsync(common, &args),

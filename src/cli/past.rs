@@ -1,14 +1,19 @@
 //! `history`, `compact` and `session resolve`: commands about past changes and past writes.
 
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+
 use quorate_client::{Error, Event, Watch, Watched};
 use quorate_core::wire::client::{Get, Op, Resolved, Success};
+use serde::Deserialize;
 use serde_json::json;
 
 use super::args::{Common, HistoryArgs, SessionCommand};
+use super::connect::http::{Nodes, percent};
 use super::connect::{self, short};
-use super::output::{Failed, exit, print_line, print_list};
+use super::output::{Failed, escape, exit, print_line, print_list};
 use super::say::say;
-use super::watch;
+use super::{times, watch};
 
 /// Runs `quorate history`: prints each change of a key that is still in the history.
 ///
@@ -16,11 +21,18 @@ use super::watch;
 /// If a request fails. Exit code 1 if the key does not exist and has no changes in the history.
 pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
+    let until = args.at.as_ref().map(|time| times::revision_at(common, time)).transpose()?;
     let client = short::sessionless(common).await?;
-    let answer = client.call(Op::Get(Get { key: key.clone(), ..Get::default() }), None).await?;
+    let answer = client
+        .call(
+            Op::Get(Get { key: key.clone(), revision: until.unwrap_or(0), ..Get::default() }),
+            None,
+        )
+        .await?;
     let Success::Get { revision: now, entry, .. } = answer else {
         return Err(Failed::surprised(&answer));
     };
+    let now = until.unwrap_or(now);
     let begun = |from_revision| {
         client.watch(Watch {
             from_revision,
@@ -52,9 +64,78 @@ pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> 
             "the key has not changed since revision {oldest}, the oldest that is kept"
         ));
     }
-    let as_json = |(revision, event): &(u64, Event)| watch::as_json(*revision, event);
-    let in_words = |(revision, event): &(u64, Event)| watch::in_words(*revision, event);
-    print_list(common, "changes", &changes, as_json, in_words)
+    print_changes(common, args, &key, &changes)
+}
+
+fn print_changes(
+    common: &Common,
+    args: &HistoryArgs,
+    key: &[u8],
+    changes: &[(u64, Event)],
+) -> Result<(), Failed> {
+    // Scripts rely on the columns of a line.
+    let shows_times = args.times || args.at.is_some() || std::io::stdout().is_terminal();
+    let stamps = match (shows_times || common.json()).then(|| stamps(common, key)) {
+        Some(Err(failed)) if args.times => return Err(failed),
+        // Older nodes have the changes, but no times.
+        stamps => stamps.and_then(Result::ok).unwrap_or_default(),
+    };
+    let as_json = |(revision, event): &(u64, Event)| {
+        let mut change = watch::as_json(*revision, event);
+        if let Some(Stamp { time_ms: Some(time_ms), by, .. }) = stamps.get(revision) {
+            change["time"] =
+                jiff::Timestamp::from_millisecond(*time_ms).unwrap_or_default().to_string().into();
+            change["by"] = by.clone().into();
+        }
+        change
+    };
+    let in_words = |(revision, event): &(u64, Event)| {
+        let start = stamps.get(revision).map_or("-\t-\t".to_owned(), Stamp::in_words);
+        format!("{}{}", if shows_times { &start } else { "" }, watch::in_words(*revision, event))
+    };
+    print_list(common, "changes", changes, as_json, in_words)
+}
+
+/// A page of `/v1/history`.
+#[derive(Deserialize)]
+struct Stamps {
+    changes: Vec<Stamp>,
+    more: bool,
+}
+
+#[derive(Deserialize)]
+struct Stamp {
+    revision: u64,
+    time_ms: Option<i64>,
+    by: Option<String>,
+    lease: Option<String>,
+}
+
+impl Stamp {
+    fn in_words(&self) -> String {
+        let by = match (self.by.as_deref(), &self.lease) {
+            (Some("") | None, Some(lease)) => format!("(end of lease {lease})"),
+            (Some(""), None) => "(no token)".to_owned(),
+            (Some(name), _) => escape(name.as_bytes()),
+            (None, None) => "-".to_owned(),
+        };
+        format!("{}\t{by}\t", self.time_ms.map_or("-".to_owned(), times::local))
+    }
+}
+
+/// The time and author of each change of a key, by revision.
+fn stamps(common: &Common, key: &[u8]) -> Result<BTreeMap<u64, Stamp>, Failed> {
+    let mut nodes = Nodes::new(common)?;
+    let mut all = BTreeMap::new();
+    loop {
+        let before = all.keys().next().copied().unwrap_or(u64::MAX);
+        let query = format!("/v1/history?key={}&limit=10000&before={before}", percent(key));
+        let Stamps { changes, more } = nodes.try_each(&query)?;
+        all.extend(changes.into_iter().map(|stamp| (stamp.revision, stamp)));
+        if !more {
+            return Ok(all);
+        }
+    }
 }
 
 /// Runs `quorate compact`.

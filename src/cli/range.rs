@@ -32,6 +32,7 @@ pub async fn list(common: &Common, args: &ListArgs) -> Result<(), Failed> {
         reverse: false,
         consistency: Freshness::Linearizable,
         revision: None,
+        at: None,
         escapes: args.escapes.clone(),
     };
     range(common, &range_args).await
@@ -66,7 +67,7 @@ pub async fn range(common: &Common, args: &RangeArgs) -> Result<(), Failed> {
         reverse: args.reverse,
         keys_only: args.keys,
         count_only: args.count,
-        revision: args.revision.unwrap_or(0),
+        revision: super::times::revision(common, args.revision, args.at.as_ref())?,
         ..Range::of(keys)
     };
     let client = short::reader(common, consistency).await?;

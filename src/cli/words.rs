@@ -49,6 +49,17 @@ pub(super) fn node_id(word: &str) -> Result<u64, String> {
     digits.parse().map_err(|_| "write a node's number, as in 3 or n3".to_owned())
 }
 
+/// Parses a lease: its number, or its id in hexadecimal as etcdctl writes it. Digits alone are
+/// decimal, unless they are padded with zeros to sixteen or follow `0x`.
+pub(super) fn lease_id(word: &str) -> Result<u64, String> {
+    let is_padded = word.len() == 16 && word.starts_with('0');
+    let decimal = word.parse().ok().filter(|_| !is_padded);
+    let hexadecimal = || u64::from_str_radix(word.strip_prefix("0x").unwrap_or(word), 16).ok();
+    decimal
+        .or_else(hexadecimal)
+        .ok_or_else(|| "write a lease as 26, 0x1a or 000000000000001a".to_owned())
+}
+
 /// Parses a duration into milliseconds: `10s`, `5m`, `2h`, `1d`, `250ms` or `250`.
 pub(super) fn milliseconds(word: &str) -> Result<u64, String> {
     let digits = word.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
@@ -104,6 +115,15 @@ mod tests {
         }
         assert_eq!(write_id("91:4"), Ok((91, 4)));
         assert!(write_id("91").is_err() && write_id("91:x").is_err());
+    }
+
+    #[test]
+    fn a_lease_is_decimal_unless_it_is_written_as_etcdctl_does() {
+        for word in ["32", "032", "0x20", "0000000000000020"] {
+            assert_eq!(lease_id(word), Ok(32), "{word}");
+        }
+        assert_eq!(lease_id("694d77aa9e38260f"), Ok(0x694d_77aa_9e38_260f));
+        assert!(lease_id("").is_err() && lease_id("99999999999999999999").is_err());
     }
 
     #[test]

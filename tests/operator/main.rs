@@ -15,10 +15,12 @@ use rustix::fs::OFlags;
 use rustix::process::{Pid, Signal, kill_process};
 
 mod certificates;
+mod looking_back;
 mod panic;
 mod recovery;
 mod self_checks;
 mod service;
+mod surveys;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))

@@ -1,8 +1,9 @@
-//! The arguments of `ls`, `range` and `txn`.
+//! The arguments of `ls`, `du`, `range` and `txn`.
 
 use clap::Args;
 
 use super::{Escapes, Freshness};
+use crate::cli::times::past_time;
 
 /// The arguments of `ls`.
 #[derive(Debug, Args)]
@@ -13,6 +14,23 @@ pub struct ListArgs {
     /// The most keys to print
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
+    /// Whether to decode escape sequences
+    #[command(flatten)]
+    pub escapes: Escapes,
+}
+
+/// The arguments of `du`.
+#[derive(Debug, Args)]
+pub struct DuArgs {
+    /// Count only keys with this prefix
+    #[arg(default_value = "")]
+    pub prefix: String,
+    /// How many slashes after the prefix a row may have
+    #[arg(short, long, value_name = "N", default_value_t = 2)]
+    pub depth: u64,
+    /// The most rows to print
+    #[arg(long, value_name = "N", default_value_t = 30)]
+    pub limit: u64,
     /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
@@ -46,6 +64,10 @@ pub struct RangeArgs {
     /// Read the range at this revision, if it is still in the history
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     pub revision: Option<u64>,
+    /// Read as of this time: 14:03, -10m or a full date
+    #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true)]
+    #[arg(conflicts_with = "revision")]
+    pub at: Option<jiff::Zoned>,
     /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,

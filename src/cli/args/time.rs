@@ -3,7 +3,8 @@
 use clap::{Args, Subcommand};
 
 use super::Escapes;
-use crate::cli::words::{milliseconds, waiting, write_id};
+use crate::cli::times::past_time;
+use crate::cli::words::{lease_id, milliseconds, waiting, write_id};
 
 /// The subcommands of `lease`.
 #[derive(Debug, Subcommand)]
@@ -16,7 +17,8 @@ pub enum LeaseCommand {
     },
     /// Keep renewing a lease until this command is stopped
     Keep {
-        /// The lease's number
+        /// The lease's number, or its hexadecimal id as etcdctl prints it
+        #[arg(value_parser = lease_id)]
         lease: u64,
         /// Renew the lease once, then exit
         #[arg(long)]
@@ -24,12 +26,14 @@ pub enum LeaseCommand {
     },
     /// Revoke a lease and remove its keys
     Revoke {
-        /// The lease's number
+        /// The lease's number, or its hexadecimal id as etcdctl prints it
+        #[arg(value_parser = lease_id)]
         lease: u64,
     },
     /// Show a lease and its keys
     Show {
-        /// The lease's number
+        /// The lease's number, or its hexadecimal id as etcdctl prints it
+        #[arg(value_parser = lease_id)]
         lease: u64,
     },
     /// List all leases
@@ -53,6 +57,12 @@ pub enum SessionCommand {
 pub struct HistoryArgs {
     /// The key
     pub key: String,
+    /// Print only the changes before this time: 14:03, -10m or a full date
+    #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true)]
+    pub at: Option<jiff::Zoned>,
+    /// Begin each line with the time and the author, also if the output is not a terminal
+    #[arg(long)]
+    pub times: bool,
     /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
@@ -62,7 +72,8 @@ pub struct HistoryArgs {
 #[derive(Debug, Args)]
 pub struct LockArgs {
     /// The lock's name
-    pub name: String,
+    #[arg(required_unless_present = "list")]
+    pub name: Option<String>,
     /// How many clients may hold the lock at once. All of them must give the same number
     #[arg(short = 'n', long, value_name = "N", default_value_t = 1)]
     pub slots: usize,
@@ -75,7 +86,8 @@ pub struct LockArgs {
     /// A name for this holder, shown by --list [default: the process id]
     #[arg(long, value_name = "TEXT")]
     pub holder: Option<String>,
-    /// List the lock's holders and waiters instead of acquiring it
+    /// List the lock's holders and waiters instead of acquiring it. Without a name, list all locks
+    /// and elections, including those of etcd's API
     #[arg(long, conflicts_with_all = ["command", "wait"])]
     pub list: bool,
     /// The command to run, after `--`. It gets the fencing number in QUORATE_FENCE, and is

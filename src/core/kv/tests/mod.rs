@@ -19,6 +19,7 @@ mod restored;
 mod retention;
 mod sessions;
 mod snapshot;
+mod times;
 mod transactions;
 
 use bytes::Bytes;

@@ -1,0 +1,150 @@
+//! `rollback`: brings a prefix back to an earlier state, by new writes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde_json::{Map, Value, json};
+
+use self::plan::{Action, Change, Earlier};
+use super::args::{Common, RollbackArgs, Then};
+use super::backup::saved;
+use super::connect::{builder, key, run};
+use super::members::confirm;
+use super::output::{Failed, escape, exit, insert_bytes, print_line};
+use super::say::say;
+use super::times;
+
+mod plan;
+mod write;
+
+/// How many keys of each kind are shown before the question.
+const SHOWN: usize = 10;
+
+/// A write is retried for at least this long, so that a failover does not interrupt the rollback.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Runs `quorate rollback`.
+///
+/// # Errors
+/// If a request fails. Exit code 1 if the user declines, or keys that somebody else wrote were left.
+pub fn rollback(common: &Common, args: &RollbackArgs) -> Result<(), Failed> {
+    let prefix = key(&args.prefix, &args.escapes)?;
+    let (revision, mut changes, limits) = compare(common, args, &prefix)?;
+    if args.dry_run {
+        return report(common, &changes, None);
+    }
+    preview(common, &changes)?;
+    let batches = write::batches(&mut changes, &limits)?;
+    let keys: usize = batches.iter().map(Vec::len).sum();
+    let again = revision.map(|revision| format!(" with --to {revision}")).unwrap_or_default();
+    let again = format!("run the command again{again} to write the rest");
+    if batches.len() > 1 && !common.json() {
+        let count = batches.len();
+        say(format_args!(
+            "this takes {count} transactions, so readers will see it half done. If it is interrupted, {again}"
+        ));
+    }
+    let mut written = 0;
+    if keys > 0 {
+        confirm(&format!("write {keys} keys that begin with \"{}\"?", escape(&prefix)), args.yes)?;
+        // A new connection, because the question may have waited for longer than a session lasts.
+        written = run(async {
+            let patience = PATIENCE.max(Duration::from_millis(common.timeout_ms));
+            let client = builder(common)?.deadline(patience).connect().await?;
+            let written = write::write(&client, batches).await.map_err(Failed::from);
+            let _ = client.close().await;
+            written.map_err(|it| Failed {
+                message: format!("{}. The rollback is not complete: {again}", it.message),
+                ..it
+            })
+        })?;
+    }
+    report(common, &changes, Some(written))
+}
+
+/// Returns the revision to go back to, the keys that differ, and the cluster's limits.
+fn compare(
+    common: &Common,
+    args: &RollbackArgs,
+    prefix: &Bytes,
+) -> Result<(Option<u64>, Vec<Change>, quorate_client::Limits), Failed> {
+    let revision = match &args.to {
+        Some(Then::Revision(revision)) => Some(*revision),
+        Some(Then::Time(time)) => Some(times::revision_at(common, time)?),
+        None => None,
+    };
+    let mut earlier = Earlier::new();
+    if let Some(file) = &args.from {
+        saved::each_entry(common, file, prefix, |entry| {
+            earlier.insert(entry.key.clone(), entry);
+            Ok(())
+        })?;
+    }
+    run(async {
+        let client = builder(common)?.sessionless(true).connect().await?;
+        if let Some(revision) = revision {
+            earlier = plan::read_earlier(&client, prefix, revision).await?;
+        }
+        let changes = plan::compare(&client, prefix, earlier, args).await?;
+        Ok((revision, changes, client.connection().await?.limits))
+    })
+}
+
+fn by_action(changes: &[Change]) -> BTreeMap<Action, Vec<&Bytes>> {
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    changes.iter().for_each(|change| groups.entry(change.action).or_default().push(&change.key));
+    groups
+}
+
+fn print_group(action: Action, keys: &[&Bytes], most: usize) -> Result<(), Failed> {
+    let noun = if keys.len() == 1 { "key" } else { "keys" };
+    print_line(format_args!("{} {noun} {}", keys.len(), action.words().1))?;
+    keys.iter().take(most).try_for_each(|key| print_line(format_args!("  {}", escape(key))))?;
+    match keys.len().saturating_sub(most) {
+        0 => Ok(()),
+        more => print_line(format_args!("  and {more} more, which --dry-run lists")),
+    }
+}
+
+fn preview(common: &Common, changes: &[Change]) -> Result<(), Failed> {
+    let groups = by_action(changes).into_iter().filter(|_| !common.json());
+    groups.into_iter().try_for_each(|(action, keys)| print_group(action, &keys, SHOWN))
+}
+
+/// Prints the plan of a dry run, or the result of a rollback that has `written` up to a revision.
+fn report(common: &Common, changes: &[Change], written: Option<u64>) -> Result<(), Failed> {
+    let groups = by_action(changes);
+    let count =
+        |is_counted: fn(Action) -> bool| changes.iter().filter(|it| is_counted(it.action)).count();
+    let left = count(|action| matches!(action, Action::KeepRewritten | Action::KeepChanged));
+    if common.json() {
+        let keys: Vec<Value> = changes.iter().map(as_json).collect();
+        let revision = written.filter(|revision| *revision != 0);
+        print_line(json!({"dry_run": written.is_none(), "revision": revision, "keys": keys}))?;
+    } else {
+        let listed = groups
+            .iter()
+            .filter(|(action, _)| written.is_none() || **action == Action::KeepChanged);
+        listed.into_iter().try_for_each(|(action, keys)| print_group(*action, keys, usize::MAX))?;
+        match (count(Action::writes), written) {
+            (0, _) => print_line("nothing to write")?,
+            (keys, Some(revision)) => {
+                print_line(format_args!("wrote {keys} keys, up to revision {revision}"))?
+            }
+            (_, None) => {}
+        }
+    }
+    if left == 0 || written.is_none() {
+        return Ok(());
+    }
+    let text = format!("{left} keys were left alone, because somebody else has written them");
+    Err(Failed::new(exit::NO, "condition_false", text))
+}
+
+fn as_json(change: &Change) -> Value {
+    let mut row = Map::new();
+    insert_bytes(&mut row, "key", &change.key);
+    row.insert("action".into(), change.action.words().0.into());
+    row.into()
+}

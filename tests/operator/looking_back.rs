@@ -1,0 +1,182 @@
+//! Times and authors in the history, and the undoing of changes to a prefix.
+
+use std::fmt::Write;
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_harness::{Cluster, Finished, Load, split, wait_until};
+use serde_json::Value;
+
+use super::quorate;
+
+pub(super) fn run(cluster: &Cluster, line: &str) -> Finished {
+    cluster.quorate(&split(&line.replace("DIR", cluster.dir.path().to_str().unwrap())))
+}
+
+pub(super) fn json(cluster: &Cluster, line: &str) -> Value {
+    serde_json::from_str(&run(cluster, &format!("{line} --json")).success()).unwrap()
+}
+
+/// A time after all earlier writes, and before all later ones. Times are precise to 0.1 s.
+fn between_writes() -> Timestamp {
+    let next =
+        Timestamp::from_millisecond((Timestamp::now().as_millisecond() / 100 + 1) * 100).unwrap();
+    wait_until("the next tenth of a second", Duration::from_secs(5), || {
+        (Timestamp::now() > next).then_some(())
+    });
+    next
+}
+
+fn import(cluster: &Cluster, count: usize) {
+    let lines = (0..count).fold(String::new(), |mut lines, number| {
+        writeln!(lines, "app/{number:06}\tvalue {number}").unwrap();
+        lines
+    });
+    std::fs::write(cluster.dir.path().join("keys"), lines).unwrap();
+    run(cluster, "import DIR/keys").success();
+}
+
+#[tokio::test]
+async fn times_and_authors_outlast_a_restart_and_the_token() {
+    let mut cluster = Cluster::start(quorate(), 3, "");
+    run(&cluster, "put k first").success();
+    run(&cluster, "auth init --out DIR/root").success();
+    let root =
+        |cluster: &Cluster, line: &str| run(cluster, &format!("--token-file DIR/root {line}"));
+    root(&cluster, "token create deploy --role writer --out DIR/deploy").success();
+    let before = between_writes();
+    run(&cluster, "--token-file DIR/deploy put k second").success();
+    let after = between_writes();
+    root(&cluster, "token revoke deploy").success();
+    root(&cluster, "snapshot").success();
+    root(&cluster, "del k").success();
+    (1..=3).for_each(|id| cluster.kill(id));
+    (1..=3).for_each(|id| cluster.start_node(id));
+
+    let changes = &json(&cluster, "--timeout-ms 20000 --token-file DIR/root history k")["changes"];
+    let authors: Vec<_> = (0..3).map(|at| changes[at]["by"].as_str().unwrap()).collect();
+    assert_eq!(authors, ["", "deploy", "root"]);
+    let time: Timestamp = changes[1]["time"].as_str().unwrap().parse().unwrap();
+    assert!((before..after).contains(&time), "{time}");
+    let read = root(&cluster, &format!("get k --at {before}"));
+    assert!(
+        read.out == "first" && read.err.contains("+00:00 (UTC) is revision 2"),
+        "{}",
+        read.text()
+    );
+    assert_eq!(root(&cluster, &format!("range --prefix k --at {after}")).success(), "k\tsecond\n");
+    assert!(root(&cluster, &format!("export --at {after}")).success().contains("second"));
+    let until = root(&cluster, &format!("history k --at {after}")).success();
+    assert!(until.ends_with("\tdeploy\t3\tput\tk\tsecond\n"), "{until}");
+    assert!(root(&cluster, "history k").success().starts_with("2\tput\tk\tfirst\n"));
+    root(&cluster, "compact 4").success();
+    let gone = root(&cluster, &format!("get k --at {after}"));
+    assert!(gone.code == Some(1) && gone.err.contains("does not reach back"), "{}", gone.text());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prefix_of_100_000_keys_comes_back_under_load_from_the_history_and_from_a_backup() {
+    let mut cluster = Cluster::start(quorate(), 3, "");
+    import(&cluster, 100_000);
+    let all = run(&cluster, "export app/").success();
+    run(&cluster, "backup save DIR/backup").success();
+    let load = Load::start_light(2, &cluster.endpoints()).await;
+    for source in [format!("--to {}", between_writes()), "--from DIR/backup".to_owned()] {
+        assert_eq!(run(&cluster, "del --prefix app/ --yes").success().trim(), "100000");
+        let done = run(&cluster, &format!("rollback --prefix app/ {source} --yes"));
+        assert!(
+            done.err.contains("transactions") && done.out.contains("wrote 100000 keys"),
+            "{}",
+            done.text()
+        );
+        assert!(run(&cluster, "export app/").success() == all, "{source}");
+    }
+    load.finish_without_failures(&cluster.client().await).await;
+    let logs: String = (1..=3).map(|id| cluster.last_lines(id, 1_000)).collect();
+    assert!(logs.contains("from 127.0.0.1: delete from \"app/000000\""), "{logs}");
+    (1..=3).for_each(|id| cluster.kill(id));
+    assert!(run(&cluster, "export app/ --from DIR/backup").success() == all);
+    assert_eq!(run(&cluster, "export app/00001 --from DIR/backup").success().lines().count(), 10);
+}
+
+#[tokio::test]
+async fn a_rollback_reports_what_it_overwrites_and_leaves_what_others_wrote_again() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    for key in ["p/same", "p/deleted", "p/changed", "p/rewritten", "outside"] {
+        client.put(key, "old").await.unwrap();
+    }
+    let lease = client.lease_grant(Duration::from_secs(600)).await.unwrap().lease;
+    client.put_on(lease, "p/leased", "old").await.unwrap();
+    let then = json(&cluster, "get p/same")["revision"].clone();
+    for line in [
+        "del p/deleted p/rewritten",
+        "put p/rewritten new",
+        "put p/changed new",
+        "put p/created new",
+        "put outside new",
+    ] {
+        run(&cluster, line).success();
+    }
+    run(&cluster, &format!("lease revoke {lease:016x}")).success();
+    let rollback = format!("rollback --prefix p/ --to {then}");
+    let state = || run(&cluster, "range").success();
+    let before = state();
+
+    let plan = json(&cluster, &format!("{rollback} --dry-run"));
+    let actions: Vec<_> =
+        plan["keys"].as_array().unwrap().iter().map(|it| it["action"].as_str().unwrap()).collect();
+    assert_eq!(actions, ["overwrite", "remove", "restore", "expired", "rewritten"]);
+    assert_eq!(run(&cluster, &rollback).code, Some(2), "without a terminal it needs --yes");
+    assert_eq!(state(), before);
+    assert!(
+        run(&cluster, &format!("{rollback} --missing-only --yes"))
+            .success()
+            .contains("wrote 1 key")
+    );
+    let done = run(&cluster, &format!("{rollback} --yes"));
+    assert!(done.code == Some(1) && done.out.contains("--force\n  p/rewritten"), "{}", done.text());
+    assert_eq!(
+        state(),
+        "outside\tnew\np/changed\told\np/deleted\told\np/rewritten\tnew\np/same\told\n"
+    );
+    run(&cluster, &format!("{rollback} --force --yes")).success();
+    assert_eq!(run(&cluster, "get p/rewritten").success(), "old");
+    assert!(run(&cluster, &format!("{rollback} --yes")).success().ends_with("nothing to write\n"));
+}
+
+#[tokio::test]
+async fn a_key_that_is_written_during_a_rollback_is_kept_and_an_interrupted_one_can_go_on() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    import(&cluster, 30_000);
+    run(&cluster, "del --prefix app/ --yes").success();
+    // Stops the command once it has compared all keys and written some.
+    let pause = || {
+        let count = || run(&cluster, "range --prefix app/ --count").success();
+        let before = count();
+        let mut command = cluster.command(&split("rollback --prefix app/ --to 30001 --yes"));
+        let child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        wait_until("the first writes", Duration::from_secs(60), || {
+            (count() != before).then_some(())
+        });
+        super::kill_process(super::Pid::from_child(&child), super::Signal::STOP).unwrap();
+        child
+    };
+    let mut interrupted = pause();
+    interrupted.kill().unwrap();
+    interrupted.wait().unwrap();
+
+    let mut second = pause();
+    assert!(client.get("app/029999").await.unwrap().entry.is_none());
+    client.put("app/029999", "mine").await.unwrap();
+    super::kill_process(super::Pid::from_child(&second), super::Signal::CONT).unwrap();
+    let lines: Vec<_> =
+        BufReader::new(second.stdout.take().unwrap()).lines().map(Result::unwrap).collect();
+    assert_eq!(second.wait().unwrap().code(), Some(1));
+    assert!(lines.contains(&"  app/029999".to_owned()), "{lines:?}");
+    assert_eq!(run(&cluster, "get app/029999").success(), "mine");
+    assert_eq!(run(&cluster, "range --prefix app/ --count").success().trim(), "30000");
+}
