@@ -30,12 +30,14 @@
 //! | [`checkup`] | the node's checks of its own files |
 //! | [`access`] | tokens, users and the audit log |
 //! | [`budget`] | each client's share of what can run out |
+//! | [`census`] | who uses the node, and for what |
 //! | [`metrics`] | the counters of `/metrics` |
 //! | [`runtime`] | tasks, threads, the clock, and the end after a fatal error |
 //! | [`sockets`] | TLS, limits on memory, keepalive |
 
 pub mod access;
 pub mod budget;
+pub mod census;
 mod checkpoint;
 pub mod checkup;
 pub mod client_session;

@@ -171,6 +171,11 @@ impl Caller {
         self.rights()?.check(&self.name, || op.needs())
     }
 
+    /// Whether the last check has succeeded.
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.rights.is_some()
+    }
+
     pub(crate) fn rights(&self) -> Result<&Rights, Failure> {
         self.rights.as_ref().ok_or_else(|| unknown("the token has not been checked"))
     }

@@ -34,11 +34,13 @@ impl ClientSessionActor {
     pub(super) fn greet(&mut self, hello: &Hello, ctx: &mut Context<Self>) {
         if let Some(client) = &hello.client {
             log::debug!("client: connection {} is {client}", self.connection);
+            self.client.meter().inspect(|meter| meter.rename(client.as_bytes()));
         }
         self.round_trip.get_or_insert(self.gateway.view.clock.now().since(self.kept_alive));
         self.relay = hello.relay;
         let caller = Caller::with_token(hello.token.as_deref());
-        self.client = Rc::new(Client::new(&self.gateway, Way::Native, caller, self.client.from));
+        let client = Client::new(&self.gateway, Way::Native, caller, self.client.from);
+        self.client = Rc::new(client.metered(self.client.meter().cloned()));
         if self.client.caller().is_ok() {
             return self.bind(hello.session, ctx);
         }
@@ -72,6 +74,7 @@ impl ClientSessionActor {
 
     /// Opens or resumes the session.
     fn enter(&mut self, session: Option<u64>, ctx: &mut Context<Self>) {
+        self.client.identify();
         let (command, greeting) = match session {
             Some(0) => {
                 self.phase = Phase::Open(0);

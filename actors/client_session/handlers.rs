@@ -24,7 +24,6 @@ impl Actor for ClientSessionActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        self.gateway.metrics.connections.inc();
         ctx.run_interval(PING_EVERY, |session, ctx| {
             session.output.send(Outgoing::Ping);
             session.take_requests(ctx);
@@ -43,7 +42,6 @@ impl Actor for ClientSessionActor {
         self.gate.end();
         self.unbind();
         self.watches = None;
-        self.gateway.metrics.connections.dec();
         self.timers.abandon(self.gateway.view.clock.now());
     }
 }

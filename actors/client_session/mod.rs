@@ -8,7 +8,7 @@
 //! returns to `handlers`, and leaves through `output` and `socket`, as do watch events.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,20 +98,23 @@ impl ClientSessionActor {
     /// Creates the actor for a connection, given its number and the client's address.
     pub fn new(
         connection: u64,
-        from: Option<IpAddr>,
+        from: Option<SocketAddr>,
         gateway: Arc<Gateway>,
         gate: Gate,
         outgoing: mpsc::UnboundedSender<Outgoing>,
     ) -> Self {
+        let meter = gateway.census.meter(from);
+        let host = from.map(|from| from.ip());
+        let client = Client::new(&gateway, Way::Native, Caller::with_token(None), host);
         Self {
             connection,
-            client: Rc::new(Client::new(&gateway, Way::Native, Caller::with_token(None), from)),
+            client: Rc::new(client.metered(meter.clone())),
             phase: Phase::New,
             gate,
             frames: VecDeque::new(),
             is_arriving: false,
             unanswered: 0,
-            timers: Timers::new(&gateway.metrics.requests),
+            timers: Timers::new(&gateway.metrics.requests, meter),
             ranges: BTreeSet::new(),
             output: Output::new(outgoing, Arc::clone(&gateway)),
             draining: false,

@@ -11,6 +11,7 @@ use quorate_core::types::{Index, Moment};
 use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Op, OpResult, Request, Success};
 
 use super::{ClientSessionActor, Phase};
+use crate::census::Activity;
 use crate::gateway::{Batch, Client, WriteId};
 use crate::messages::reply::{Outcome, Reply};
 use crate::messages::{Inbox, WatchEnd};
@@ -36,6 +37,9 @@ impl ClientSessionActor {
                     self.connection
                 );
                 self.take(session, request, batch, ctx);
+                if let Some(activity) = batch.timed.take() {
+                    self.timers.describe(activity);
+                }
             }
             _ => {
                 let text = "`hello` is the first request on a connection, and comes once";
@@ -123,6 +127,7 @@ impl ClientSessionActor {
         let command = match op {
             Op::Status => return batch.status(self.reply(id, ctx)),
             Op::Members => {
+                self.client.count(|| Activity::named(op.name()));
                 return self.answer(id, Ok(Success::Members(self.gateway.view.members())), ctx);
             }
             Op::Watch(op) => {

@@ -11,6 +11,7 @@ use quorate_core::wire::forward::Request;
 
 use super::client::{Client, WriteId};
 use crate::access::audit;
+use crate::census::Activity;
 use crate::forward::Call;
 use crate::messages::reply::Reply;
 use crate::messages::{Dispatch, PassOn, Question, Submit};
@@ -30,6 +31,10 @@ pub(crate) struct Batch<'a> {
     requests: Vec<(Request, Reply)>,
     calls: Vec<(Call, Reply)>,
     questions: Vec<(ReadRoute, Question)>,
+    /// Whether a request has been chosen to be timed.
+    has_timed: bool,
+    /// What the latest request does, if it is to be timed.
+    pub(crate) timed: Option<Activity>,
 }
 
 impl<'a> Batch<'a> {
@@ -42,6 +47,18 @@ impl<'a> Batch<'a> {
             requests: Vec::new(),
             calls: Vec::new(),
             questions: Vec::new(),
+            has_timed: false,
+            timed: None,
+        }
+    }
+
+    /// Counts a request, and chooses whether it is timed for the list of slow ones. Requests for
+    /// single keys that arrive together take equally long, so the first stands for the others.
+    fn count(&mut self, is_simple: bool, activity: impl Fn() -> Activity) {
+        self.client.count(&activity);
+        if !(is_simple && self.has_timed) && self.client.known_caller().is_authenticated() {
+            self.has_timed |= is_simple;
+            self.timed = Some(activity());
         }
     }
 
@@ -59,9 +76,13 @@ impl<'a> Batch<'a> {
         let removal = || audit::describe_removal(&op).map(|what| client.act(&what).if_large());
         let act = audit::describe(&op).map(|what| client.act(&what));
         let reply = reply.audited(act.or_else(removal));
+        self.count(op.key().is_some(), || Activity::of_write(&op));
         if let Err(failure) = admitted {
             reply.fail(failure);
             return false;
+        }
+        if let (WriteOp::GrantLease { lease, .. }, Some(meter)) = (&op, client.meter()) {
+            meter.holds(*lease);
         }
         let WriteId { session, id, acked } = id;
         if session == 0 && client.way().write_route() == WriteRoute::Forwarder {
@@ -101,7 +122,9 @@ impl<'a> Batch<'a> {
         op: &ReadOp,
         has_session: bool,
     ) -> Result<ReadRoute, Failure> {
-        self.client.admit(|admission| admission.read(op))?;
+        let admitted = self.client.admit(|admission| admission.read(op));
+        self.count(matches!(op, ReadOp::Get(_)), || Activity::of_read(op));
+        admitted?;
         require_directory(&self.client.gateway.view)?;
         let way = self.client.way();
         Ok(self.client.gateway.view.freshness(self.now(), |node| {
@@ -120,9 +143,12 @@ impl<'a> Batch<'a> {
     /// Adds the renewal of a lease. [`Client::renewal_check`] must have nothing left to check.
     pub(crate) fn renew(&mut self, lease: u64, reply: Reply) {
         let op = Op::Lease(LeaseOp::KeepAlive(lease));
-        if let Err(failure) = self.client.admit(|admission| admission.other(&op)) {
+        let admitted = self.client.admit(|admission| admission.other(&op));
+        self.count(true, || Activity::named(op.name()));
+        if let Err(failure) = admitted {
             return reply.fail(failure);
         }
+        self.client.meter().inspect(|meter| meter.holds(lease));
         // Only the source of a copy can extend a lease.
         if self.client.gateway.view.state.mark().copy.is_some_and(|it| it.stage != Stage::Done) {
             return reply.fail(takes_no_writes());
@@ -139,6 +165,7 @@ impl<'a> Batch<'a> {
     pub(super) fn admin(&mut self, admin: Admin, reply: Reply) {
         let op = Op::Admin(admin.clone());
         let admitted = self.client.admit(|admission| admission.other(&op));
+        self.client.count(|| Activity::named(op.name()));
         let reply = reply.audited(Some(self.client.act(&format!("{}{admin}", op.name()))));
         match (admitted, self.client.way().admin_route(&admin)) {
             (Err(failure), _) => reply.fail(failure),
@@ -151,6 +178,7 @@ impl<'a> Batch<'a> {
 
     /// Asks for this node's status. A relayed websocket gets the leader's, as if it had gone there.
     pub(crate) fn status(&mut self, reply: Reply) {
+        self.client.count(|| Activity::named("status"));
         match self.client.tunnel() {
             Some(_) => self.requests.push((Request::Status, reply)),
             None => self.questions.push((ReadRoute::Here, Question::Status { reply })),

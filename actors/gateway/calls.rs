@@ -154,14 +154,18 @@ impl Client {
         // The other clients have deadlines of their own.
         let needs_timer =
             matches!(self.way(), Way::Http | Way::RelayedHttp) && !batch.is_forwarded();
+        let timed = batch.timed.take().map(|activity| (activity, batch.now()));
         batch.send();
         async move {
-            if !needs_timer {
-                return outcome.await;
-            }
             let text = "no outcome within 10 s: the write may yet be executed";
             let late = |_| Outcome::failed(Failure::new(ErrorCode::Timeout, text));
-            Box::pin(timeout(ANSWER_TIME, outcome)).await.unwrap_or_else(late)
+            let outcome = if needs_timer {
+                Box::pin(timeout(ANSWER_TIME, outcome)).await.unwrap_or_else(late)
+            } else {
+                outcome.await
+            };
+            timed.inspect(|(activity, began)| self.finished(activity, *began));
+            outcome
         }
     }
 }

@@ -10,6 +10,7 @@ use quorate_core::types::Index;
 use quorate_core::wire::client::{Admin, Failure, Op};
 
 use super::Gateway;
+use super::metering::Metering;
 use super::turns::Turns;
 use crate::access::audit::Act;
 use crate::access::caller::Caller;
@@ -45,6 +46,7 @@ pub struct Client {
     /// The number of the client's socket, which may serve many clients.
     pub(super) socket: u64,
     pub(super) turns: Turns,
+    pub(super) metering: Metering,
 }
 
 impl Client {
@@ -69,6 +71,7 @@ impl Client {
             bound: Cell::new(None),
             socket,
             turns: Turns::default(),
+            metering: Metering::default(),
         }
     }
 
@@ -94,6 +97,7 @@ impl Client {
     /// Checks the token, and catches up before a refusal: it may be newer than this node's state.
     pub async fn authenticate(&self) -> Result<(), Failure> {
         if self.caller().is_ok() {
+            self.identify();
             return Ok(());
         }
         let Gateway { strangers, view, .. } = &*self.gateway;
@@ -106,6 +110,11 @@ impl Client {
     pub fn caller(&self) -> Result<Ref<'_, Caller>, Failure> {
         self.caller.borrow_mut().authenticate(&self.gateway.view)?;
         Ok(self.caller.borrow())
+    }
+
+    /// The caller as it was at the last check.
+    pub(super) fn known_caller(&self) -> Ref<'_, Caller> {
+        self.caller.borrow()
     }
 
     /// The token's number at the last check; 0 for none.

@@ -30,6 +30,7 @@ use tokio::sync::Semaphore;
 
 use crate::access::strangers::Strangers;
 use crate::budget::Budgets;
+use crate::census::Census;
 use crate::dispatch::DispatchActor;
 use crate::forward::local::Local;
 use crate::forward::{Call, ForwardActor, lane};
@@ -47,6 +48,7 @@ use crate::view::refusals::{leaving, require_directory};
 mod batch;
 mod calls;
 mod client;
+mod metering;
 mod selections;
 mod surveys;
 mod turns;
@@ -75,6 +77,8 @@ pub struct Gateway {
     pub strangers: Strangers,
     /// What all clients of the node share.
     pub budgets: Arc<Budgets>,
+    /// The connections of clients.
+    pub census: Census,
     /// Whether an operator has raised etcd's NOSPACE alarm on this node.
     has_space_alarm: Arc<AtomicBool>,
     pub(crate) local: Local,
@@ -120,6 +124,7 @@ impl Gateway {
             limits: settings.limits,
             strangers: Strangers::default(),
             budgets: Arc::new(Budgets::of(&settings.queues)),
+            census: Census::new(&local.view, &metrics.connections),
             has_space_alarm: Arc::default(),
             tunnel_load: Load::default(),
             backups: Arc::new(Semaphore::new(BACKUPS)),
@@ -138,7 +143,7 @@ impl Gateway {
         let mut all = self.threads();
         let own = ThreadActors::start(all.len(), &self.local, dialler);
         all.push(own.clone());
-        Self { own, ..self.clone() }
+        Self { own, census: self.census.for_this_thread(), ..self.clone() }
     }
 
     /// The actors of all the node's gateways.

@@ -5,6 +5,7 @@ use quorate_core::kv::{ReadOp, Selected, Selection, Value};
 use quorate_core::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
 
 use super::Client;
+use crate::census::Activity;
 use crate::runtime::tasks;
 use crate::view::refusals::leaving;
 
@@ -22,9 +23,11 @@ impl Client {
     pub async fn select(&self, selection: Box<Selection>) -> Result<Selected, Failure> {
         let op = ReadOp::Select(selection.clone());
         self.refresh(|caller| caller.may_read(&op)).await?;
+        let began = self.gateway.view.clock.now();
         let result = self.select_checked(&op, &selection).await;
         // This node may have been behind at the first check.
         self.caller()?.may_read(&op)?;
+        self.finished(&Activity::of_range(&selection.range.keys), began);
         result
     }
 

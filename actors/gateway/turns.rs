@@ -35,7 +35,7 @@ impl Client {
         match budget.take_now(self.owner(), amount) {
             Some(turn) => Ok(turn),
             // Boxed, so that the future of every call stays small.
-            None => Box::pin(self.wait_for_turn(budget, amount)).await,
+            None => Box::pin(self.waiting(self.wait_for_turn(budget, amount))).await,
         }
     }
 

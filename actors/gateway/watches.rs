@@ -6,6 +6,7 @@ use quorate_core::watch::StreamOp;
 use quorate_core::wire::client::{Failure, Op, Watch, WatchOp};
 
 use super::{Client, Gateway};
+use crate::census::Activity;
 use crate::messages::{Attention, Inbox, Listener, WatchEnd, Watching};
 
 /// The watches of one websocket or stream. They end when it is dropped.
@@ -28,7 +29,9 @@ impl Client {
     pub fn watches(&self, connection: u64, inbox: Inbox) -> Watches {
         let gateway = Arc::clone(&self.gateway);
         let thread = Arc::clone(&gateway.own.thread);
-        let listener = Arc::new(Listener { thread, socket: self.socket, inbox });
+        let meter = self.meter().cloned();
+        self.count_no_more();
+        let listener = Arc::new(Listener { thread, socket: self.socket, meter, inbox });
         Watches { gateway, connection, listener, events: 0, bytes: 0, end: WatchEnd::Closed }
     }
 
@@ -50,12 +53,26 @@ fn begin(watch: &Watch) -> Op {
 impl Watches {
     /// Sends a websocket's request.
     pub(crate) fn ask(&self, id: u64, op: WatchOp) {
+        self.count(if let WatchOp::Begin(begin) = &op { Some(&begin.watch) } else { None });
         self.send(Attention::Asked(id, op, Arc::clone(&self.listener)));
     }
 
     /// Sends a stream's request. `why` is the reason if that ends a watch.
     pub fn ask_for_stream(&self, op: StreamOp, why: WatchEnd) {
+        match &op {
+            StreamOp::Begin(_, watch) => self.count(Some(watch)),
+            StreamOp::End(_) => self.count(None),
+            StreamOp::Progress | StreamOp::Revision => {}
+        }
         self.send(Attention::Streamed(op, Arc::clone(&self.listener), why));
+    }
+
+    /// Counts the request that begins this watch, or one that ends a watch.
+    fn count(&self, watch: Option<&Watch>) {
+        let Some(meter) = &self.listener.meter else { return };
+        let activity = watch.map(|watch| Activity::of_watch(&watch.keys));
+        activity.iter().for_each(|activity| meter.asks_for_watch(activity));
+        meter.count(|| activity.unwrap_or_else(|| Activity::named("unwatch")));
     }
 
     fn send(&self, what: Attention) {

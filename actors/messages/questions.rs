@@ -1,5 +1,7 @@
 //! The questions that a node answers from its state.
 
+use std::collections::BTreeMap;
+
 use actix::Message;
 use bytes::Bytes;
 use quorate_core::kv::{Holder, ReadOp, StateMachine};
@@ -25,6 +27,8 @@ pub struct Holdings {
     pub leases: Vec<Lease>,
     /// The watches on this node.
     pub watches: Watches,
+    /// Who has each of the watches' connections.
+    pub owners: BTreeMap<u64, String>,
 }
 
 impl Holdings {
@@ -37,6 +41,7 @@ impl Holdings {
             sessions: state.holders(Self::MOST),
             leases: state.held(Self::MOST),
             watches: watches(Self::MOST),
+            owners: BTreeMap::new(),
         }
     }
 }

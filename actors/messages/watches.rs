@@ -8,6 +8,7 @@ use quorate_core::wire::client::WatchOp;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::reply::ClientThread;
+use crate::census::Meter;
 
 /// A message from a connection about its watches.
 #[derive(Message)]
@@ -41,6 +42,7 @@ pub(crate) struct Listener {
     pub(crate) thread: Arc<ClientThread>,
     /// The socket's number. All streams of a gRPC connection have the same.
     pub(crate) socket: u64,
+    pub(crate) meter: Option<Arc<Meter>>,
     pub(crate) inbox: Inbox,
 }
 

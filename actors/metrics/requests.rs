@@ -13,6 +13,7 @@ use quorate_core::wire::client::{ErrorCode, Op};
 
 use super::recent::Totals;
 use super::{Labels, latencies};
+use crate::census::{Activity, Meter};
 
 /// The operations that only HTTP or etcd's API has. The last one stands for any unlisted name.
 const MORE_NAMES: [&str; 4] = ["backup", "lock", "election", "other"];
@@ -184,17 +185,20 @@ pub struct Timers {
     /// The unanswered requests in order of arrival. The connection's window bounds them.
     pending: VecDeque<Pending>,
     now: Moment,
+    meter: Option<Arc<Meter>>,
 }
 
 struct Pending {
     id: u64,
     operation: usize,
     started: Moment,
+    /// Present if the request may enter the list of slow ones.
+    activity: Option<Activity>,
 }
 
 impl Timers {
-    pub(crate) fn new(requests: &Arc<Requests>) -> Self {
-        Self { requests: Arc::clone(requests), pending: VecDeque::new(), now: Moment(0) }
+    pub(crate) fn new(requests: &Arc<Requests>, meter: Option<Arc<Meter>>) -> Self {
+        Self { requests: Arc::clone(requests), pending: VecDeque::new(), now: Moment(0), meter }
     }
 
     /// Sets the time at which the following requests finish.
@@ -205,11 +209,21 @@ impl Timers {
     pub(crate) fn start(&mut self, id: u64, name: &str, now: Moment) {
         self.advance(now);
         let operation = self.requests.arrive(name);
-        self.pending.push_back(Pending { id, operation, started: now });
+        self.pending.push_back(Pending { id, operation, started: now, activity: None });
+    }
+
+    /// Says what the request that was started last does.
+    pub(crate) fn describe(&mut self, activity: Activity) {
+        if let Some(last) = self.pending.back_mut() {
+            last.activity = Some(activity);
+        }
     }
 
     pub(crate) fn finish(&mut self, id: u64, error: Option<ErrorCode>) {
-        let Some(Pending { operation, started, .. }) = self.take(id) else { return };
+        let Some(Pending { operation, started, activity, .. }) = self.take(id) else { return };
+        if let (Some(activity), Some(meter)) = (activity, &self.meter) {
+            meter.finished(&activity, self.now.since(started));
+        }
         self.requests.finish(operation, Outcome::of(error), self.now.since(started));
     }
 

@@ -11,7 +11,7 @@ use futures_util::{SinkExt, StreamExt};
 use quorate_core::founding::Answer;
 use quorate_core::raft::{self, Random};
 use quorate_core::wire::forward::{ANSWERS_BYTES, FORWARD_PATH};
-use quorate_core::wire::peer::{HANDSHAKE_BYTES, RAFT_PATH, decode_messages};
+use quorate_core::wire::peer::{HANDSHAKE_BYTES, PICTURE_PATH, RAFT_PATH, decode_messages};
 use tokio::io::BufWriter;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
@@ -40,6 +40,8 @@ const WRITE_BYTES: usize = 2 << 20;
 
 /// No message is packed together with others beyond this size.
 const PACK_BYTES: usize = 256 << 10;
+/// The longest report of a peer. One about its clients may have several hundred rows.
+const PICTURE_BYTES: usize = 2 << 20;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The longest pause at a first start, when the whole cluster waits for this connection.
@@ -137,7 +139,11 @@ async fn connect_now(dial: &mut Dial) -> Result<Socket, NoConnection> {
     // Acknowledgements of snapshot pieces contain a key, which may have the maximum length.
     let keys = usize::try_from(dial.settings.limits.key_bytes).unwrap_or(usize::MAX / 2);
     let has_answers = dial.path == FORWARD_PATH;
-    let most = if has_answers { ANSWERS_BYTES } else { 4 * HANDSHAKE_BYTES + keys };
+    let most = match dial.path {
+        FORWARD_PATH => ANSWERS_BYTES,
+        PICTURE_PATH => PICTURE_BYTES,
+        _ => 4 * HANDSHAKE_BYTES + keys,
+    };
     let config = WebSocketConfig::default()
         .max_message_size(Some(most))
         .max_frame_size(Some(most))

@@ -11,6 +11,7 @@ use quorate_core::watch::{Notice, Notices, Publisher, StreamOp};
 use quorate_core::wire::client::WatchOp;
 
 use super::StateMachineActor;
+use crate::census::Meter;
 use crate::messages::{
     Attention, CatchUp, Holdings, ListHoldings, Listener, Noticed, Notify, SendProgress, WatchEnd,
     Watching,
@@ -61,13 +62,14 @@ impl Watchers {
             Attention::Asked(..) | Attention::Taken { .. } => WatchEnd::Cancelled,
         };
         let now = self.view.clock.now();
+        let mut departed = None;
         let notices = match what {
             Attention::Taken { events, bytes } => {
                 return self.publisher.taken(connection, events, bytes);
             }
             Attention::Ended(_) => {
                 self.publisher.end(connection);
-                self.listeners.remove(&connection);
+                departed = self.listeners.remove(&connection);
                 Notices::default()
             }
             Attention::Streamed(op, to, _) => {
@@ -79,6 +81,9 @@ impl Watchers {
                 self.publisher.request(connection, id, &op, now, &mut self.view.state.write())
             }
         };
+        if let Some(meter) = departed.as_ref().or(self.listeners.get(&connection)).and_then(meter) {
+            meter.change_watches(self.publisher.count().cast_signed() - before.cast_signed());
+        }
         self.ended(connection, before.saturating_sub(self.publisher.count()), why);
         self.send(notices);
     }
@@ -116,9 +121,15 @@ impl Watchers {
             }
         }
         if ends > 0 {
+            let meter = self.listeners.get(&connection).and_then(meter);
+            meter.inspect(|meter| meter.change_watches(-ends.cast_signed()));
             self.ended(connection, ends, WatchEnd::Compacted);
         }
     }
+}
+
+fn meter(listener: &Arc<Listener>) -> Option<&Meter> {
+    listener.meter.as_deref()
 }
 
 impl StateMachineActor {
@@ -220,6 +231,11 @@ impl Handler<ListHoldings> for StateMachineActor {
     type Result = MessageResult<ListHoldings>;
     fn handle(&mut self, _: ListHoldings, _: &mut Self::Context) -> Self::Result {
         let watches = |most| self.watchers.publisher.listed(most);
-        MessageResult(Holdings::of(&self.view.state.read(), watches))
+        let mut held = Holdings::of(&self.view.state.read(), watches);
+        for (connection, _) in &held.watches {
+            let meter = self.watchers.listeners.get(connection).and_then(meter);
+            held.owners.extend(meter.map(|meter| (*connection, meter.describe())));
+        }
+        MessageResult(held)
     }
 }

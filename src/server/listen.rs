@@ -22,6 +22,7 @@ use actix_web::dev::{AppConfig, Extensions};
 use actix_web::middleware::from_fn;
 use actix_web::{App, Error, HttpResponse};
 use futures_util::{FutureExt, TryFutureExt};
+use quorate_actors::census::Census;
 use quorate_actors::runtime::tasks::guarded;
 use quorate_actors::settings::{PROBE_CONNECTIONS, Settings};
 use quorate_net::Stream;
@@ -100,6 +101,7 @@ fn listen(
         let entrance = Entrance {
             door: (address != Address::Probes).then(|| door.clone()),
             connections: connections.clone(),
+            census: (address == Address::Clients).then(|| web.gateway.census.clone()),
             http2: None,
             stops: stops.clone(),
         };
@@ -141,6 +143,8 @@ struct Entrance {
     /// Absent on the address for probes, which has no TLS and its own limit.
     door: Option<Door>,
     connections: Connections,
+    /// Present on the address for clients.
+    census: Option<Census>,
     /// Present if the listener serves HTTP/2.
     http2: Option<(Rc<Api>, WebServer)>,
     stops: GracefulShutdownSignal,
@@ -159,7 +163,8 @@ impl Entrance {
             }
             None => Stream::Clear(tcp),
         };
-        let socket = Observed::new(stream, data);
+        let meter = self.census.zip(from).map(|(census, from)| census.accept(from));
+        let socket = Observed::new(stream, data, meter);
         let socket = match self.http2 {
             Some((api, web)) => serve_http2(api, web, socket, from, &self.stops).await?,
             None => Some(socket),

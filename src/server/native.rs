@@ -149,10 +149,11 @@ pub(super) async fn upgrade(
     let (outgoing, out) = mpsc::unbounded_channel();
     let (pongs, pong_queue) = mpsc::channel(socket::PONGS);
     let gate = Gate::default();
+    http::meter(&clients.gateway, request.head());
     let (slot, session) = clients.add(from, |number| {
         tasks::start(ClientSessionActor::new(
             number,
-            from,
+            request.peer_addr(),
             clients.gateway.clone(),
             gate.clone(),
             outgoing,

@@ -121,10 +121,9 @@ impl HttpServiceFactory for Routes {
         if is_open {
             return;
         }
-        http::node_status()
-            .wrap(from_fn(by_known_name))
-            .wrap(from_fn(above_limit))
-            .register(config);
+        for resource in [http::node_status()].into_iter().chain(http::top::routes()) {
+            resource.wrap(from_fn(by_known_name)).wrap(from_fn(above_limit)).register(config);
+        }
         if self.page {
             http::ui::front_page().wrap(from_fn(admitted)).register(config);
         }
@@ -168,7 +167,7 @@ async fn above_limit(
     Ok(answer)
 }
 
-/// Middleware for the status route: refuses requests from foreign web pages.
+/// Middleware for the routes of status and top: refuses requests from foreign web pages.
 async fn by_known_name(
     parts: web::Data<Parts>,
     request: ServiceRequest,

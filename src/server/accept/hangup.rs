@@ -1,16 +1,21 @@
-//! Lets a request notice that its client has closed the connection.
+//! Lets a request notice that its client has closed the connection, counts the connection's bytes,
+//! and ends it for an operator.
 //!
 //! The web server goes on serving a client that has only stopped sending, and cannot tell it from
 //! one that is gone until a write fails. An idle watch or a waiting lock writes nothing.
 
 use std::cell::Cell;
 use std::io;
+use std::net::Shutdown;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use actix_web::HttpRequest;
 use actix_web::dev::Extensions;
+use quorate_actors::census::Meter;
 use quorate_net::Stream;
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::watch::{Receiver, Sender};
 
@@ -39,11 +44,32 @@ pub(crate) struct Observed {
     /// Input that was looked at, and is read again.
     peeked: Vec<u8>,
     ended: Sender<bool>,
+    /// Present on the client address.
+    meter: Option<Arc<Meter>>,
 }
 
 impl Observed {
-    pub(crate) fn new(stream: Stream, data: Extensions) -> Self {
-        Self { stream, data: Cell::new(data), peeked: Vec::new(), ended: Sender::new(false) }
+    pub(crate) fn new(stream: Stream, data: Extensions, meter: Option<Arc<Meter>>) -> Self {
+        let ended = Sender::new(false);
+        Self { stream, data: Cell::new(data), peeked: Vec::new(), ended, meter }
+    }
+
+    /// Polls the stream, unless an operator has closed the connection.
+    fn poll_open<T>(
+        &mut self,
+        context: &mut Context<'_>,
+        poll: impl FnOnce(Pin<&mut Stream>, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if self.meter.as_ref().is_some_and(|meter| meter.is_closed()) {
+            let _ = SockRef::from(self.stream.tcp()).shutdown(Shutdown::Both);
+            self.ended.send_replace(true);
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
+        let polled = poll(Pin::new(&mut self.stream), context);
+        if let (Poll::Pending, Some(meter)) = (&polled, &self.meter) {
+            meter.wake_when_closed(context.waker());
+        }
+        polled
     }
 
     /// Whether the input starts with `prefix`. No input is lost.
@@ -73,7 +99,8 @@ impl AsyncRead for Observed {
             buffer.put_slice(self.peeked.drain(..count).as_slice());
             return Poll::Ready(Ok(()));
         }
-        let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
+        let polled = self.poll_open(context, |stream, context| stream.poll_read(context, buffer));
+        self.meter.iter().for_each(|meter| meter.received(room - buffer.remaining()));
         if polled.is_ready() && room > 0 && buffer.remaining() == room {
             self.ended.send_replace(true);
         }
@@ -87,11 +114,15 @@ impl AsyncWrite for Observed {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        let polled = self.poll_open(context, |stream, context| stream.poll_write(context, bytes));
+        if let (Poll::Ready(Ok(count)), Some(meter)) = (&polled, &self.meter) {
+            meter.sent(*count);
+        }
+        polled
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        self.poll_open(context, AsyncWrite::poll_flush)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

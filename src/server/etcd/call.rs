@@ -34,7 +34,7 @@ impl Call {
         let client = Client::on_socket(&api.gateway, socket, way, credentials.caller(), from);
         Self {
             api: Rc::clone(api),
-            client: Rc::new(client),
+            client: Rc::new(client.metered(credentials.meter.clone())),
             is_encrypted: credentials.is_encrypted,
             idempotency: credentials.idempotency,
             requires_leader: credentials.requires_leader,

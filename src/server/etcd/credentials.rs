@@ -1,8 +1,10 @@
 //! Finds out who makes a call.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use quorate_actors::access::caller::Caller;
+use quorate_actors::census::Meter;
 use quorate_core::gateway::Way;
 use quorate_etcd::Error;
 
@@ -13,6 +15,8 @@ pub(super) struct Credentials {
     pub(super) way: Way,
     /// The number of a connection that has many calls at a time.
     pub(super) socket: Option<u64>,
+    /// The meter of the connection.
+    pub(super) meter: Option<Arc<Meter>>,
     /// The token that the client sent.
     pub(super) token: Option<String>,
     /// The common name of the client's verified certificate. A token takes precedence.

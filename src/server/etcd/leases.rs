@@ -65,7 +65,8 @@ pub(super) fn keep_alive(call: Call, encoding: Encoding, requests: Messages) -> 
     let admitted = requests.then(move |request| {
         let call = renewing.clone();
         async move {
-            let turn = call.gateway().budgets.renewals.take(call.client.owner(), 1).await;
+            let turn = call.gateway().budgets.renewals.take(call.client.owner(), 1);
+            let turn = call.client.waiting(turn).await;
             (call, turn, request)
         }
     });

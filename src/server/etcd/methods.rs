@@ -258,6 +258,7 @@ impl Method {
             api.require_leader(matches!(self.handler, Handler::Stream(_))).await?;
         }
         let call = Call::new(api, &credentials);
+        call.client.count_at_least(self.operation);
         if self.is_open {
             return Ok(call);
         }

@@ -1,10 +1,13 @@
 //! Makes a client of the gateway for a request, from its token (RFC 6750 §2.1) and from whether it
 //! asks to be relayed.
 
+use std::sync::Arc;
+
 use actix_http::RequestHead;
-use actix_web::http::header::{AUTHORIZATION, HeaderName, ORIGIN};
+use actix_web::http::header::{AUTHORIZATION, HeaderName, ORIGIN, USER_AGENT};
 use quorate_actors::access::caller::Caller;
-use quorate_actors::gateway::Client;
+use quorate_actors::census::Meter;
+use quorate_actors::gateway::{Client, Gateway};
 use quorate_core::gateway::Way;
 use quorate_core::wire::client::Failure;
 
@@ -27,13 +30,36 @@ impl Web {
         request: &RequestHead,
         token: Option<&str>,
     ) -> Result<Client, Failure> {
+        self.admit(request, token, meter(&self.gateway, request)).await
+    }
+
+    /// Like [`Self::client`], for a scrape, which must not find itself among the connections.
+    pub(super) async fn scraper(&self, request: &RequestHead) -> Result<Client, Failure> {
+        self.admit(request, bearer(request), None).await
+    }
+
+    async fn admit(
+        &self,
+        request: &RequestHead,
+        token: Option<&str>,
+        meter: Option<Arc<Meter>>,
+    ) -> Result<Client, Failure> {
         let way = if wants_relay(request)? { self.gateway.relayed_http() } else { Way::Http };
         let from = request.peer_addr.map(|address| address.ip());
-        let client = Client::new(&self.gateway, way, Caller::with_token(token), from);
+        let client =
+            Client::new(&self.gateway, way, Caller::with_token(token), from).metered(meter);
+        client.count_at_least("other");
         client.authenticate().await?;
         client.take_slot().await?;
         Ok(client)
     }
+}
+
+/// The meter of a request's connection, which learns the program's name from the request.
+pub(crate) fn meter(gateway: &Gateway, request: &RequestHead) -> Option<Arc<Meter>> {
+    let meter = gateway.census.meter(request.peer_addr)?;
+    meter.introduce(|| request.headers().get(USER_AGENT).map(AsRef::as_ref));
+    Some(meter)
 }
 
 /// A browser would follow a redirect to another node without its token and with `Origin: null`,

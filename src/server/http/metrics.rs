@@ -29,7 +29,7 @@ pub(super) async fn serve(
             return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));
         }
         if !is_open {
-            web.client(request.head()).await?.may(&Op::Status).await?;
+            web.scraper(request.head()).await?.may(&Op::Status).await?;
         }
         let status = web.gateway.figures();
         let mut registry = Registry::default();

@@ -32,11 +32,13 @@ mod revisions;
 mod sessions;
 mod shortcut;
 mod surveys;
+pub(crate) mod top;
 pub(crate) mod ui;
 mod writes;
 
 pub(crate) use answers::{overloaded, respond};
 use body::nothing;
+pub(crate) use clients::meter;
 pub(crate) use middleware::middleware;
 use params::bad_request;
 pub(crate) use params::{idempotency, no_params};

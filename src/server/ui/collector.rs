@@ -13,6 +13,7 @@ use quorate_actors::runtime::tasks;
 use quorate_actors::view::events::Event;
 use quorate_core::types::NodeId;
 use quorate_core::wire::peer::{decode_picture, encode_picture};
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite::Message;
 
@@ -23,19 +24,23 @@ use super::report::{EVENTS, Report, ReportRequest, Reporter};
 /// How often the nodes are polled.
 pub(super) const PAUSE: Duration = Duration::from_millis(250);
 /// A peer that does not answer within this time is dialled again.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// The most events kept for each node.
 const KEPT: usize = 4_096;
 /// The most pages that may be open at a time.
 const MAX_VIEWERS: usize = 16;
+/// The most questions about clients that are answered at a time.
+const MAX_SURVEYS: usize = 4;
 
 /// Polls all nodes and caches their latest reports.
 #[derive(Clone)]
-pub struct Collector(Arc<Inner>);
+pub struct Collector(pub(super) Arc<Inner>);
 
-struct Inner {
-    reporter: Reporter,
-    dialler: Dialler,
+pub(super) struct Inner {
+    pub(super) reporter: Reporter,
+    pub(super) dialler: Dialler,
+    /// Limits the questions about clients, each of which takes a connection to every peer.
+    pub(super) surveys: Semaphore,
     playground: Option<Playground>,
     cache: Mutex<Cache>,
 }
@@ -80,7 +85,8 @@ impl Collector {
     #[must_use]
     pub fn new(reporter: Reporter, dialler: Dialler) -> Self {
         let playground = dialler.settings.playground.clone().map(Playground);
-        Self(Arc::new(Inner { reporter, dialler, playground, cache: Mutex::default() }))
+        let surveys = Semaphore::new(MAX_SURVEYS);
+        Self(Arc::new(Inner { reporter, dialler, surveys, playground, cache: Mutex::default() }))
     }
 
     fn lock(&self) -> MutexGuard<'_, Cache> {
@@ -140,7 +146,7 @@ impl Collector {
         let own = self.0.dialler.settings.id;
         while self.keeps_polling() {
             let since = self.lock().states.get(&own).map_or(0, NodeState::last_event);
-            if let Some(mut report) = self.0.reporter.report(ReportRequest { since }).await {
+            if let Some(mut report) = self.0.reporter.report(ReportRequest::since(since)).await {
                 report.events = self.0.dialler.view.events.since(since, KEPT);
                 self.lock().states.entry(own).or_default().update(report, 0, 0);
             }
@@ -186,7 +192,7 @@ impl Collector {
         loop {
             let since = self.lock().states.get(&peer).map_or(0, NodeState::last_event);
             let asked = self.0.dialler.view.clock.now().0;
-            let answer = timeout(TIMEOUT, ask(socket, ReportRequest { since })).await;
+            let answer = timeout(TIMEOUT, ask(socket, ReportRequest::since(since))).await;
             let report = match answer {
                 Ok(Ok(report)) => report,
                 Ok(Err(why)) => return why,
@@ -202,7 +208,7 @@ impl Collector {
     }
 }
 
-async fn ask(socket: &mut Socket, ask: ReportRequest) -> Result<Report, String> {
+pub(super) async fn ask(socket: &mut Socket, ask: ReportRequest) -> Result<Report, String> {
     let sent = socket.send(Message::Binary(encode_picture(&ask))).await;
     sent.map_err(|error| error.to_string())?;
     loop {

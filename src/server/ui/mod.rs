@@ -2,7 +2,8 @@
 //!
 //! `report` describes one node, and `collector` gathers the reports of all nodes while a page is
 //! open. From them, `live` builds the updates for a browser, `health` the headline, and `story` the
-//! account of the past. The browser's files are in `page/`, and the routes in `http/ui/`.
+//! account of the past. The browser's files are in `page/`, and the routes in `http/ui/`. `top` asks
+//! all nodes about their clients, for the page and for `quorate top`.
 
 // `build.rs` uses this module. It is compiled here for its tests.
 #[cfg(test)]
@@ -16,8 +17,10 @@ mod playground;
 mod report;
 mod signs;
 mod story;
+mod top;
 
 pub use collector::Collector;
 pub(crate) use live::Feed;
 pub use playground::{PROOF, Playground, PlaygroundReply, SOCKET};
 pub use report::{Report, Reporter};
+pub use top::{ClusterTop, NodeRow};

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use actix_ws::{AggregatedMessageStream, Session};
+use quorate_actors::census::{Question, Scope, Top};
 use quorate_actors::gateway::Gateway;
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::settings::ProcessUse;
@@ -18,11 +19,22 @@ use serde::{Deserialize, Serialize};
 pub(super) const EVENTS: usize = 64;
 
 /// A request for a report.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct ReportRequest {
     /// The number of the last event that the requester has.
     pub since: u64,
+    /// Asks for the node's clients. Nodes up to version 0.4 ignore this and the next field.
+    pub top: Option<Question>,
+    /// Closes the connection from this address, if it is in this scope.
+    pub close: Option<(String, Scope)>,
+}
+
+impl ReportRequest {
+    /// Asks for the node's state, and the events after this one.
+    pub(super) fn since(since: u64) -> Self {
+        Self { since, ..Self::default() }
+    }
 }
 
 /// A node's state at one moment.
@@ -57,6 +69,12 @@ pub struct Report {
     pub memory: u64,
     /// The events that the requester does not have yet.
     pub events: Vec<Event>,
+    /// The node's clients, if they were asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub top: Option<Box<Top>>,
+    /// Whether there was a connection to close, if that was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub has_closed: Option<bool>,
 }
 
 /// Builds this node's reports.
@@ -70,7 +88,13 @@ pub struct Reporter {
 
 impl Reporter {
     /// Builds a report. Returns `None` if the node is stopping.
-    pub(super) async fn report(&self, ReportRequest { since }: ReportRequest) -> Option<Report> {
+    pub(super) async fn report(&self, request: ReportRequest) -> Option<Report> {
+        let ReportRequest { since, top, close } = request;
+        let has_closed = close.map(|(address, scope)| self.gateway.census.close(&address, scope));
+        let top = match top {
+            Some(question) => Some(Box::new(self.gateway.top(question).await?)),
+            None => None,
+        };
         let status = self.gateway.figures();
         let view = &self.gateway.view;
         let metrics = &self.gateway.metrics;
@@ -91,6 +115,8 @@ impl Reporter {
             cpu_ms: std::time::Duration::try_from_secs_f64(used.cpu_seconds).map_or(0, millis),
             memory: used.resident_bytes.unwrap_or(0),
             events: view.events.since(since, EVENTS),
+            top,
+            has_closed,
         })
     }
 

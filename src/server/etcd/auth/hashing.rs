@@ -64,14 +64,16 @@ impl Hashing {
         password: String,
         stored: Password,
     ) -> Result<Option<String>, Error> {
-        let _login = self.logins.take_within(Some(LONGEST_WAIT), self.owner(call), 1).await?;
+        let login = self.logins.take_within(Some(LONGEST_WAIT), self.owner(call), 1);
+        let _login = call.client.waiting(login).await?;
         let attempt = self.fingerprint((name, &password, stored.salt, stored.token_hash));
         if lock(&self.wrong).contains(&attempt) {
             sleep(PAUSE).await;
             return Ok(None);
         }
         let queue = self.queue(call.client.from, name);
-        let turn = queue.take_within(Some(LONGEST_WAIT), self.owner(call), 1).await?;
+        let turn = queue.take_within(Some(LONGEST_WAIT), self.owner(call), 1);
+        let turn = call.client.waiting(turn).await?;
         // A client that has retried may have several copies of one attempt in the queue.
         if lock(&self.wrong).contains(&attempt) {
             return Ok(None);
@@ -101,7 +103,8 @@ impl Hashing {
     }
 
     async fn thread(&self, call: &Call) -> Result<Turn, Error> {
-        Ok(self.threads.take_within(Some(LONGEST_WAIT), self.owner(call), 1).await?)
+        let thread = self.threads.take_within(Some(LONGEST_WAIT), self.owner(call), 1);
+        Ok(call.client.waiting(thread).await?)
     }
 
     /// Nobody has a token yet, so addresses take turns, and then their connections.

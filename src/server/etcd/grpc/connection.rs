@@ -65,6 +65,8 @@ pub(crate) async fn serve(
 async fn open(api: Rc<Api>, web: Web, socket: Observed) {
     let from = web.from;
     let data = &web.data;
+    let meter = api.gateway.census.meter(from);
+    meter.iter().for_each(|meter| meter.speaks(Way::EtcdGrpc));
     let client = Client {
         credentials: Credentials {
             certificate_name: data.get().and_then(|it: &PeerCertificate| common_name(&it.0)),
@@ -72,6 +74,7 @@ async fn open(api: Rc<Api>, web: Web, socket: Observed) {
             is_encrypted: socket.stream.is_encrypted(),
             way: Way::EtcdGrpc,
             socket: Some(api.gateway.new_number()),
+            meter,
             token: None,
             idempotency: None,
             requires_leader: false,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use h2::RecvStream;
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Request};
 use quorate_etcd::{Code, Error};
 use tokio::time::Instant;
@@ -50,6 +50,9 @@ pub(super) fn is_grpc(request: &Request<RecvStream>) -> bool {
 }
 
 fn credentials(headers: &HeaderMap, known: &Credentials) -> Result<Credentials, Error> {
+    if let Some(meter) = &known.meter {
+        meter.introduce(|| headers.get(USER_AGENT).map(HeaderValue::as_bytes));
+    }
     let token = headers.get(&TOKEN).or_else(|| headers.get(AUTHORIZATION));
     let token = token.map(|token| String::from_utf8_lossy(token.as_bytes()));
     let key =

@@ -12,10 +12,10 @@ use quorate_core::gateway::Way;
 use quorate_etcd::{Code, Error, json};
 use quorate_net::tls::certificate::common_name;
 
-use super::Credentials;
 use super::outgoing::{Outgoing, PIECE_BYTES};
+use super::{Api, Credentials};
 use crate::accept::{OnConnection, PeerCertificate, Scheme};
-use crate::http::idempotency;
+use crate::http::{idempotency, meter};
 
 mod body;
 mod chunked;
@@ -34,11 +34,15 @@ const TOKEN: HeaderName = HeaderName::from_static("grpc-metadata-token");
 const HAS_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader");
 
 /// Reads a request's token, certificate and `Idempotency-Key`.
-fn credentials(request: &HttpRequest) -> Result<Credentials, Error> {
-    credentials_of(request.head(), request)
+fn credentials(api: &Api, request: &HttpRequest) -> Result<Credentials, Error> {
+    credentials_of(api, request.head(), request)
 }
 
-fn credentials_of(head: &RequestHead, request: &impl OnConnection) -> Result<Credentials, Error> {
+fn credentials_of(
+    api: &Api,
+    head: &RequestHead,
+    request: &impl OnConnection,
+) -> Result<Credentials, Error> {
     let certificate = request.of_connection::<PeerCertificate>();
     let header = head.headers.get(TOKEN).or_else(|| head.headers.get(AUTHORIZATION));
     let header = header.map(HeaderValue::as_bytes);
@@ -47,6 +51,7 @@ fn credentials_of(head: &RequestHead, request: &impl OnConnection) -> Result<Cre
     Ok(Credentials {
         way: Way::EtcdJson,
         socket: None,
+        meter: meter(&api.gateway, head),
         token: header.and_then(|header| Credentials::token_of(&String::from_utf8_lossy(header))),
         certificate_name: certificate.and_then(|certificate| common_name(&certificate.0)),
         requires_leader: head.headers.get(HAS_LEADER).is_some_and(|value| value == "true"),

@@ -40,7 +40,8 @@ async fn serve(request: HttpRequest, body: web::Payload, api: web::Data<Rc<Api>>
     match method.handler {
         Handler::Unary(handler) => {
             let body = (body.into_inner(), unary::announced_length(request.head()));
-            let call = unary::serve(api, method, handler, credentials(&request), body);
+            let credentials = credentials(&api, &request);
+            let call = unary::serve(api, method, handler, credentials, body);
             let call = async { call.await.into() };
             if method.waits { streams::while_connected(&request, call).await } else { call.await }
         }

@@ -23,7 +23,7 @@ pub(super) async fn serve(
     body: web::Payload,
 ) -> HttpResponse {
     let started = async {
-        let call = method.admit(&api, credentials(request)?).await?;
+        let call = method.admit(&api, credentials(&api, request)?).await?;
         let pieces = body.map_err(|error| {
             Error::new(Code::InvalidArgument, format!("quorate: the body cannot be read: {error}"))
         });

@@ -35,7 +35,7 @@ impl Shortcut {
         {
             return None;
         }
-        let credentials = credentials_of(request.head(), request);
+        let credentials = credentials_of(&self.0, request.head(), request);
         let api = Rc::clone(&self.0);
         let length = announced_length(request.head());
         Some(Box::pin(serve(api, method, handler, credentials, (request.take_payload(), length))))

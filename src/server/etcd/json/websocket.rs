@@ -35,7 +35,7 @@ pub(super) async fn serve(
     request: &HttpRequest,
     body: web::Payload,
 ) -> Result<HttpResponse, Error> {
-    let mut credentials = credentials(request)?;
+    let mut credentials = credentials(&api, request)?;
     credentials.token = protocol_token(request).or(credentials.token);
     let timer = method.start(&api);
     let call = method.admit(&api, credentials).await;

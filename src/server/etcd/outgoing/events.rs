@@ -60,7 +60,8 @@ impl Outgoing {
             return Ok(outgoing);
         }
         // A watch must not fail because the node is busy, so this waits for as long as it takes.
-        let turn = call.gateway().budgets.responses.take(call.client.owner(), held).await?;
+        let turn = call.gateway().budgets.responses.take(call.client.owner(), held);
+        let turn = call.client.waiting(turn).await?;
         Ok(Self { turn: Some(turn), ..outgoing })
     }
 

@@ -93,7 +93,8 @@ fn to_json(held: &Holdings) -> Value {
             "keys": keys, "more": all.len() - keys.len(),
         })
     });
-    let watches = held.watches.iter().map(|(connection, keys)| json!([connection, keys]));
+    let watches = held.watches.iter();
+    let watches = watches.map(|(number, keys)| json!([number, keys, held.owners.get(number)]));
     json!({
         "sessions": sessions.collect::<Value>(),
         "leases": leases.collect::<Value>(),

@@ -1,0 +1,120 @@
+//! Sorts clients so that the one that misbehaves comes first, and joins the reports of nodes.
+
+use super::busy::{merged, most_specific};
+use super::report::{ClientRow, Order, Rates, SlowRow, Top};
+
+/// The most clients in a report.
+pub(super) const CLIENTS: usize = 200;
+/// The most keys, prefixes and slow requests in a cluster's report.
+const ROWS: usize = 20;
+/// A client stands out if it has this share of something.
+const NOTABLE: f64 = 0.3;
+
+/// Something that clients use: its order, an amount that is harmless, and the words for it.
+type Resource = (Order, f64, &'static str);
+
+const RESOURCES: [Resource; 6] = [
+    (Order::Requests, 50.0, "requests"),
+    (Order::Bytes, 200_000.0, "bytes"),
+    (Order::NewKeys, 5.0, "new keys"),
+    (Order::Watches, 50.0, "watches"),
+    (Order::Leases, 50.0, "leases"),
+    (Order::Waiting, 200.0, "waiting"),
+];
+
+impl Rates {
+    pub(super) fn add(&mut self, other: &Self) {
+        self.connections += other.connections;
+        self.closed_connections += other.closed_connections;
+        self.requests_per_s += other.requests_per_s;
+        self.received_bytes_per_s += other.received_bytes_per_s;
+        self.sent_bytes_per_s += other.sent_bytes_per_s;
+        self.new_keys_per_s += other.new_keys_per_s;
+        self.waiting_ms_per_s += other.waiting_ms_per_s;
+        self.watches += other.watches;
+        self.leases += other.leases;
+    }
+
+    /// The number that `order` sorts by, given the sum of all clients.
+    fn measure(&self, order: Order, total: &Self) -> f64 {
+        match order {
+            Order::Requests => self.requests_per_s,
+            Order::Bytes => self.received_bytes_per_s + self.sent_bytes_per_s,
+            Order::NewKeys => self.new_keys_per_s,
+            Order::Watches => self.watches as f64,
+            Order::Leases => self.leases as f64,
+            Order::Waiting => self.waiting_ms_per_s,
+            Order::Share => RESOURCES.iter().map(|it| self.share(it, total)).fold(0.0, f64::max),
+        }
+    }
+
+    /// The harmless amount is added to the total, so that the only watch of a cluster is no finding.
+    fn share(&self, (order, harmless, _): &Resource, total: &Self) -> f64 {
+        self.measure(*order, total) / (total.measure(*order, total) + harmless)
+    }
+
+    fn remark(&self, total: &Self) -> Option<String> {
+        let notable = RESOURCES.iter().filter(|resource| self.share(resource, total) >= NOTABLE);
+        let parts = notable.map(|(order, _, name)| {
+            let percent = 100.0 * self.measure(*order, total) / total.measure(*order, total);
+            format!("{percent:.0}% of all {name}")
+        });
+        Some(parts.collect::<Vec<_>>().join(", ")).filter(|remark| !remark.is_empty())
+    }
+}
+
+/// Sorts clients, and keeps the first ones. Returns how many were left out.
+pub(super) fn rank<T>(
+    all: &mut Vec<T>,
+    row: impl Fn(&T) -> &ClientRow,
+    order: Order,
+    total: &Rates,
+) -> usize {
+    let measure = |client: &T| row(client).rates.measure(order, total);
+    let name = |client: &T| (row(client).who.node, row(client).who.address.clone());
+    // The bits of numbers that are not negative have the order of the numbers.
+    all.sort_by_cached_key(|client| (std::cmp::Reverse(measure(client).to_bits()), name(client)));
+    all.drain(CLIENTS.min(all.len())..).count()
+}
+
+/// Keeps the slowest requests, but of each kind only one, so that one program cannot fill the list.
+pub(super) fn slowest(mut all: Vec<SlowRow>) -> Vec<SlowRow> {
+    all.sort_by(|a, b| b.took_ms.total_cmp(&a.took_ms));
+    let mut kept: Vec<SlowRow> = Vec::new();
+    for row in all {
+        if kept.len() < ROWS && kept.iter().all(|known| kind(known) != kind(&row)) {
+            kept.push(row);
+        }
+    }
+    kept
+}
+
+/// A request's operation, and its client without the port.
+fn kind(SlowRow { request, client, .. }: &SlowRow) -> [&str; 4] {
+    let host = client.address.rsplit_once(':').map_or("", |(host, _)| host);
+    [&request.operation, host, &client.user, &client.program]
+}
+
+impl Top {
+    /// Joins the reports of a cluster's nodes.
+    #[must_use]
+    pub fn of_nodes(nodes: Vec<Self>, order: Order) -> Self {
+        let mut all = Self::default();
+        for node in nodes {
+            all.total.add(&node.total);
+            all.more_clients += node.more_clients;
+            all.clients.extend(node.clients);
+            all.keys.extend(node.keys);
+            all.prefixes.extend(node.prefixes);
+            all.slowest.extend(node.slowest);
+        }
+        all.more_clients += rank(&mut all.clients, |row| row, order, &all.total);
+        all.clients.iter_mut().for_each(|row| row.remark = row.rates.remark(&all.total));
+        all.keys = merged(all.keys);
+        all.keys.truncate(ROWS);
+        all.prefixes = most_specific(&merged(all.prefixes));
+        all.prefixes.truncate(ROWS);
+        all.slowest = slowest(all.slowest);
+        all
+    }
+}

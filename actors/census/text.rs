@@ -1,0 +1,61 @@
+//! Turns what clients have sent into text that is safe to show anywhere.
+
+use std::fmt::Write;
+use std::net::SocketAddr;
+
+use quorate_core::gateway::Way;
+use quorate_net::secrets::redact;
+
+/// The most bytes kept of a program's name.
+const PROGRAM_BYTES: usize = 64;
+/// How much of a program's name is searched for secrets, so that none is cut in two and missed.
+const SEARCHED_BYTES: usize = 512;
+
+/// Whether a character controls a terminal, breaks the line or changes the direction of text.
+#[must_use]
+pub fn is_unprintable(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}')
+        || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Keeps printable text, and writes other bytes as `\xNN`, which `--escapes` reads.
+pub(super) fn printable(bytes: &[u8]) -> String {
+    let mut out = String::with_capacity(bytes.len());
+    let escape = |out: &mut String, bytes: &[u8]| {
+        bytes.iter().for_each(|byte| _ = write!(out, "\\x{byte:02x}"));
+    };
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                '\\' => out.push_str("\\\\"),
+                _ if is_unprintable(character) => {
+                    escape(&mut out, character.encode_utf8(&mut [0; 4]).as_bytes());
+                }
+                _ => out.push(character),
+            }
+        }
+        escape(&mut out, chunk.invalid());
+    }
+    out
+}
+
+pub(super) fn program(name: &[u8]) -> String {
+    let name = redact(&String::from_utf8_lossy(&name[..name.len().min(SEARCHED_BYTES)]));
+    printable(&name.as_bytes()[..name.len().min(PROGRAM_BYTES)])
+}
+
+/// An IPv4 client of a listener for IPv6 is shown with the address that it knows itself.
+pub(super) fn address(from: SocketAddr) -> String {
+    SocketAddr::new(from.ip().to_canonical(), from.port()).to_string()
+}
+
+pub(super) fn protocol(way: Way) -> &'static str {
+    match way {
+        Way::Native => "native",
+        Way::Tunnel => "relayed",
+        Way::Http | Way::RelayedHttp => "http",
+        Way::EtcdJson => "etcd-json",
+        Way::EtcdGrpc => "grpc",
+    }
+}

@@ -1,0 +1,64 @@
+//! `/v1/top`: who uses the cluster, and the closing of a client's connection.
+
+use std::net::SocketAddr;
+
+use actix_web::{HttpRequest, HttpResponse, Resource, web};
+use quorate_actors::census::{Order, Question};
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::Failure;
+use serde_json::json;
+
+use super::body::no_body;
+use super::params::{Params, bad_request};
+use super::{Answer, READ, Web, at, respond};
+
+/// The routes. They answer above the connection limit, which is when an operator needs them.
+pub(crate) fn routes() -> [Resource; 2] {
+    [at("/v1/top", READ).get(top), at("/v1/top/close", "POST, OPTIONS").post(close)]
+}
+
+async fn top(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
+    respond(&request, report(&request, &web, body).await)
+}
+
+async fn report(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+    let sort = Params::of(request.head(), &["sort"])?.text("sort");
+    let order = sort.map_or(Ok(Order::Share), |name| order(&name))?;
+    no_body(body.into_inner()).await?;
+    let client = web.client(request.head()).await?;
+    client.count_at_least("top");
+    let scope = client.scope().await?;
+    Ok(HttpResponse::Ok().json(web.collector.top(Question { scope, order }).await?))
+}
+
+fn order(name: &str) -> Result<Order, Failure> {
+    let found = Order::ALL.into_iter().find(|order| order.name() == name);
+    found.ok_or_else(|| {
+        let names = Order::ALL.map(Order::name).join(", ");
+        bad_request(format!("`sort` is one of {names}, not {name:?}"))
+    })
+}
+
+async fn close(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
+    respond(&request, close_connection(&request, &web, body).await)
+}
+
+async fn close_connection(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+    let named = Params::of(request.head(), &["client"])?.text("client");
+    let (node, address) = named.as_deref().and_then(connection).ok_or_else(|| {
+        bad_request("name an open connection as `top` lists it, such as n2/10.0.0.7:41234")
+    })?;
+    no_body(body.into_inner()).await?;
+    let client = web.client(request.head()).await?;
+    let name = format!("n{node}/{address}");
+    let what = format!("top --close {name}");
+    let scope = client.scope_for_closing(&what).await?;
+    let closed = web.collector.close(node, &address.to_string(), scope).await;
+    client.audit(&what, closed.as_ref().copied());
+    closed.map(|()| HttpResponse::Ok().json(json!({"closed": name})))
+}
+
+fn connection(name: &str) -> Option<(NodeId, SocketAddr)> {
+    let (node, address) = name.strip_prefix('n')?.split_once('/')?;
+    Some((NodeId(node.parse().ok()?), address.parse().ok()?))
+}

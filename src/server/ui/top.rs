@@ -1,0 +1,119 @@
+//! Asks all nodes about their clients, or one node to close a connection. Each question takes a
+//! connection of its own on the lane for reports, so nothing runs while nobody asks.
+
+use futures_util::future::join_all;
+use quorate_actors::census::{Question, Scope, Top};
+use quorate_actors::peer::link::connect;
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::{ErrorCode, Failure};
+use serde::{Deserialize, Serialize};
+use tokio::sync::SemaphorePermit;
+use tokio::time::timeout;
+
+use super::Collector;
+use super::collector::{TIMEOUT, ask};
+use super::report::{Report, ReportRequest};
+
+const OLDER: &str = "runs an older version";
+
+/// The answer to `GET /v1/top`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClusterTop {
+    /// The cluster's name.
+    pub cluster: String,
+    /// Whether the caller sees only the connections of its own token.
+    pub is_limited: bool,
+    /// Every member, whether it has answered or not.
+    pub nodes: Vec<NodeRow>,
+    /// The clients of the members that have answered.
+    #[serde(flatten)]
+    pub top: Top,
+}
+
+/// A member that was asked about its clients.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeRow {
+    /// The member's id.
+    pub node: u64,
+    /// Why its clients are missing, if they are.
+    pub missing: Option<String>,
+}
+
+impl Collector {
+    /// Reports on the clients of all members. The caller has checked the rights.
+    pub(crate) async fn top(&self, question: Question) -> Result<ClusterTop, Failure> {
+        let _turn = self.take_turn().await?;
+        let view = &self.0.dialler.view;
+        let mut ids: Vec<NodeId> = view.members().iter().map(|member| member.id).collect();
+        // A node that is joining, or was removed, has clients too.
+        ids.extend(Some(view.node()).filter(|own| !ids.contains(own)));
+        let request = ReportRequest { top: Some(question), ..ReportRequest::default() };
+        let reports = join_all(ids.iter().map(|id| self.ask_node(*id, request.clone()))).await;
+        let mut nodes = Vec::new();
+        let mut tops = Vec::new();
+        for (id, report) in ids.into_iter().zip(reports) {
+            let top = report.and_then(|report| report.top.ok_or_else(|| OLDER.to_owned()));
+            nodes.push(NodeRow { node: id.0, missing: top.as_ref().err().cloned() });
+            tops.extend(top.map(|top| *top));
+        }
+        Ok(ClusterTop {
+            cluster: view.cluster().to_owned(),
+            is_limited: question.scope != Scope::All,
+            nodes,
+            top: Top::of_nodes(tops, question.order),
+        })
+    }
+
+    /// Closes a member's connection from an address. The caller has checked the rights.
+    pub(crate) async fn close(
+        &self,
+        node: NodeId,
+        address: &str,
+        scope: Scope,
+    ) -> Result<(), Failure> {
+        let view = &self.0.dialler.view;
+        if node != view.node() && view.members().iter().all(|member| member.id != node) {
+            return Err(Failure::new(ErrorCode::NotFound, format!("n{node} is not a member")));
+        }
+        let _turn = self.take_turn().await?;
+        let close = Some((address.to_owned(), scope));
+        let report = self.ask_node(node, ReportRequest { close, ..ReportRequest::default() }).await;
+        let (code, why) = match report.map(|report| report.has_closed) {
+            Ok(Some(true)) => return Ok(()),
+            Ok(Some(false)) => (ErrorCode::NotFound, format!("has no connection from {address}")),
+            Ok(None) => (ErrorCode::Unsupported, OLDER.to_owned()),
+            Err(why) => (ErrorCode::UnknownOutcome, format!("{why}: the connection may be open")),
+        };
+        Err(Failure::new(code, format!("n{node} {why}")))
+    }
+
+    async fn take_turn(&self) -> Result<SemaphorePermit<'_>, Failure> {
+        let turn = timeout(TIMEOUT, self.0.surveys.acquire()).await.ok().and_then(Result::ok);
+        let text = "too many callers ask this node about its clients: retry after a pause";
+        turn.ok_or_else(|| Failure::new(ErrorCode::Overloaded, text))
+    }
+
+    /// The error continues a sentence that begins with the node's name.
+    async fn ask_node(&self, id: NodeId, request: ReportRequest) -> Result<Report, String> {
+        let dialler = &self.0.dialler;
+        let asking = async {
+            if id == dialler.settings.id {
+                return self.0.reporter.report(request).await.ok_or_else(|| "it stops".to_owned());
+            }
+            let address = dialler.view.membership().1.member(id).map(|member| member.peer.clone());
+            let mut dial = dialler.picture(id, address.ok_or("it was removed")?);
+            match connect(&mut dial, TIMEOUT).await {
+                Ok(mut socket) => ask(&mut socket, request).await,
+                // Version 0.1 has no lane for reports.
+                Err(error) if error.why.ends_with("404 Not Found") => Ok(Report::default()),
+                Err(error) => Err(error.why),
+            }
+        };
+        match timeout(TIMEOUT, asking).await {
+            Ok(report) => report.map_err(|why| format!("does not answer ({why})")),
+            Err(_) => Err(format!("does not answer within {} s", TIMEOUT.as_secs())),
+        }
+    }
+}
