@@ -106,6 +106,7 @@ mod rollback;
 mod setup;
 mod time;
 mod tokens;
+mod top;
 
 pub use bench::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, FsyncArgs, word};
 pub use bulk::{CellArgs, ExportArgs, ImportArgs, VerifyArgs};
@@ -122,6 +123,7 @@ pub use rollback::{RollbackArgs, Then};
 pub use setup::{CertsCommand, ConfigCommand, InitArgs, Signing, Trust, Validity};
 pub use time::{ElectArgs, HistoryArgs, LeaseCommand, LockArgs, SessionCommand};
 pub use tokens::{AuthCommand, CreateArgs, RecoverTokenArgs, TokenCommand};
+pub use top::TopArgs;
 
 /// The command to run.
 #[derive(Debug, Subcommand)]
@@ -196,6 +198,8 @@ pub enum Command {
         #[arg(requires = "safe_to_stop", conflicts_with = "watch")]
         wait: Option<u64>,
     },
+    /// Show who uses the cluster, the busiest keys and the slowest requests
+    Top(TopArgs),
     /// List the members
     Members,
     /// Add, promote, remove or replace a member

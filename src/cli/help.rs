@@ -25,6 +25,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "node",
             "playground",
             "status",
+            "top",
             "members",
             "member",
             "leader",

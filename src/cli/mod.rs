@@ -48,6 +48,7 @@ mod this_machine;
 mod times;
 mod token_file;
 pub mod tokens;
+pub mod top;
 pub mod txn;
 mod unfinished;
 pub mod watch;
@@ -117,6 +118,7 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         }
         Command::Status { watch: false, .. } => block_on(status::status(common)),
         Command::Status { watch: true, .. } => block_on(status::watch(common)),
+        Command::Top(args) => top::top(common, &args),
         Command::Members => block_on(members::members(common)),
         Command::Member { command } => block_on(members::member(common, &command)),
         Command::Leader { command } => block_on(members::leadership(common, command.as_ref())),

@@ -21,6 +21,7 @@ mod recovery;
 mod self_checks;
 mod service;
 mod surveys;
+mod top;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))

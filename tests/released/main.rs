@@ -14,6 +14,7 @@ use tempfile::TempDir;
 
 mod etcd_load;
 mod status;
+mod top;
 mod upgrades;
 mod version_0_2_0;
 mod version_0_3_0;

@@ -13,12 +13,12 @@ use super::path;
 
 /// The released commits. A commit's position is its level.
 const COMMITS: [&str; 3] = ["764dd5a", "e00ce1b", "327b7e1"];
-const TODAY: usize = COMMITS.len();
+pub(super) const TODAY: usize = COMMITS.len();
 /// The level of the first version with etcd's API.
 const WITH_ETCD: usize = 2;
 const PATIENCE: Duration = Duration::from_secs(30);
 
-fn binary(level: usize) -> PathBuf {
+pub(super) fn binary(level: usize) -> PathBuf {
     let Some(commit) = COMMITS.get(level) else { return env!("CARGO_BIN_EXE_quorate").into() };
     let released = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("released");
     let file = released.join(format!("quorate-{commit}"));

@@ -1,0 +1,163 @@
+//! Lays a report out as lines of text.
+
+use quorate_actors::census::{Busy, ClientRow, Habit, SlowRow, Who, is_unprintable};
+use quorate_server::ui::ClusterTop;
+
+use super::columns::Cell::{Number, Text};
+use super::columns::{Cell, Column, short, table};
+
+/// The most rows of keys, prefixes and slow requests.
+const ROWS: usize = 10;
+/// The most characters of a program's name in a table.
+const PROGRAM_CHARS: usize = 24;
+/// The most characters of a key in a table. JSON has them all.
+const KEY_CHARS: usize = 60;
+
+const fn column<T>(head: &'static str, rank: u8, cell: Cell<T>) -> Column<T> {
+    Column { head, rank, cell }
+}
+
+const CLIENTS: [Column<ClientRow>; 12] = [
+    column("CLIENT", 0, Text(client)),
+    column("PROGRAM", 1, Text(|it| cut(&it.who.program, PROGRAM_CHARS))),
+    column("USER", 8, Text(|it| it.who.user.clone())),
+    column("PROTOCOL", 9, Text(|it| it.who.protocol.clone())),
+    column("REQ/S", 0, Number(|it| it.rates.requests_per_s)),
+    column("IN B/S", 7, Number(|it| it.rates.received_bytes_per_s)),
+    column("OUT B/S", 4, Number(|it| it.rates.sent_bytes_per_s)),
+    column("NEW/S", 3, Number(|it| it.rates.new_keys_per_s)),
+    column("WATCHES", 2, Number(|it| it.rates.watches as f64)),
+    column("LEASES", 5, Number(|it| it.rates.leases as f64)),
+    column("WAIT MS/S", 6, Number(|it| it.rates.waiting_ms_per_s)),
+    column("MOSTLY", 0, Text(|it| it.mostly.as_ref().map(habit).unwrap_or_default())),
+];
+
+const fn busy(head: &'static str, key: fn(&Busy) -> String) -> [Column<Busy>; 5] {
+    [
+        column(head, 0, Text(key)),
+        column("READS/S", 0, Number(|it| it.reads_per_s)),
+        column("WRITES/S", 0, Number(|it| it.writes_per_s)),
+        column("MOST BY", 1, Text(|it| name(&it.client))),
+        column("PROGRAM", 2, Text(|it| cut(&it.client.program, PROGRAM_CHARS))),
+    ]
+}
+
+const SLOWEST: [Column<SlowRow>; 5] = [
+    column("SLOWEST REQUEST", 0, Text(|it| habit(&it.request))),
+    column("MS", 0, Number(|it| it.took_ms)),
+    column("WHEN", 3, Text(|it| format!("{} s ago", it.ago_s))),
+    column("CLIENT", 1, Text(|it| name(&it.client))),
+    column("PROGRAM", 2, Text(|it| cut(&it.client.program, PROGRAM_CHARS))),
+];
+
+/// The report with all its clients.
+pub(super) fn whole(report: &ClusterTop, width: Option<usize>) -> Vec<String> {
+    let rest = others(report, ROWS, width);
+    printable([summary(report), clients(report, usize::MAX, width), rest].concat())
+}
+
+/// As much of the report as fits a screen. The clients get at least half of it.
+pub(super) fn fitted(report: &ClusterTop, width: usize, height: usize) -> Vec<String> {
+    let summary = summary(report);
+    let room = height.saturating_sub(summary.len());
+    let for_clients = (room / 2).min(report.top.clients.len() + 3);
+    let mut sizes = (1..=ROWS).rev().map(|rows| others(report, rows, Some(width)));
+    let rest = sizes.find(|lines| lines.len() <= room - for_clients).unwrap_or_default();
+    let clients = clients(report, (room - rest.len()).saturating_sub(3), Some(width));
+    let mut lines = printable([summary, clients, rest].concat());
+    lines.truncate(height);
+    lines
+}
+
+/// A sentence for each node whose clients are missing.
+pub(super) fn missing(report: &ClusterTop) -> impl Iterator<Item = String> {
+    report.nodes.iter().filter_map(|row| {
+        Some(format!("n{} {}: its clients are missing here", row.node, row.missing.as_ref()?))
+    })
+}
+
+fn summary(report: &ClusterTop) -> Vec<String> {
+    let total = &report.top.total;
+    let mut lines = vec![format!(
+        "{}: {} connections, {} requests/s, {} B/s in, {} B/s out, {} watches",
+        report.cluster,
+        total.connections,
+        short(total.requests_per_s),
+        short(total.received_bytes_per_s),
+        short(total.sent_bytes_per_s),
+        total.watches,
+    )];
+    lines.extend(missing(report));
+    if report.is_limited {
+        lines.push("Your token covers only some keys, so only its own clients are shown.".into());
+    }
+    for row in &report.top.clients {
+        let Some(remark) = &row.remark else { continue };
+        let program = cut(&row.who.program, PROGRAM_CHARS);
+        let who = format!("{} {program}", name(&row.who));
+        lines.push(format!("! {}: {remark}", who.trim_end()));
+    }
+    lines
+}
+
+fn clients(report: &ClusterTop, most: usize, width: Option<usize>) -> Vec<String> {
+    let all = &report.top.clients;
+    let shown = &all[..all.len().min(most)];
+    let mut lines = section(table(&CLIENTS, shown, width));
+    if let more @ 1.. = all.len() - shown.len() + report.top.more_clients {
+        lines.push(format!("and {more} more"));
+    }
+    lines
+}
+
+fn others(report: &ClusterTop, most: usize, width: Option<usize>) -> Vec<String> {
+    fn first<T>(rows: &[T], most: usize) -> &[T] {
+        &rows[..rows.len().min(most)]
+    }
+    let keys = busy("BUSIEST KEY", |it| cut(&it.key, KEY_CHARS));
+    let prefixes = busy("BUSIEST PREFIX", |it| cut(&it.key, KEY_CHARS) + "*");
+    let tables = [
+        table(&keys, first(&report.top.keys, most), width),
+        table(&prefixes, first(&report.top.prefixes, most), width),
+        table(&SLOWEST, first(&report.top.slowest, most), width),
+    ];
+    tables.into_iter().flat_map(section).collect()
+}
+
+fn section(table: Vec<String>) -> Vec<String> {
+    if table.is_empty() { table } else { [vec![String::new()], table].concat() }
+}
+
+/// The name that `--close` takes.
+fn name(who: &Who) -> String {
+    format!("n{}/{}", who.node, who.address)
+}
+
+fn client(row: &ClientRow) -> String {
+    match row.rates.closed_connections {
+        0 => name(&row.who),
+        count => format!("{} ({count} closed)", name(&row.who)),
+    }
+}
+
+fn habit(habit: &Habit) -> String {
+    let Some(key) = &habit.key else { return habit.operation.clone() };
+    let star = if habit.is_prefix { "*" } else { "" };
+    format!("{} {}{star}", habit.operation, cut(key, KEY_CHARS))
+}
+
+/// Takes the middle out, because keys and names often differ only at their ends.
+fn cut(text: &str, most: usize) -> String {
+    let count = text.chars().count();
+    if count <= most {
+        return text.to_owned();
+    }
+    let tail = most / 3;
+    let head: String = text.chars().take(most - tail - 2).collect();
+    format!("{head}..{}", text.chars().skip(count - tail).collect::<String>())
+}
+
+/// Nodes escape names and keys. This also covers the rest, and what answers in a node's place.
+pub(super) fn printable(lines: Vec<String>) -> Vec<String> {
+    lines.into_iter().map(|line| line.replace(is_unprintable, "?")).collect()
+}
