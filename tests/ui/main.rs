@@ -13,6 +13,7 @@ use quorate_harness::playground::Playground;
 use quorate_harness::{Cluster, Setup};
 
 mod access;
+mod clients;
 mod doors;
 mod keys;
 mod origins;
@@ -25,7 +26,8 @@ fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-const VIEWS: [&str; 7] = ["cluster", "keys", "members", "held", "metrics", "events", "film"];
+const VIEWS: [&str; 8] =
+    ["cluster", "keys", "clients", "members", "held", "metrics", "events", "film"];
 const HEALTH: &str = "document.getElementById('health').textContent";
 
 /// A script that finds content that overflows the page or is unexpectedly empty.
@@ -47,7 +49,7 @@ async fn every_view_fits_into_every_window_and_complains_of_nothing() {
             let ready = match view {
                 "film" => "document.querySelector('.steps li')",
                 "keys" => "document.querySelector('.keylist button')",
-                "held" => "document.querySelector('main td')",
+                "clients" | "held" => "document.querySelector('main td')",
                 _ => "document.querySelector('main').innerText.includes('n5')",
             };
             browser.until(ready).await;

@@ -1,6 +1,7 @@
 // The entry point: keeps the cluster's state up to date, and draws the view that the URL names.
 
 import { EVENTS, merge } from "./channel.js";
+import { Clients } from "./clients.js";
 import { drawCluster } from "./cluster.js";
 import { curve, element, morph } from "./draw.js";
 import { endFilm, showFilm } from "./film.js";
@@ -67,6 +68,7 @@ const nodes = new Nodes({
   onTick: () => drawHeader(scene, nodes),
 });
 const keys = new Keys(scene, nodes);
+const clients = new Clients(nodes, view, (drawn) => put("clients", drawn));
 const play = new Play(part("play"), scene, nodes, draw);
 
 /** Drops all that the previous node has reported, because a first update deletes nothing. */
@@ -148,6 +150,7 @@ function route() {
   if (name === "film") showFilm(view, nodes);
   else if (name === "keys") keys.show(view);
   else if (name === "held") showHeld();
+  else if (name === "clients") clients.update();
   else if (scene.cluster) draw();
 }
 
@@ -201,6 +204,7 @@ view.addEventListener("click", async (event) => {
 addEventListener("hashchange", route);
 startPace(() => {
   measure();
+  if (currentView() === "clients" && !document.hidden) clients.update();
   if (scene.cluster && !document.hidden) draw();
 });
 route();

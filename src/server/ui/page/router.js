@@ -2,11 +2,12 @@
 
 import { notify } from "./notice.js";
 
-const VIEWS = ["cluster", "keys", "members", "held", "metrics", "events", "film"];
+const VIEWS = ["cluster", "keys", "clients", "members", "held", "metrics", "events", "film"];
 /** The words on the page that differ from a view's name, which people type, too. */
 const ALIASES = new Map([
   ["", "cluster"],
   ["sessions", "held"],
+  ["top", "clients"],
   ["replay", "film"],
 ]);
 

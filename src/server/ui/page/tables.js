@@ -12,7 +12,7 @@ import { lag, together } from "./cluster.js";
  * @param {string[]} heads
  * @param {(string | Node)[][]} rows
  */
-function table(heads, rows) {
+export function table(heads, rows) {
   const columns = heads.map((head) => element("th", { scope: "col" }, head));
   const body = rows.map(([name, ...cells]) =>
     element(
@@ -158,7 +158,7 @@ export function drawMembers(scene) {
 /**
  * @typedef {{sessions: {session: string, token: string, left_ms: number, ttl_ms: number}[],
  *   leases: {lease: string, left_ms: number, ttl_ms: number, keys: string[], more: number}[],
- *   watches: [number, string][]}} Held
+ *   watches: [number, string, string?][]}} Held
  */
 
 /** @param {number} ms */
@@ -195,8 +195,8 @@ export function drawHeld({ sessions, leases, watches }) {
     part(
       "Watches",
       "on the node that this page is connected to",
-      ["connection", "keys"],
-      watches.map(([connection, keys]) => [String(connection), keys]),
+      ["client", "keys"],
+      watches.map(([connection, keys, owner]) => [owner ?? String(connection), keys]),
     ),
     part(
       "Sessions",

@@ -1,0 +1,54 @@
+//! The Clients view.
+
+use quorate_client::Client;
+use quorate_harness::grpc::Grpc;
+
+use super::*;
+
+const FIRST_ROW: &str = "document.querySelector('.clients tbody tr')?.innerText";
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn the_client_that_leaks_watches_comes_first_and_can_be_closed() {
+    let mut browser = Browser::start().await;
+    let mut cluster = Cluster::start(quorate(), 3, "");
+    let leader = cluster.leader().await;
+    let mut others = Vec::new();
+    for number in 0..12 {
+        let builder = Client::builder().endpoints(cluster.endpoints());
+        others.push(builder.name(format!("billing/1.{number}")).connect().await.unwrap());
+        others[number].put(format!("services/billing/{number}/<i>"), "up").await.unwrap();
+    }
+    let leaker = Grpc::at(cluster.endpoint(leader)).await.with("user-agent", "<b>leaker</b>");
+    let mut watches = Vec::new();
+    for _ in 0..80 {
+        watches.push(leaker.watch("config/flags").await.unwrap());
+    }
+    let page = format!("http://{}/ui/", cluster.endpoint(leader));
+    browser.open(&format!("{page}#held")).await;
+    let text = "document.querySelector('main').innerText";
+    browser.until(&format!("{text}.includes('<b>leaker</b> at 127.0.0.1:')")).await;
+
+    browser.click("a[href='#clients']").await;
+    browser.until(&format!("{FIRST_ROW}?.includes('100% of all watches')")).await;
+    browser.until(&format!("{FIRST_ROW}.includes('<b>leaker</b>')")).await;
+    assert_eq!(browser.value("document.querySelectorAll('.clients :is(b, i)').length").await, 0);
+    for (width, dark) in [(390, false), (390, true), (800, true), (1280, true), (1280, false)] {
+        browser.look(Look { width, height: 1_100, dark }).await;
+        assert_eq!(browser.value(FAULTS).await, "", "at {width} pixels");
+        browser.picture(&format!("clients-{width}-{}", if dark { "dark" } else { "light" })).await;
+    }
+    browser.click("[data-all]").await;
+    browser.until("document.querySelectorAll('.clients .list tbody tr').length > 12").await;
+
+    browser.value("window.confirm = (question) => Boolean(window.asked = question); 0").await;
+    browser.click("[data-close]").await;
+    browser.until("document.getElementById('told').textContent.startsWith('Closed')").await;
+    assert!(browser.value("asked").await.to_string().contains("leaker"));
+    browser.until("document.querySelector('.clients h2').innerText.endsWith(' 0 watches')").await;
+    assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
+
+    let gone = leader % 3 + 1;
+    cluster.kill(gone);
+    browser.until(&format!("{text}.includes('n{gone} does not answer')")).await;
+}
