@@ -6,6 +6,7 @@ import { asBytes, sameBytes } from "./client/wire.js";
 import { counted, element } from "./draw.js";
 import { encoded, folderOf } from "./key-address.js";
 import { sentence } from "./key-parts.js";
+import { Usage } from "./key-usage.js";
 import { compare, Listing, PAGE, startsWith } from "./listing.js";
 import { Rows } from "./rows.js";
 import { keyName } from "./values.js";
@@ -35,12 +36,14 @@ export class KeyList {
   #refreshed = { revision: NaN, count: NaN, scrolled: 0 };
   #scrolled = 0;
   #view = new Rows();
+  #usage;
   element = this.#view.list;
   status = element("p", { class: "soft", role: "status" });
 
   /** @param {import("./keys.js").Keys} keys */
   constructor(keys) {
     this.keys = keys;
+    this.#usage = new Usage(keys, () => this.#showSizes());
     this.element.addEventListener("scroll", () => {
       if (this.element.isConnected) this.#scrolled = this.element.scrollTop;
     });
@@ -53,6 +56,7 @@ export class KeyList {
     this.#listing = new Listing(store, place, prefixes);
     this.#turn = Promise.resolve();
     this.#rows = [];
+    this.#usage.reset();
     this.#start = undefined;
     this.#next = undefined;
     this.#say(place.find ? "Searching…" : "");
@@ -82,6 +86,7 @@ export class KeyList {
 
   /** Refreshes the list if it may be out of date, and the pause is over. */
   update() {
+    this.#updateSizes();
     const { revision, count } = this.keys;
     const last = this.#refreshed;
     const looksSame = count === last.count && this.#scrolled === last.scrolled;
@@ -201,6 +206,19 @@ export class KeyList {
     if (rows.length === 0 && this.keys.place.find) items.push(this.#historyLink());
     this.#view.show([...this.#links(), ...items]);
     this.mark();
+    this.#showSizes();
+    this.#updateSizes();
+  }
+
+  #updateSizes() {
+    if (this.#rows.some((row) => row.isFolder)) this.#usage.update();
+  }
+
+  #showSizes() {
+    this.#view.annotate((id) => {
+      const [kind, name] = id.split(" ");
+      return kind === "folder" ? this.#usage.sizes.get(name) : undefined;
+    });
   }
 
   /** A deleted key has no row, so a search for its name offers its history. */

@@ -160,9 +160,19 @@ export class Nodes {
    * @param {Parameters<Nodes["ask"]>} request
    */
   async json(...request) {
-    const answer = await this.ask(...request);
-    const body = await answer.json();
-    if (!answer.ok) throw new Error(body.message);
-    return body;
+    return bodyOf(await this.ask(...request));
   }
+
+  /** Like `json`, but undefined if the node is too old to know the path. @param {string} path */
+  async jsonIfKnown(path) {
+    const answer = await this.ask(path);
+    return answer.status === 404 ? undefined : bodyOf(answer);
+  }
+}
+
+/** @param {Response} answer */
+async function bodyOf(answer) {
+  const body = await answer.json();
+  if (!answer.ok) throw new Error(body.message);
+  return body;
 }

@@ -53,6 +53,21 @@ export class Rows {
     return row;
   }
 
+  /** Puts notes beside the rows. @param {(id: string) => string | undefined} noteOf */
+  annotate(noteOf) {
+    const anchor = this.list.scrollTop > 0 ? this.list.children[this.inView()[0]] : undefined;
+    const position = () => anchor?.getBoundingClientRect().top ?? 0;
+    const before = position();
+    for (const [id, row] of this.#buttons) {
+      const note = noteOf(id);
+      if (!note) delete row.dataset.note;
+      else if (note !== row.dataset.note) row.dataset.note = note;
+    }
+    // A note can take a line of its own.
+    const moved = position() - before;
+    if (moved) this.list.scrollTop += moved;
+  }
+
   /** The positions of the first and the last visible row. */
   inView() {
     const { top, bottom } = this.list.getBoundingClientRect();

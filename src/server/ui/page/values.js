@@ -13,6 +13,9 @@ export function asText(bytes) {
   }
 }
 
+/** @param {string} text */
+export const fromBase64 = (text) => Uint8Array.from(atob(text), (byte) => byte.charCodeAt(0));
+
 /** @param {Uint8Array} bytes @param {string} [before] a prefix for each byte */
 const digits = (bytes, before = "") =>
   [...bytes].map((byte) => before + byte.toString(16).padStart(2, "0")).join("");
