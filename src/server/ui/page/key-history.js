@@ -4,6 +4,7 @@ import { hasCode } from "./client/errors.js";
 import { entryOrNull } from "./client/wire.js";
 import { counted, element } from "./draw.js";
 import { button, copyButton, heading, sentence, tools } from "./key-parts.js";
+import { Stamps } from "./key-stamps.js";
 import { mayWrite } from "./token.js";
 import { valueBox } from "./value-box.js";
 import { keyName, laidOut, marked, toCopy } from "./values.js";
@@ -22,6 +23,7 @@ export class HistoryPane {
   #revision = 0;
   /** @type {number[] | undefined} */
   #deletions;
+  #stamps;
   #values = element("div", { tabindex: -1 }, element("p", { class: "soft" }, "Reading…"));
 
   /** @param {import("./keys.js").Keys} keys @param {Uint8Array} key */
@@ -30,13 +32,19 @@ export class HistoryPane {
     this.key = key;
     const back = tools(button("Back", () => keys.openKey(key)));
     this.element = element("div", {}, heading(keyName(key), "history"), back, this.#values);
+    this.#stamps = new Stamps(keys.store.nodes, key, this.element);
     this.#load();
   }
 
   async #load() {
+    const known = this.#past.length;
     const end = await this.#readPage().catch((error) =>
       hasCode(error, "compacted", "unsupported") ? NOT_KEPT : sentence(error),
     );
+    const added = this.#past.slice(known);
+    const newest = added[0]?.deletedAt ?? added[0]?.entry.modRevision;
+    // Each value has a write, and may have a deletion.
+    if (newest) await this.#stamps.load(newest, 2 * added.length);
     if (this.#values.contains(document.activeElement)) this.#values.focus({ preventScroll: true });
     this.#values.replaceChildren(
       ...this.#past.flatMap((_, index) => this.#drawValue(index)),
@@ -87,7 +95,9 @@ export class HistoryPane {
     }
     const { form } = this.keys.place;
     const drawn = marked(laidOut(entry.value, form), laidOut(older.value, form));
-    return [line, valueBox(entry, form, drawn)];
+    const written = this.#stamps.line("put", entry.modRevision);
+    const deletion = deletedAt ? [this.#stamps.line("delete", deletedAt)] : [];
+    return [line, ...deletion, written, valueBox(entry, form, drawn)];
   }
 
   /** @param {Entry} entry */

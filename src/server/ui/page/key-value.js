@@ -4,6 +4,7 @@ import { counted, element, morph } from "./draw.js";
 import { editable } from "./editor.js";
 import { FORMS } from "./key-address.js";
 import { button, copyButton, errorLine, heading, tools } from "./key-parts.js";
+import { LAST, Stamps } from "./key-stamps.js";
 import { mayWrite } from "./token.js";
 import { valueBox } from "./value-box.js";
 import { command, keyName, laidOut, toCopy, valueText } from "./values.js";
@@ -19,6 +20,8 @@ export class ValuePane {
   #entry;
   #revision = NaN;
   #dueAt = 0;
+  /** @type {Stamps | undefined} */
+  #stamps;
   element = element("div");
 
   /** @param {import("./keys.js").Keys} keys @param {Uint8Array} key */
@@ -33,7 +36,7 @@ export class ValuePane {
     this.#revision = this.keys.revision;
     this.#dueAt = Infinity;
     try {
-      this.#show(await this.keys.store.get(this.key));
+      await this.#show(await this.keys.store.get(this.key));
     } catch (error) {
       this.#revision = NaN;
       this.#entry = undefined;
@@ -44,9 +47,12 @@ export class ValuePane {
   }
 
   /** @param {Entry | null} entry */
-  #show(entry) {
+  async #show(entry) {
     const old = this.#entry;
     if (old !== undefined && old?.modRevision === entry?.modRevision) return;
+    const stamps = new Stamps(this.keys.store.nodes, this.key, this.element);
+    await stamps.load(entry?.modRevision ?? LAST, 1);
+    this.#stamps = stamps;
     this.#entry = entry;
     const parts = entry ? this.#draw(entry) : this.#drawMissing(Boolean(old));
     // The buttons stay while the value changes, so their handlers must use `#entry`.
@@ -60,6 +66,7 @@ export class ValuePane {
     return [
       heading(keyName(this.key), ""),
       element("p", { class: "soft" }, text),
+      this.#stamps?.line("delete", LAST) ?? "",
       tools(
         ...(mayWrite() ? [button("Create it", () => this.keys.edit(null))] : []),
         button("History", () => this.keys.go({ pane: "history" })),
@@ -80,6 +87,7 @@ export class ValuePane {
     ];
     return [
       heading(keyName(key), `version ${counted(entry.version)}, ${written}`),
+      this.#stamps?.line("put", entry.modRevision) ?? "",
       tools(
         element("div", { class: "forms" }, ...FORMS.map((form) => this.#formButton(form))),
         ...(mayWrite() ? writes : []),
