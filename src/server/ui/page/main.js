@@ -7,6 +7,7 @@ import { curve, element, morph } from "./draw.js";
 import { endFilm, showFilm } from "./film.js";
 import { drawHeader } from "./header.js";
 import { Keys } from "./keys.js";
+import { Locks } from "./locks.js";
 import { remember } from "./memory.js";
 import { Nodes } from "./nodes.js";
 import { isRoutine, startPace } from "./pace.js";
@@ -70,6 +71,7 @@ const nodes = new Nodes({
 const keys = new Keys(scene, nodes);
 const clients = new Clients(nodes, view, (drawn) => put("clients", drawn));
 const play = new Play(part("play"), scene, nodes, draw);
+const locks = new Locks(nodes);
 
 /** Drops all that the previous node has reported, because a first update deletes nothing. */
 function forgetNode() {
@@ -130,11 +132,10 @@ function put(name, drawn) {
 }
 
 async function showHeld() {
-  try {
-    put("held", drawHeld(await nodes.json("/ui/held")));
-  } catch (error) {
-    put("held", element("p", { class: "bad" }, String(/** @type {Error} */ (error).message)));
-  }
+  const failed = (/** @type {Error} */ error) => element("p", { class: "bad" }, error.message);
+  const held = nodes.json("/ui/held").then(drawHeld).catch(failed);
+  const [drawn] = await Promise.all([held, locks.update()]);
+  put("held", element("div", {}, locks.draw(), drawn));
 }
 
 function route() {

@@ -170,7 +170,7 @@ const seconds = (ms) => `${(ms / 1000).toFixed(0)} s`;
  * @param {string[]} heads
  * @param {(string | Node)[][]} rows
  */
-function part(title, what, heads, rows) {
+export function part(title, what, heads, rows) {
   const shown =
     rows.length > 0 ? table(heads, rows) : element("p", { class: "soft none" }, "None.");
   return element("section", {}, element("h2", {}, title, element("small", {}, what)), shown);

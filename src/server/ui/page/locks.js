@@ -1,0 +1,98 @@
+// The table of locks and elections, with who holds each and who waits for it.
+
+import { sleep } from "./client/waiting.js";
+import { counted, element } from "./draw.js";
+import { part } from "./tables.js";
+import { fromBase64, keyName, valueText } from "./values.js";
+
+/**
+ * @typedef {{value_base64: string, lease: string, by: string | null, for_ms: number | null,
+ *   is_exact: boolean}} Contender
+ * @typedef {{kind: string, name_base64: string, holder: Contender, waiters: Contender[],
+ *   waiting: number}} Lock
+ */
+
+/** How long the view waits for the table. A later answer is part of the next drawing. */
+const PATIENCE_MS = 300;
+/** The node scans its leases and history, so a slow answer is followed by a longer pause. */
+const PAUSE_FACTOR = 20;
+/** The most waiters that are named for one lock. */
+const WAITERS = 5;
+const HEADS = ["name", "kind", "holder", "held for", "lease", "waiting"];
+/** @type {[string, number][]} */
+const UNITS = [
+  ["d", 86_400_000],
+  ["h", 3_600_000],
+  ["min", 60_000],
+];
+
+export class Locks {
+  /** Draws the last answer. Older nodes have none. */
+  draw = () => element("section");
+  #dueAt = 0;
+
+  /** @param {import("./nodes.js").Nodes} nodes */
+  constructor(nodes) {
+    this.nodes = nodes;
+  }
+
+  async update() {
+    if (performance.now() >= this.#dueAt) await Promise.race([this.#load(), sleep(PATIENCE_MS)]);
+  }
+
+  async #load() {
+    const began = performance.now();
+    this.#dueAt = Infinity;
+    try {
+      const answer = await this.nodes.jsonIfKnown("/v1/locks");
+      this.draw = () => (answer ? drawLocks(answer) : element("section"));
+    } catch (error) {
+      const text = `The locks are not known: ${/** @type {Error} */ (error).message}`;
+      this.draw = () => element("p", { class: "bad none" }, text);
+    }
+    this.#dueAt = began + Math.min(10_000, PAUSE_FACTOR * (performance.now() - began));
+  }
+}
+
+/** @param {{locks: Lock[], omitted: number}} answer */
+function drawLocks({ locks, omitted }) {
+  const more = omitted > 0 ? `; ${counted(omitted)} more are not listed` : "";
+  const drawn = part("Locks and elections", `longest held first${more}`, HEADS, locks.map(row));
+  drawn.className = "locks";
+  return drawn;
+}
+
+/** @param {Lock} lock */
+function row({ kind, name_base64: name, holder, waiters, waiting }) {
+  const named = waiters.slice(0, WAITERS).map(drawWaiter);
+  const more = waiting > named.length ? `and ${counted(waiting - named.length)} more` : "";
+  return [
+    keyName(fromBase64(name)),
+    kind === "etcd" ? "etcd's API" : kind,
+    who(holder) ?? "–",
+    duration(holder) ?? "unknown",
+    holder.lease,
+    element("div", {}, ...named, waiting > 0 ? more : "–"),
+  ];
+}
+
+/** @param {Contender} waiter */
+function drawWaiter(waiter) {
+  const time = duration(waiter);
+  return element("div", {}, who(waiter) ?? `lease ${waiter.lease}`, time ? `, for ${time}` : "");
+}
+
+/** What a contender calls itself, and its token or user. @param {Contender} contender */
+function who({ value_base64: value, by }) {
+  if (!by) return value ? keyName(fromBase64(value)) : undefined;
+  const user = valueText(by);
+  return element("span", {}, ...(value ? [keyName(fromBase64(value)), " (", ...user, ")"] : user));
+}
+
+/** @param {Contender} contender */
+function duration({ for_ms: ms, is_exact: isExact }) {
+  if (ms === null) return undefined;
+  // From two of a unit on, rounding to it says enough.
+  const [unit, size] = UNITS.find(([, length]) => ms >= 2 * length) ?? ["s", 1000];
+  return `${isExact ? "" : "about "}${counted(Math.round(ms / size))}\u00a0${unit}`;
+}
