@@ -145,12 +145,15 @@ export class Editor {
     const cause = this.key ? "Somebody else wrote it meanwhile" : "This key exists already";
     say(`${cause}. Write again to overwrite the current value.`);
     const box = valueBox(current, "text", marked(theirs, yours));
+    const own = marked(yours, theirs);
+    // What the two have in common would give a Secret away.
+    const isHidden = [current.value, asBytes(yours)].some((value) => isSecret(current.key, value));
     this.#problem.append(
       element(
         "div",
         { class: "both" },
         element("section", {}, element("h2", {}, "Current value"), box),
-        element("section", {}, element("h2", {}, "Yours"), marked(yours, theirs)),
+        element("section", {}, element("h2", {}, "Yours"), isHidden ? folded(own) : own),
       ),
     );
   }
