@@ -15,6 +15,7 @@ use quorate_harness::{Cluster, Setup};
 mod access;
 mod clients;
 mod doors;
+mod explaining;
 mod keys;
 mod origins;
 mod playing;

@@ -71,21 +71,21 @@ async fn keys_and_values_are_text_whatever_they_hold() {
 }
 
 /// An expression for the button of that name.
-fn button(name: &str) -> String {
+pub(super) fn button(name: &str) -> String {
     let name = json!(name);
     format!("[...document.querySelectorAll('main button')].find((it) => it.textContent === {name})")
 }
 
 /// Presses the button of that name as soon as it exists.
-async fn press(browser: &mut Browser, name: &str) {
+pub(super) async fn press(browser: &mut Browser, name: &str) {
     browser.until(&format!("({}.click(), true)", button(name))).await;
 }
 
-async fn until_shown(browser: &mut Browser, value: &str) {
+pub(super) async fn until_shown(browser: &mut Browser, value: &str) {
     browser.until(&format!("{SHOWN} === {}", json!(value))).await;
 }
 
-async fn until_text(browser: &mut Browser, text: &str) {
+pub(super) async fn until_text(browser: &mut Browser, text: &str) {
     let text = json!(text);
     browser.until(&format!("document.querySelector('main').innerText.includes({text})")).await;
 }
