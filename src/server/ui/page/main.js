@@ -135,7 +135,7 @@ async function showHeld() {
   const failed = (/** @type {Error} */ error) => element("p", { class: "bad" }, error.message);
   const held = nodes.json("/ui/held").then(drawHeld).catch(failed);
   const [drawn] = await Promise.all([held, locks.update()]);
-  put("held", element("div", {}, locks.draw(), drawn));
+  put("held", element("div", { class: "held" }, locks.draw(), drawn));
 }
 
 function route() {
