@@ -6,7 +6,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_harness::{Cluster, Finished, Load, split, wait_until};
+use quorate_harness::load::Load;
+use quorate_harness::{Cluster, Finished, split, wait_until};
 use serde_json::Value;
 
 use super::quorate;
@@ -23,9 +24,7 @@ pub(super) fn json(cluster: &Cluster, line: &str) -> Value {
 fn between_writes() -> Timestamp {
     let next =
         Timestamp::from_millisecond((Timestamp::now().as_millisecond() / 100 + 1) * 100).unwrap();
-    wait_until("the next tenth of a second", Duration::from_secs(5), || {
-        (Timestamp::now() > next).then_some(())
-    });
+    wait_until("the next tenth of a second", || Timestamp::now() > next);
     next
 }
 
@@ -159,9 +158,7 @@ async fn a_key_that_is_written_during_a_rollback_is_kept_and_an_interrupted_one_
         let before = count();
         let mut command = cluster.command(&split("rollback --prefix app/ --to 30001 --yes"));
         let child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-        wait_until("the first writes", Duration::from_secs(60), || {
-            (count() != before).then_some(())
-        });
+        wait_until("the first writes", || count() != before);
         super::kill_process(super::Pid::from_child(&child), super::Signal::STOP).unwrap();
         child
     };

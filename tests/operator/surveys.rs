@@ -69,7 +69,7 @@ async fn locks_and_elections_of_both_apis_are_listed_with_holders_and_waiters() 
     // The time counts from the handover, and outlasts the history.
     let held_ms =
         || json(&cluster, "lock --list")["locks"][0]["holder"]["for_ms"].as_u64().unwrap();
-    wait_until("a second", Duration::from_secs(30), || (held_ms() > 1_000).then_some(()));
+    wait_until("a second", || held_ms() > 1_000);
     held.release().await.unwrap();
     assert_eq!(
         column(&json(&cluster, "lock --list")["locks"], "name"),
