@@ -23,7 +23,13 @@ pub(crate) fn describe_removal(op: &WriteOp) -> Option<String> {
             Some(format!("delete from {} to {}", shown(start), shown(end)))
         }
         WriteOp::RevokeLease { lease } => Some(format!("revoke lease {lease}")),
-        WriteOp::Transaction(transaction) => transaction.writes().find_map(describe_removal),
+        WriteOp::Transaction(transaction) => {
+            let deletes = transaction.writes().filter(|op| matches!(op, WriteOp::Delete { .. }));
+            let last_needed = deletes.zip(1..).find(|(_, count)| *count == LARGE_DELETE);
+            let among = last_needed.and_then(|(op, _)| op.key());
+            let single = among.map(|key| format!("delete {} and other keys", shown(key)));
+            transaction.writes().find_map(describe_removal).or(single)
+        }
         _ => None,
     }
 }

@@ -46,8 +46,11 @@ fn released_commands_and_flags_are_still_there() {
     words(&Cli::command(), "quorate", &mut today);
     let released: Vec<&str> = include_str!("released.txt").lines().collect();
     assert!(released.len() > 250);
-    let gone: Vec<_> =
-        released.iter().filter(|word| !today.iter().any(|it| it == **word)).collect();
+    // No script breaks if an argument is no longer required.
+    let is_there = |word: &str| {
+        today.iter().any(|it| it == word || *it == word.replace(", required", ", optional"))
+    };
+    let gone: Vec<_> = released.iter().filter(|word| !is_there(word)).collect();
     assert!(gone.is_empty(), "scripts rely on {gone:#?}");
     // After the check, so that a rewrite can only add lines.
     if std::env::var_os("QUORATE_REWRITE").is_some() {

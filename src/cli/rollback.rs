@@ -35,6 +35,7 @@ pub fn rollback(common: &Common, args: &RollbackArgs) -> Result<(), Failed> {
         return report(common, &changes, None);
     }
     preview(common, &changes)?;
+    let removed = changes.iter().filter(|change| change.action == Action::Remove).count();
     let batches = write::batches(&mut changes, &limits)?;
     let keys: usize = batches.iter().map(Vec::len).sum();
     let again = revision.map(|revision| format!(" with --to {revision}")).unwrap_or_default();
@@ -47,7 +48,12 @@ pub fn rollback(common: &Common, args: &RollbackArgs) -> Result<(), Failed> {
     }
     let mut written = 0;
     if keys > 0 {
-        confirm(&format!("write {keys} keys that begin with \"{}\"?", escape(&prefix)), args.yes)?;
+        let question = format!(
+            "write {} under \"{}\", and remove {removed} of them?",
+            counted(keys),
+            escape(&prefix)
+        );
+        confirm(&question, args.yes)?;
         // A new connection, because the question may have waited for longer than a session lasts.
         written = run(async {
             let patience = PATIENCE.max(Duration::from_millis(common.timeout_ms));
@@ -86,7 +92,15 @@ fn compare(
         if let Some(revision) = revision {
             earlier = plan::read_earlier(&client, prefix, revision).await?;
         }
+        let was_empty = earlier.is_empty();
         let changes = plan::compare(&client, prefix, earlier, args).await?;
+        if was_empty && !args.force && !args.dry_run && changes.iter().any(|it| it.action.writes())
+        {
+            return Err(Failed::usage(
+                "the prefix had no keys then, so all its keys would be removed. Check the time or \
+                 the backup, or add --force. Nothing was written",
+            ));
+        }
         Ok((revision, changes, client.connection().await?.limits))
     })
 }
@@ -97,9 +111,12 @@ fn by_action(changes: &[Change]) -> BTreeMap<Action, Vec<&Bytes>> {
     groups
 }
 
+fn counted(keys: usize) -> String {
+    if keys == 1 { "1 key".to_owned() } else { format!("{keys} keys") }
+}
+
 fn print_group(action: Action, keys: &[&Bytes], most: usize) -> Result<(), Failed> {
-    let noun = if keys.len() == 1 { "key" } else { "keys" };
-    print_line(format_args!("{} {noun} {}", keys.len(), action.words().1))?;
+    print_line(format_args!("{} {}", counted(keys.len()), action.words().1))?;
     keys.iter().take(most).try_for_each(|key| print_line(format_args!("  {}", escape(key))))?;
     match keys.len().saturating_sub(most) {
         0 => Ok(()),
@@ -130,7 +147,7 @@ fn report(common: &Common, changes: &[Change], written: Option<u64>) -> Result<(
         match (count(Action::writes), written) {
             (0, _) => print_line("nothing to write")?,
             (keys, Some(revision)) => {
-                print_line(format_args!("wrote {keys} keys, up to revision {revision}"))?
+                print_line(format_args!("wrote {}, up to revision {revision}", counted(keys)))?
             }
             (_, None) => {}
         }
@@ -138,7 +155,10 @@ fn report(common: &Common, changes: &[Change], written: Option<u64>) -> Result<(
     if left == 0 || written.is_none() {
         return Ok(());
     }
-    let text = format!("{left} keys were left alone, because somebody else has written them");
+    let text = format!(
+        "left {} alone, because another client or an earlier rollback wrote there",
+        counted(left)
+    );
     Err(Failed::new(exit::NO, "condition_false", text))
 }
 

@@ -75,6 +75,7 @@ pub(super) fn local(unix_ms: i64) -> String {
 #[derive(Deserialize)]
 struct Found {
     revision: Option<u64>,
+    earliest: Option<u64>,
     latest: Option<u64>,
     oldest_ms: Option<i64>,
 }
@@ -91,7 +92,7 @@ pub(super) fn revision(
 /// Asks for the revision at a time, and names both on standard error.
 pub(super) fn revision_at(common: &Common, time: &Zoned) -> Result<u64, Failed> {
     let query = format!("/v1/revision?time_ms={}", time.timestamp().as_millisecond().max(0));
-    let Found { revision, latest, oldest_ms } = Nodes::new(common)?.retry(&query)?;
+    let Found { revision, earliest, latest, oldest_ms } = Nodes::new(common)?.retry(&query)?;
     let time = shown(time);
     let Some(revision) = revision else {
         let start = oldest_ms.map(|ms| format!(": it begins at {}", local(ms))).unwrap_or_default();
@@ -104,6 +105,12 @@ pub(super) fn revision_at(common: &Common, time: &Zoned) -> Result<u64, Failed> 
     if let Some(latest) = latest.filter(|latest| *latest > revision) {
         let text = format!(
             "the leaders' clocks disagree about that time: it is between revisions {revision} and {latest}"
+        );
+        warn(common.json(), &text);
+    }
+    if let Some(earliest) = earliest.filter(|earliest| *earliest < revision) {
+        let text = format!(
+            "times are precise to 0.1 s, so the changes after revision {earliest} may be a moment later"
         );
         warn(common.json(), &text);
     }

@@ -144,6 +144,16 @@ async fn a_rollback_reports_what_it_overwrites_and_leaves_what_others_wrote_agai
     run(&cluster, &format!("{rollback} --force --yes")).success();
     assert_eq!(run(&cluster, "get p/rewritten").success(), "old");
     assert!(run(&cluster, &format!("{rollback} --yes")).success().ends_with("nothing to write\n"));
+
+    run(&cluster, "put p/same old --ttl 1h").success();
+    run(&cluster, &format!("{rollback} --yes")).success();
+    assert_eq!(json(&cluster, "get p/same")["lease"], Value::Null);
+    let emptying = run(&cluster, "rollback --prefix p/ --to 1 --yes");
+    assert!(
+        emptying.code == Some(2) && emptying.err.contains("no keys then"),
+        "{}",
+        emptying.text()
+    );
 }
 
 #[tokio::test]

@@ -51,8 +51,8 @@ async fn locks_and_elections_of_both_apis_are_listed_with_holders_and_waiters() 
     let held = client.lock("backup").holder("first").acquire().await.unwrap();
     let _leads = client.election("scheduler").campaign("host-1").await.unwrap();
     let etcd = Gateway::at(cluster.endpoint(1));
-    etcd.ok("/v3/lease/grant", &json!({"ID": "2748", "TTL": "600"}));
-    etcd.ok("/v3/lock/lock", &json!({"name": b64("/jobs"), "lease": "2748"}));
+    etcd.ok("/lease/grant", &json!({"ID": "2748", "TTL": "600"}));
+    etcd.ok("/lock/lock", &json!({"name": b64("/jobs"), "lease": "2748"}));
     client.put_on(2748, "ordinary/key", "").await.unwrap();
     client.put_on(2748, "lock/backup/0000000000000abc", "second").await.unwrap();
 

@@ -23,7 +23,7 @@ pub struct RollbackArgs {
     /// Only bring back deleted keys, and leave all others as they are
     #[arg(long, conflicts_with = "force")]
     pub missing_only: bool,
-    /// Also overwrite keys that were deleted and then written again
+    /// Also overwrite keys that were deleted and then written again, and allow removing all keys
     #[arg(long)]
     pub force: bool,
     /// List every key that would change, and write nothing

@@ -8,7 +8,8 @@ use quorate_core::wire::client::KeyValue;
 use super::damaged;
 use super::verified::Verified;
 use crate::cli::args::Common;
-use crate::cli::output::Failed;
+use crate::cli::output::{Failed, escape};
+use crate::cli::say::say;
 
 /// Verifies the whole file, then passes each entry of the prefix to `found`, in order.
 pub(in crate::cli) fn each_entry(
@@ -18,6 +19,11 @@ pub(in crate::cli) fn each_entry(
     mut found: impl FnMut(KeyValue) -> Result<(), Failed>,
 ) -> Result<(), Failed> {
     let (backup, _) = Verified::read(common, file, &std::env::temp_dir(), 0)?;
+    let head = &backup.head;
+    if !common.quiet && !common.json() {
+        let cluster = escape(head.cluster.as_bytes());
+        say(format_args!("reading a backup of cluster {cluster} at revision {}", head.revision));
+    }
     backup.with_keys(|records: &mut dyn Iterator<Item = Record>| {
         for record in records {
             let entry = record.entry().ok_or_else(|| damaged(file, "a key cannot be read"))?;

@@ -33,7 +33,7 @@ impl Action {
     pub(super) fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Restore => ("restore", "deleted since: brought back"),
-            Self::Overwrite => ("overwrite", "changed since: set to the earlier value"),
+            Self::Overwrite => ("overwrite", "changed since: set to the earlier value and lease"),
             Self::Remove => ("remove", "created since: removed"),
             Self::KeepRewritten => {
                 ("rewritten", "deleted and written again: left alone without --force")
@@ -96,7 +96,9 @@ pub(super) async fn compare(
 fn change(then: Option<KeyValue>, now: Option<KeyValue>, args: &RollbackArgs) -> Option<Change> {
     let is_place = |entry: &KeyValue| LineKind::of(&entry.key, entry.lease).is_some();
     let action = match (&then, &now) {
-        (Some(then), Some(now)) if then.value == now.value => return None,
+        (Some(then), Some(now)) if (&then.value, then.lease) == (&now.value, now.lease) => {
+            return None;
+        }
         (_, Some(_)) if args.missing_only => return None,
         _ if then.iter().chain(&now).any(is_place) => Action::KeepLock,
         (Some(then), Some(now)) if then.create_revision != now.create_revision && !args.force => {

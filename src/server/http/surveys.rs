@@ -4,7 +4,9 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
-use quorate_core::kv::{Contender, Folder, KeyChange, Line, LineKind, Stamp, StateMachine};
+use quorate_core::kv::{
+    Contender, Folder, KeyChange, Line, LineKind, Stamp, StateMachine, due_time,
+};
 use quorate_core::wire::client::rights::{Need, Rights};
 use quorate_core::wire::client::{ErrorCode, Failure};
 use serde_json::{Map, Value, json};
@@ -136,14 +138,16 @@ fn revision(state: &StateMachine, _: &Rights, params: &Params) -> Result<Value, 
         params.number("time_ms")?.ok_or_else(|| bad_request("this request needs `time_ms`"))?;
     let history = state.history();
     if history.time_ms().is_none() && state.revision() > 1 {
-        let text = "this store records no times yet: upgrade all members, and set \
-                    storage.start_times. Until then, name a revision";
+        let text = "this store has recorded no times yet, so name a revision. After an upgrade or a \
+                    restore, they begin with the next write once storage.start_times is set";
         return Err(Failure::new(ErrorCode::Unsupported, text));
     }
     let found = history.revision_at(time, state.revision());
+    let earlier = due_time(time, None).and_then(|tick| history.revision_at(tick, state.revision()));
     let oldest_ms = history.stamped().find_map(|(_, stamp)| Some(stamp?.unix_ms));
     Ok(json!({
         "revision": found.map(|at| at.revision).or((state.revision() == 1).then_some(1)),
-        "latest": found.map(|at| at.latest), "oldest_ms": oldest_ms,
+        "earliest": earlier.map(|at| at.revision), "latest": found.map(|at| at.latest),
+        "oldest_ms": oldest_ms,
     }))
 }

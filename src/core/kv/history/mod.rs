@@ -102,8 +102,8 @@ pub struct History {
     second: u32,
     /// The wall clock, from the first [`Command::Time`](super::Command::Time) on.
     timeline: Option<Arc<Timeline>>,
-    /// The token or user of the current entry.
-    author: Arc<str>,
+    /// The token or user of the current entry; `None` if its changes get no stamp.
+    author: Option<Arc<str>>,
     forgotten: Forgotten,
     pub(super) replaced: Replaced,
     /// Whether the history is the same on every node.
@@ -333,7 +333,8 @@ impl History {
         if let Some(chunk) = self.chunks.back_mut() {
             // This copies the chunk only if a clone of the state shares it.
             let chunk = Arc::make_mut(chunk);
-            change.stamp = time.and_then(|time| chunk.place_of(time, &self.author));
+            change.stamp =
+                time.zip(self.author.as_ref()).and_then(|(time, by)| chunk.place_of(time, by));
             chunk.push(change, position, &mut self.index);
         }
         self.shorten();

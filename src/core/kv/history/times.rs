@@ -44,7 +44,7 @@ pub struct RevisionAt {
 /// Rough times of revisions, which outlast their changes. Marks thin out as they get older.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::kv) struct Timeline {
-    /// The first time in the log.
+    /// All changes after this time have a stamp.
     since_ms: u64,
     /// Revisions, each with the last time at which it was the newest. The last mark is the present.
     marks: Vec<(u64, u64)>,
@@ -103,8 +103,16 @@ impl History {
 
     /// Sets the author of the following changes.
     pub(in crate::kv) fn set_author(&mut self, name: &str) {
-        if *self.author != *name {
-            self.author = name.into();
+        if self.author.as_deref() != Some(name) {
+            self.author = Some(name.into());
+        }
+    }
+
+    /// Notes that the current entry copies another store, whose times and authors are unknown.
+    pub(in crate::kv) fn forget_earlier_times(&mut self) {
+        self.author = None;
+        if let Some(timeline) = self.timeline.as_mut().map(Arc::make_mut) {
+            timeline.since_ms = timeline.now_ms();
         }
     }
 

@@ -300,6 +300,7 @@ impl StateMachine {
                         Ok(access_changed(data, index))
                     }
                     (WriteOp::Copy(op), _) => {
+                        changes.history.forget_earlier_times();
                         let has_users = !access.users().is_unused();
                         if let Some(users) = data.execute_copy(*op, has_users, changes)? {
                             *access = Arc::new(access.with_users(users));

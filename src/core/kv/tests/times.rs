@@ -2,6 +2,7 @@
 
 use super::history::keeping;
 use super::*;
+use crate::kv::copy::CopyOp;
 use crate::kv::{Builder, RevisionAt};
 
 fn write_at(replica: &mut Replica, unix_ms: u64) -> u64 {
@@ -54,4 +55,15 @@ fn rough_times_outlast_the_history_and_a_snapshot_keeps_all_times() {
         let early_ms = unix_ms - history.rough_time_ms(revision).unwrap();
         assert!(early_ms <= (end_ms - unix_ms) / 3, "{early_ms} ms early at {unix_ms}");
     }
+}
+
+#[test]
+fn a_time_before_a_copy_of_another_store_has_no_revision() {
+    let mut replica = keeping(1 << 20);
+    for unix_ms in [1_000, 5_000] {
+        replica.apply(&Command::Time { unix_ms }).unwrap();
+    }
+    replica.write(WriteOp::Copy(Box::new(CopyOp::Raise(70)))).unwrap();
+    let last = write_at(&mut replica, 9_000);
+    assert_eq!([at(&replica, 3_000), at(&replica, 9_500)], [None, Some((last, last))]);
 }
