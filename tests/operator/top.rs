@@ -24,7 +24,10 @@ fn top(cluster: &Cluster, options: &str) -> Value {
 }
 
 fn client<'a>(report: &'a Value, program: &str) -> &'a Value {
-    let found = report["clients"].as_array().unwrap().iter().find(|it| it["program"] == program);
+    let rows = report["clients"].as_array().unwrap().iter();
+    // A program that was redirected also has a row for its closed connection.
+    let rows = rows.filter(|it| it["program"] == program);
+    let found = rows.max_by_key(|it| it["connections"].as_u64());
     found.unwrap_or_else(|| panic!("{program} is not in {report:#}"))
 }
 
@@ -127,8 +130,12 @@ async fn every_protocol_is_listed_counted_and_can_be_closed_through_another_node
     let address = cluster.endpoint(follower);
     let mut native = watching(address, "native", "a", 2).await;
     let hello = [("user-agent", "relayed"), ("quorate-hello", "session, relay")];
-    let (mut relayed, _) = Socket::with_headers(address, &hello).await;
-    relayed.reply(0).await.unwrap();
+    // Just after an election, the follower has no tunnel yet and redirects.
+    let mut relayed = wait_for("a tunnel", PATIENCE, async || {
+        let (mut socket, _) = Socket::with_headers(address, &hello).await;
+        socket.reply(0).await.is_ok().then_some(socket)
+    })
+    .await;
     let mut plain = request(address, "GET /v1/kv/b", "user-agent: http\r\n");
     let watch = json!({"create_request": {"key": b64("c")}});
     let json = Gateway::at(address).with("user-agent", "etcd-json");
@@ -136,7 +143,7 @@ async fn every_protocol_is_listed_counted_and_can_be_closed_through_another_node
     events.next().unwrap();
     let grpc = Grpc::at(address).await.with("user-agent", "grpc");
     let mut streams = [grpc.watch("d").await.unwrap(), grpc.watch("d").await.unwrap()];
-    wait_until("five connections", || connections(address) == 5);
+    wait_for("five", PATIENCE, async || (connections(address) == 5).then_some(())).await;
 
     let at_leader = format!("--endpoints {}", cluster.endpoint(leader));
     let report = top(&cluster, &at_leader);
