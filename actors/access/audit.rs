@@ -106,7 +106,7 @@ impl Act {
     pub(crate) fn ended(self, index: Index, result: Result<(), &Failure>) {
         match result {
             Ok(()) if index.0 != 0 => {
-                log::info!("audit: {}: done, at log index {index}", self.text)
+                log::info!("audit: {}: done, at log index {index}", self.text);
             }
             Ok(()) => log::info!("audit: {}: done", self.text),
             // The client retries, and that attempt is logged.

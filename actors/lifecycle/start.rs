@@ -144,10 +144,10 @@ impl Incarnations for GatedIncarnations {
     fn level(&self) -> u64 {
         self.0.level()
     }
-    fn require_level(&mut self, level: u64) -> io::Result<()> {
+    fn require_level(&mut self, level: u64) -> quorate_core::store::DeferredWrite {
         self.0.require_level(level)
     }
-    fn remember_level(&mut self, level: u64) -> io::Result<()> {
+    fn remember_level(&mut self, level: u64) -> quorate_core::store::DeferredWrite {
         self.0.remember_level(level)
     }
 }

@@ -36,6 +36,8 @@ pub struct Levels {
     used: AtomicU64,
     /// The used level that was last sent to the disk.
     required: AtomicU64,
+    /// Held while a level is saved, so that two saves never overlap.
+    saving: Mutex<()>,
 }
 
 impl Levels {
@@ -100,7 +102,7 @@ impl Levels {
 
 /// Updates the members' common level, and saves a change in the background. Call it at each tick.
 pub(crate) fn follow_members(view: &Arc<View>, disk: &Arc<Mutex<dyn Incarnations>>) {
-    require_used_level(&view.levels, disk);
+    require_used_level(view, disk);
     if view.levels.allows_everything() {
         return;
     }
@@ -112,29 +114,37 @@ pub(crate) fn follow_members(view: &Arc<View>, disk: &Arc<Mutex<dyn Incarnations
     if view.levels.saved.swap(common, Ordering::Relaxed) == common {
         return;
     }
-    let view = Arc::clone(view);
-    let disk = Arc::clone(disk);
-    tasks::spawn_blocking(move || {
-        let mut disk = disk.lock().unwrap_or_else(PoisonError::into_inner);
-        // Read under the lock, so that the newest level wins if two saves overlap.
-        if let Err(error) = disk.remember_level(view.levels.saved.load(Ordering::Relaxed)) {
-            log::warn!("node: cannot save which version the members run: {error}");
-        }
+    save(view, disk, "which version the members run", |levels, disk| {
+        disk.remember_level(levels.saved.load(Ordering::Relaxed))
     });
 }
 
 /// Marks the disk in the background, so that older versions refuse it with a clear message.
 /// Safety does not depend on the mark: without it they stop at the entry that they cannot read.
-fn require_used_level(levels: &Levels, disk: &Arc<Mutex<dyn Incarnations>>) {
-    let used = levels.used.load(Ordering::Relaxed);
-    if levels.required.swap(used, Ordering::Relaxed) == used {
-        return;
+fn require_used_level(view: &Arc<View>, disk: &Arc<Mutex<dyn Incarnations>>) {
+    let used = view.levels.used.load(Ordering::Relaxed);
+    if view.levels.required.swap(used, Ordering::Relaxed) != used {
+        save(view, disk, "which level the data needs", move |_, disk| disk.require_level(used));
     }
+}
+
+/// Handshakes lock the disk on the network's threads, so it is not locked while it is written.
+fn save(
+    view: &Arc<View>,
+    disk: &Arc<Mutex<dyn Incarnations>>,
+    what: &'static str,
+    prepare: impl FnOnce(&Levels, &mut dyn Incarnations) -> quorate_core::store::DeferredWrite
+    + Send
+    + 'static,
+) {
+    let view = Arc::clone(view);
     let disk = Arc::clone(disk);
     tasks::spawn_blocking(move || {
-        let mut disk = disk.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Err(error) = disk.require_level(used) {
-            log::warn!("node: cannot record that the data needs level {used}: {error}");
+        let _saving = view.levels.saving.lock().unwrap_or_else(PoisonError::into_inner);
+        let write =
+            prepare(&view.levels, &mut *disk.lock().unwrap_or_else(PoisonError::into_inner));
+        if let Err(error) = write() {
+            log::warn!("node: cannot save {what}: {error}");
         }
     });
 }

@@ -232,7 +232,7 @@ fn fill(
     if state.awaits_revision() || backup.of_etcd().is_some() || state.access().users().has_bcrypt()
     {
         // An older version would take the checkpoint for damaged.
-        data.require_level(V0_4).map_err(|error| nothing_restored(&error))?;
+        data.require_level(V0_4)().map_err(|error| nothing_restored(&error))?;
     }
     data.set_initialized().map_err(|error| refused(&error))
 }

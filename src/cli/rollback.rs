@@ -147,7 +147,7 @@ fn report(common: &Common, changes: &[Change], written: Option<u64>) -> Result<(
         match (count(Action::writes), written) {
             (0, _) => print_line("nothing to write")?,
             (keys, Some(revision)) => {
-                print_line(format_args!("wrote {}, up to revision {revision}", counted(keys)))?
+                print_line(format_args!("wrote {}, up to revision {revision}", counted(keys)))?;
             }
             (_, None) => {}
         }

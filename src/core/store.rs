@@ -205,22 +205,20 @@ pub trait Incarnations: Send {
         crate::levels::V0_1
     }
 
-    /// Makes versions below this level refuse the disk.
-    ///
-    /// # Errors
-    /// On a disk error.
-    fn require_level(&mut self, _level: u64) -> io::Result<()> {
-        Ok(())
+    /// Returns the write that makes versions below this level refuse the disk.
+    fn require_level(&mut self, _level: u64) -> DeferredWrite {
+        Box::new(|| Ok(()))
     }
 
-    /// Durably records the members' common level.
-    ///
-    /// # Errors
-    /// On a disk error.
-    fn remember_level(&mut self, _level: u64) -> io::Result<()> {
-        Ok(())
+    /// Returns the write that durably records the members' common level.
+    fn remember_level(&mut self, _level: u64) -> DeferredWrite {
+        Box::new(|| Ok(()))
     }
 }
+
+/// A write that the caller runs after it has unlocked the [`Incarnations`]. A disk that hangs then
+/// holds up no handshake.
+pub type DeferredWrite = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
 /// A request for a new admin token, which somebody has put into a node's data directory.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

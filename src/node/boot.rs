@@ -338,11 +338,11 @@ impl quorate_core::store::Incarnations for StoredIncarnations {
         self.0.level()
     }
 
-    fn require_level(&mut self, level: u64) -> std::io::Result<()> {
+    fn require_level(&mut self, level: u64) -> quorate_core::store::DeferredWrite {
         self.0.require_level(level)
     }
 
-    fn remember_level(&mut self, level: u64) -> std::io::Result<()> {
+    fn remember_level(&mut self, level: u64) -> quorate_core::store::DeferredWrite {
         self.0.remember_level(level)
     }
 }

@@ -17,6 +17,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use quorate_core::store::DeferredWrite;
 use quorate_core::types::{ClusterId, Index, NodeId};
 use quorate_core::wal;
 use serde::{Deserialize, Serialize};
@@ -196,24 +197,23 @@ impl DataDir {
         text.trim().parse().unwrap_or(0)
     }
 
-    /// Durably records the members' common level.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
-    pub fn remember_level(&self, level: u64) -> io::Result<()> {
-        write(&self.path, "level", &format!("{level}\n"))
+    /// Returns the write that durably records the members' common level.
+    #[must_use]
+    pub fn remember_level(&self, level: u64) -> DeferredWrite {
+        let path = self.path.clone();
+        Box::new(move || write(&path, "level", &format!("{level}\n")))
     }
 
-    /// Makes versions below this level refuse the directory.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
-    pub fn require_level(&mut self, level: u64) -> io::Result<()> {
+    /// Returns the write that makes versions below this level refuse the directory.
+    #[must_use]
+    pub fn require_level(&mut self, level: u64) -> DeferredWrite {
         if level <= self.identity.format {
-            return Ok(());
+            return Box::new(|| Ok(()));
         }
         self.identity.format = level;
-        write(&self.path, "identity.toml", &toml_of(&self.identity))
+        let path = self.path.clone();
+        let text = toml_of(&self.identity);
+        Box::new(move || write(&path, "identity.toml", &text))
     }
 
     /// Locks an existing directory and reads its identity, whichever node it belongs to.
