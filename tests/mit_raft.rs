@@ -158,6 +158,7 @@ async fn fail_agree_3b() {
 #[tokio::test]
 async fn fail_no_agree_3b() {
     let mut lab = lab(5);
+    let started = std::time::Instant::now();
     let before = lab.one(5).await;
     let (leader, _) = lab.check_one_leader().await;
     for follower in lab.others(leader).into_iter().take(3) {
@@ -168,7 +169,9 @@ async fn fail_no_agree_3b() {
     lab.check_one_leader().await;
     // The failed command may be committed now, and a new term starts with a no-op entry.
     let index = lab.one(5).await;
-    assert!(index <= before + 8, "{index} after {before}");
+    // A leader also logs its wall clock, at most ten times a second.
+    let times = u64::try_from(started.elapsed().as_millis() / 100).unwrap() + 1;
+    assert!(index <= before + 8 + times, "{index} after {before}");
     lab.finish().await;
 }
 
