@@ -37,7 +37,7 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// Stands for the groups that there is no room for.
+    /// Collects the groups that exceed the limit.
     pub(super) fn others() -> Self {
         Self { owner: Owner::Several, protocol: "any", ..Self::default() }
     }

@@ -138,7 +138,7 @@ impl History {
         chunk.stamp_of(change).filter(|_| revision >= self.oldest())
     }
 
-    /// Estimates when a revision was made, even if it is no longer retained. It errs early.
+    /// Estimates when a revision was made, even after its eviction. The estimate may be too early.
     #[must_use]
     pub fn rough_time_ms(&self, revision: u64) -> Option<u64> {
         let marks = &self.timeline.as_ref()?.marks;
