@@ -22,5 +22,6 @@ export { Entry } from "./wire.js";
 /** @typedef {import("./lock.js").LockOptions} LockOptions */
 /** @typedef {import("./store.js").Options} Options */
 /** @typedef {import("./store.js").PutOptions} PutOptions */
+/** @typedef {import("./queue.js").Queued} Queued */
 /** @typedef {import("./settings.js").Settings} Settings */
 /** @typedef {import("./session.js").State} State */

@@ -71,7 +71,7 @@ export class Lock {
    * @returns {Promise<Committed>}
    */
   async transaction(txn, options) {
-    const guarded = new Txn().ifCreatedAt(this.key, this.fence).transaction(txn);
+    const guarded = new Txn().ifHeld(this).transaction(txn);
     const outer = await this.lease.client.transaction(guarded, options);
     if (!outer.succeeded) throw new Lost("the lock is not held any more: nothing was done");
     const { succeeded, results } = outer.results[0];

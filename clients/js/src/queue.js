@@ -18,6 +18,7 @@ import { Entry, asBytes } from "./wire.js";
  * @import { Committed } from "./txn.js"
  * @import { Data } from "./wire.js"
  */
+/** @typedef {Committed & {number: number | null}} Queued `number` is null if nothing was added. */
 
 const NUMBER_DIGITS = 19;
 const TAKER = "/taker";
@@ -94,11 +95,53 @@ export class Queue {
 
   /**
    * Appends an item, and returns its number.
+   * @overload
    * @param {Data} value
    * @param {Options} [options]
+   * @returns {Promise<number>}
    */
-  async put(value, options) {
+  /**
+   * Appends an item together with the operations of a transaction, if its conditions hold.
+   * @overload
+   * @param {Data} value
+   * @param {Txn} txn
+   * @param {Options} [options]
+   * @returns {Promise<Queued>}
+   */
+  /**
+   * @param {Data} value
+   * @param {Txn | Options} [txnOrOptions]
+   * @param {Options} [options]
+   * @returns {Promise<number | Queued>}
+   */
+  async put(value, txnOrOptions, options) {
     const bytes = asBytes(value);
+    // Not `instanceof`: a `Txn` from another copy of this package must not pass for options.
+    if (txnOrOptions instanceof Object && "given" in txnOrOptions) {
+      return this.#putWith(bytes, txnOrOptions, options);
+    }
+    const { number, key } = await this.#nextItem(txnOrOptions ?? options);
+    await this.#client.put(key, bytes, txnOrOptions ?? options);
+    return number;
+  }
+
+  /**
+   * @param {Uint8Array} value
+   * @param {Txn} txn
+   * @param {Options} [options]
+   * @returns {Promise<Queued>}
+   */
+  async #putWith(value, txn, options) {
+    const both = structuredClone(txn.given);
+    const { number, key } = await this.#nextItem(options);
+    both.success.push({ put: { key: asBytes(key), value } });
+    const { succeeded, revision, results } = await this.#client.call("transaction", both, options);
+    if (!succeeded) return { succeeded, revision, results, number: null };
+    return { succeeded, revision, results: results.slice(0, -1), number };
+  }
+
+  /** @param {Options} [options] */
+  async #nextItem(options) {
     const number = await this.#client.increment(this.#counter, 1, options).catch((error) => {
       if (!(error instanceof Unknown)) throw error;
       // Resolving the increment would wrongly suggest that the item was added.
@@ -106,8 +149,7 @@ export class Queue {
     });
     if (number < 0) throw new NotExecuted("bad_request", `${this.#counter} is negative`);
     const key = this.#prefix + String(number).padStart(NUMBER_DIGITS, "0");
-    await this.#client.put(key, bytes, options);
-    return Number(number);
+    return { number: Number(number), key };
   }
 
   /**

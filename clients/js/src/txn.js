@@ -97,6 +97,14 @@ export class Txn {
     return this.#require(key, "create_revision", "=", createRevision);
   }
 
+  /**
+   * Only if that lock, leadership or item is still held.
+   * @param {{key: Uint8Array, fence: number}} lock
+   */
+  ifHeld({ key, fence }) {
+    return this.ifCreatedAt(key, fence);
+  }
+
   /** The operations after this are executed if a condition does not hold. */
   otherwise() {
     this.#branch = this.#failure;

@@ -1,7 +1,7 @@
 // A user's program. It is compiled against the package's types, and never run.
 
 import { Txn, connect } from "quorate-client";
-import type { Change, Committed, Entry, LockOptions, Settings, State } from "quorate-client";
+import type { Change, Committed, Entry, LockOptions, Queued, Settings, State } from "quorate-client";
 
 const states: State[] = [];
 const settings: Settings = { onState: (state) => states.push(state) };
@@ -19,6 +19,9 @@ await using view = await db.view({ prefix: "a" });
 await using leading = await db.election("a").campaign("me");
 await using item = await db.queue("a").take();
 export const texts: (string | undefined)[] = [view.get(leading.key)?.text, item.text];
+
+export const plain: number = await db.queue("a").put("job", { deadline: 1000 });
+export const queued: Queued = await db.queue("a").put("job", new Txn().ifHeld(leading));
 
 // @ts-expect-error: with `wait`, there may be no item.
 (await db.queue("a").take({ wait: 0 })).text;

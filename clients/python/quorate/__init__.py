@@ -23,7 +23,7 @@ from .txn import Committed, Txn
 from .view import View
 from .watch import Change
 from .wire import Data, Entry
-from .work_queue import Item, Queue
+from .work_queue import Item, Queue, Queued
 
 __all__ = [
     "Candidate",
@@ -43,6 +43,7 @@ __all__ = [
     "Lost",
     "NotExecuted",
     "Queue",
+    "Queued",
     "QuorateError",
     "State",
     "Txn",

@@ -88,11 +88,14 @@ class Place:
 
     async def transaction(self, txn: Txn, client: Client | None = None) -> Committed:
         """Execute a transaction only if this place still exists."""
-        name = self._prefix.decode()
+        guard = Txn().if_held(self)
+        return await run_guarded(client or self._client, guard, txn, self._prefix.decode())
+
+    def _guard(self) -> tuple[bytes, int]:
+        # Revision 0 would mean "if the key is absent".
         if not self.fence:
-            raise Lost(f"{name} is not held: nothing was done")
-        guard = Txn().if_created_at(self.key, self.fence)
-        return await run_guarded(client or self._client, guard, txn, name)
+            raise Lost(f"{self._prefix.decode()} is not held: nothing was done")
+        return self.key, self.fence
 
     async def _line_since(self, revision: int) -> Line:
         """Return the line at `revision` or later. The waiters of one client share a read."""

@@ -154,6 +154,9 @@ class Lock:
         """Pass the lock on to the next waiter."""
         return self._release(_current_task())
 
+    def _guard(self) -> tuple[bytes, int]:
+        return self._hold_of(_current_task()).place._guard()
+
     def _begin_attempt(self) -> object:
         """Return the caller. It may give up and clean up before its coroutine has even started."""
         if caller := _current_task():

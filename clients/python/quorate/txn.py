@@ -3,9 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Protocol
 
 from .wire import Arguments, Data, as_bytes, keys_of
+
+
+class Held(Protocol):
+    """A lock or a leadership, of either client."""
+
+    def _guard(self) -> tuple[bytes, int]:
+        """Return the holder's key and the revision that created it."""
 
 
 class Txn:
@@ -52,6 +59,10 @@ class Txn:
     def if_created_at(self, key: Data, create_revision: int) -> Txn:
         """Only if the key was created at that revision, and has not been deleted since."""
         return self._if(key, "create_revision", "=", create_revision)
+
+    def if_held(self, lock: Held) -> Txn:
+        """Only if the caller's present turn at a lock or an election has not ended."""
+        return self.if_created_at(*lock._guard())
 
     def otherwise(self) -> Txn:
         """Start the operations that run if a condition does not hold."""

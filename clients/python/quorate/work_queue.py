@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import os
 import re
 from collections.abc import AsyncGenerator
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, overload
 
 from .clock import WaitTimeoutError, now, timeout
 from .errors import Compacted, NotExecuted, Unknown
@@ -31,6 +33,17 @@ NUMBER_DIGITS = 19
 TAKER = b"/taker"
 FIRST_PAGE_ENTRIES = 64
 """A free item is usually near the front, so a long queue is not read far."""
+
+
+@dataclass(frozen=True, slots=True)
+class Queued(Committed):
+    """The result of `Queue.put` with a transaction. It is true if the item was added."""
+
+    number: int | None
+    """The item's number, or `None` if a condition did not hold."""
+
+    def __bool__(self) -> bool:
+        return self.succeeded
 
 
 class Item:
@@ -112,15 +125,30 @@ class Queue:
         self._is_item = re.compile(item).fullmatch
         self._is_taker = re.compile(item + TAKER).fullmatch
 
-    async def put(self, value: Data) -> int:
-        """Add an item and return its number. After `Unknown`, `resolve` says if it was added."""
+    @overload
+    async def put(self, value: Data, txn: None = None) -> int: ...
+
+    @overload
+    async def put(self, value: Data, txn: Txn) -> Queued: ...
+
+    async def put(self, value: Data, txn: Txn | None = None) -> int | Queued:
+        """Add an item and return its number. After `Unknown`, `resolve` says if it was added.
+
+        With `txn`, the item is added atomically with its operations, and only if its conditions
+        hold. The result is then a `Queued`.
+        """
         value = as_bytes(value)
-        counted = await self._prepare("increment", {"key": self._name.encode(), "by": 1})
-        number = int(counted["number"])
-        if number < 0:
-            raise NotExecuted("bad_request", f"the counter {self._name} is negative")
-        await self._client.put(f"{self._name}/{number:0{NUMBER_DIGITS}}", value)
-        return number
+        if txn is None:
+            number = await self._next_number()
+            await self._client.put(self._key_of(number), value)
+            return number
+        both = copy.deepcopy(txn.arguments)
+        number = await self._next_number()
+        both["success"].append({"put": {"key": self._key_of(number), "value": value}})
+        done = await self._client.call("transaction", both)
+        if not done["succeeded"]:
+            return Queued(False, done["revision"], done["results"], None)
+        return Queued(True, done["revision"], done["results"][:-1], number)
 
     async def take(self, *, wait: float | None = None) -> Item:
         """Wait for the first free item, even through an outage.
@@ -151,6 +179,16 @@ class Queue:
             items += bool(self._is_item(entry.key))
             taken += bool(self._is_taker(entry.key))
         return items, taken
+
+    async def _next_number(self) -> int:
+        counted = await self._prepare("increment", {"key": self._name.encode(), "by": 1})
+        number = int(counted["number"])
+        if number < 0:
+            raise NotExecuted("bad_request", f"the counter {self._name} is negative")
+        return number
+
+    def _key_of(self, number: int) -> bytes:
+        return self._prefix + b"%0*d" % (NUMBER_DIGITS, number)
 
     async def _prepare(self, name: str, arguments: dict[str, Any]) -> Result:
         """Make a write that adds or removes no item. Resolving it would mislead the caller."""

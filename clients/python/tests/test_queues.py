@@ -6,7 +6,7 @@ import pytest
 from support import SMALL_FILES, error, fake_node
 
 import quorate
-from quorate import Txn, testing
+from quorate import Txn, sync, testing
 
 
 @pytest.fixture(scope="module")
@@ -74,3 +74,60 @@ async def test_a_worker_finds_an_item_whose_change_has_left_the_history(endpoint
 
         queue._wait_for_item = wait_too_late
         assert (await queue.take(wait=30)).text == "job"
+
+
+async def test_an_item_is_queued_with_its_transaction_or_not_at_all(endpoints):
+    async with quorate.connect(endpoints) as db:
+        queue = db.queue("once")
+        txn = Txn().if_absent("sent").increment("sent").otherwise().get("sent")
+        first = await queue.put("a", txn)
+        second = await queue.put("b", txn)
+        assert (bool(first), first.succeeded, len(first.results)) == (True, True, 1)
+        assert (bool(second), second.succeeded, second.number) == (False, False, None)
+        assert second.results[0]["entry"]["value"] == b"1"
+        await db.put("word", "no number")
+        with pytest.raises(quorate.NotExecuted):
+            await queue.put("c", Txn().increment("word"))
+        with pytest.raises(quorate.Lost):
+            await queue.put("d", Txn().if_held(db.lock("never taken")))
+        assert await queue.count() == (1, 0)
+        item = await queue.take()
+        assert (item.number, item.text) == (first.number, "a")
+
+
+async def test_schedulers_that_are_deposed_queue_each_job_once(endpoints):
+    jobs = 40
+    refused = []
+
+    async def schedule(db):
+        leading = db.election("scheduler").campaign("me")
+        job = 0
+        while job < jobs:
+            await leading.acquire()
+            counter = await db.get("next job")
+            job = int(counter.text) if counter else 0
+            for turn in range(min(8, jobs - job)):
+                if turn == 7:  # It goes on like a leader that was paused, and has not noticed.
+                    await db.call("lease_revoke", {"lease": leading.lease.number})
+                advance = Txn().if_held(leading).put("next job", str(job + 1))
+                if await db.queue("plan").put(str(job), advance):
+                    job += 1
+                else:
+                    refused.append(job)
+            await leading.release()
+
+    async with quorate.connect(endpoints) as db, quorate.connect(endpoints) as other:
+        await asyncio.gather(schedule(db), schedule(other))
+        assert [int(item.text) async for item in db.scan("queue/plan/")] == list(range(jobs))
+        assert sorted(refused) == [7, 14, 21, 28, 35]
+
+
+def test_a_blocking_lock_guards_an_item(endpoints):
+    with sync.connect(endpoints) as db:
+        queue = db.queue("guarded")
+        with db.lock("guard") as lock:
+            guarded = Txn().if_held(lock)
+            assert queue.put("held", guarded).number == 1
+        with lock:
+            assert not queue.put("of the earlier turn", guarded)
+        assert queue.count() == (1, 0)

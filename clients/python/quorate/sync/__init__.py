@@ -14,6 +14,7 @@ from ..errors import Lost, NotExecuted, Unknown
 from ..txn import Committed, Txn
 from ..watch import Change
 from ..wire import Entry
+from ..work_queue import Queued
 from .client import Client, connect
 from .locks import Election, Lease, Lock
 from .streams import Follow, View, Watch
@@ -32,6 +33,7 @@ __all__ = [
     "Lost",
     "NotExecuted",
     "Queue",
+    "Queued",
     "Txn",
     "Unknown",
     "View",

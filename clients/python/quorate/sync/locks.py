@@ -13,6 +13,7 @@ from ..election import Candidate
 from ..election import Election as AsyncElection
 from ..errors import Lost, NotExecuted
 from ..lease import Lease as AsyncLease
+from ..line import Place
 from ..lock import Hold
 from ..lock import Lock as AsyncLock
 from ..txn import Committed, Txn
@@ -122,9 +123,15 @@ class Lock:
 
     def transaction(self, txn: Txn) -> Committed:
         """Execute a transaction only if the lock is held when it arrives. Else raise `Lost`."""
+        return complete(self._own_place().transaction(txn, self._client._direct))
+
+    def _own_place(self) -> Place:
         if self._locks.is_inherited:
             raise Lost("this lock belongs to the parent process: nothing was done")
-        return complete(self._hold.place.transaction(txn, self._client._direct))
+        return self._hold.place
+
+    def _guard(self) -> tuple[bytes, int]:
+        return self._own_place()._guard()
 
     @property
     def key(self) -> bytes:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, overload
 
 from .. import work_queue
 from ..background import PerProcess
 from ..errors import Lost
 from ..txn import Committed, Txn
 from ..wire import Data
+from ..work_queue import Queued
 from .direct import complete
 from .locks import Lease
 
@@ -77,9 +78,16 @@ class Queue:
         self._queues = PerProcess(lambda: client._client.queue(name, ttl=ttl))
         self._directs = PerProcess(lambda: client._direct.queue(name, ttl=ttl))
 
-    def put(self, value: Data) -> int:
-        """Add an item and return its number. After `Unknown`, `resolve` says if it was added."""
-        return complete(self._directs.get().put(value))
+    @overload
+    def put(self, value: Data, txn: None = None) -> int: ...
+
+    @overload
+    def put(self, value: Data, txn: Txn) -> Queued: ...
+
+    def put(self, value: Data, txn: Txn | None = None) -> int | Queued:
+        """Add an item, alone or as a part of `txn`. See `quorate.Queue.put`."""
+        queue = self._directs.get()
+        return complete(queue.put(value)) if txn is None else complete(queue.put(value, txn))
 
     def take(self, *, wait: float | None = None) -> Item:
         """Wait for the first free item. `wait` limits the seconds until `TimeoutError`."""
