@@ -67,7 +67,7 @@ class Client:
         self._line_reads: dict[bytes, asyncio.Task[Line | None]] = {}
         session = Session(route, tokens, on_state, sessionless, self._resources.is_busy, relay)
         self._session = session
-        self._watches = WatchPool(route, tokens, lambda: session._token)
+        self._watches = WatchPool(route, session.scout, tokens, lambda: session._token)
 
     @property
     def state(self) -> State:
@@ -429,6 +429,7 @@ def connect(
     deadline: float = 10,
     sessionless: bool = False,
     relay: bool | None = None,
+    learn_members: bool = True,
     on_state: Callable[[State], None] | None = None,
 ) -> Connecting:
     """Connect to a cluster, given the `host:port` of one or more of its nodes.
@@ -445,6 +446,7 @@ def connect(
     `deadline` is how many seconds each call may take.
     `sessionless` connects even without a leader. A write whose answer is lost is then `Unknown`.
     `relay` lets a follower serve this client always, or never. By default it does if that helps.
+    `learn_members` lets the client turn to the other members when all its endpoints fail.
     `on_state` is called with `connecting`, `connected` or `closed`.
 
     >>> async with quorate.connect("127.0.0.1:7101,127.0.0.1:7102") as db:
@@ -455,7 +457,7 @@ def connect(
     tokens = settings.tokens
     tls = settings.tls
     # The client of a forked child is made from this too, and so keeps the name.
-    home = Home(settings.cluster, found, tls, deadline)
+    home = Home(settings.cluster, found, tls, deadline, learn_members)
     return Connecting(
         lambda: Client(found, deadline, tokens, tls, on_state, sessionless, relay, home), deadline
     )

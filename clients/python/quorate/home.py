@@ -11,9 +11,10 @@ import contextlib
 import math
 import re
 import ssl
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from .address_book import AddressBook
 from .clock import now
 from .secret import Token
 from .tasks import cancel
@@ -47,12 +48,14 @@ class Home:
     def __init__(
         self,
         name: str | None,
-        addresses: Iterable[str],
+        addresses: Sequence[str],
         tls: Trust | ssl.SSLContext | None,
         deadline: float = math.inf,
+        learn_members: bool = True,
     ) -> None:
         if name is not None and not NAME.fullmatch(name):
             raise ValueError("a cluster's name has 1 to 64 characters from a-z, 0-9 and -")
+        self.book = AddressBook(addresses, learn_members)
         self._name = name
         self._listed = set(addresses)
         self._tls = tls
@@ -89,6 +92,8 @@ class Home:
             return {"error": {"code": "bad_request", "message": token.redact(objection)}}
         if objection:
             raise OtherClusterError(objection)
+        if code is None:
+            self.book.update(socket, result["ok"].get("members"))
         return result
 
     def _hear(self, address: str, result: Result) -> Answer:

@@ -7,6 +7,7 @@ import contextlib
 
 from .clock import timeout
 from .dialing import dial_nearest, is_far, is_nearer
+from .scout import Scout
 from .secret import Token
 from .selector import Selector
 from .transport import SILENCE_SECONDS, Socket
@@ -22,10 +23,11 @@ MAX_RETURN_SECONDS = 30.0
 class Probes:
     """The probes for one connection. A probe that fails is repeated later."""
 
-    def __init__(self, current: Socket, selector: Selector, token: Token) -> None:
+    def __init__(self, current: Socket, selector: Selector, scout: Scout, token: Token) -> None:
         self._current = current
         self._selector = selector
         self._route = selector.route
+        self._scout = scout
         self._token = token
         self._return_seconds = MIN_RETURN_SECONDS
 
@@ -34,12 +36,16 @@ class Probes:
         turn = 0
         while True:
             await overdue.wait()
+            has_answered = False
             if others := self._route.others(self._current.address):
                 turn = (turn + 1) % len(others)
                 with contextlib.suppress(Exception):
                     address = await self._ask_for_leader(others[turn:] + others[:turn])
                     if address and overdue.is_set():
                         return address
+                    has_answered = True
+            if not has_answered and overdue.is_set():
+                await self._scout.search()
             await asyncio.sleep(PROBE_SECONDS)
 
     async def _ask_for_leader(self, addresses: list[str]) -> str | None:

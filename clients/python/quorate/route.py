@@ -13,7 +13,6 @@ from .transport import Trust
 
 MIN_PAUSE_SECONDS = 0.02
 MAX_PAUSE_SECONDS = 0.5
-MAX_ADDRESSES = 64
 SCHEME = re.compile(r"^(http|ws)s?://", re.IGNORECASE)
 
 
@@ -44,7 +43,6 @@ class Route:
     def __init__(
         self, endpoints: Sequence[str], tls: Trust | ssl.SSLContext | None, home: Home | None = None
     ) -> None:
-        self.endpoints = list(endpoints)
         self.home = home or Home(None, endpoints, tls)
         self.tls = tls
         self._position = 0
@@ -52,6 +50,11 @@ class Route:
         self._tried: set[str] = set()
         self._followed_hints: set[str] = set()
         self._backoff = Backoff()
+
+    @property
+    def endpoints(self) -> list[str]:
+        """The addresses that may be dialed now."""
+        return self.home.book.usable()
 
     def succeeded(self) -> None:
         """Forget earlier failures."""
@@ -64,12 +67,7 @@ class Route:
         if not leader:
             return
         self._hint = leader
-        self.learn(leader)
-
-    def learn(self, address: str) -> None:
-        """Remember the address of a node."""
-        if address not in self.endpoints and len(self.endpoints) < MAX_ADDRESSES:
-            self.endpoints.append(address)
+        self.home.book.add_leader(leader)
 
     def others(self, address: str) -> list[str]:
         """Return the rivals of an address in a race, which a near foreign node would always win."""
@@ -98,9 +96,10 @@ class Route:
         address = self._hint
         self._hint = None
         if address is None:
-            order = self.endpoints[self._position :] + self.endpoints[: self._position]
+            endpoints = self.endpoints
+            order = endpoints[self._position :] + endpoints[: self._position]
             address = next((other for other in order if other not in self._tried), order[0])
-            self._position = (self.endpoints.index(address) + 1) % len(self.endpoints)
+            self._position = (endpoints.index(address) + 1) % len(endpoints)
         self._tried.add(address)
         return address
 

@@ -26,9 +26,13 @@ class Selector:
         """The leader that the latest connection was meant to reach."""
         self._dial_seconds = MIN_DIAL_SECONDS
 
+    def have_all_failed(self) -> bool:
+        """Return whether this round has no address left."""
+        return self._avoided.issuperset(self.route.endpoints)
+
     def candidates(self) -> list[str]:
         """Return the addresses to dial now, the preferred one first."""
-        if self._avoided.issuperset(self.route.endpoints):
+        if self.have_all_failed():
             self._avoided.clear()
         preferred = self.route.next()
         if self._redirected_by:
@@ -78,10 +82,11 @@ class Selector:
 
     def on_welcome(self, socket: Socket) -> None:
         """Note that a node serves the session."""
+        self.route.home.book.in_use = socket.address
         leader = socket.leader if socket.is_follower else None
         # A leader's own address is not learned: from this side of a proxy it may lead elsewhere.
         if leader and socket.relay:
-            self.route.learn(leader.address)
+            self.route.home.book.add_leader(leader.address)
         if self.unreachable:
             self.unreachable = leader if leader and leader.id == self.unreachable.id else None
 

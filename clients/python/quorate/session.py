@@ -23,6 +23,7 @@ from .home import FINAL_REFUSALS, OtherClusterError
 from .monitor import Monitor, SilenceError
 from .probes import Probes
 from .route import Route
+from .scout import Scout
 from .secret import Token, TokenSource
 from .selector import Selector
 from .stale import StaleReads
@@ -75,6 +76,7 @@ class Session(Calls):
         self._token = tokens.current()
         """The token that the session belongs to."""
         self._rejected_token: Token | None = None
+        self.scout = Scout(route, self._possible_tokens)
         self._logged: set[str] = set()
         """The failures that were logged since the last connection."""
         self._idle_socket: Socket | None = None
@@ -161,6 +163,7 @@ class Session(Calls):
         self._mark_closed()
         await cancel(self._task)
         await self._stale.close()
+        await self.scout.close()
 
     def _working_socket(self) -> Socket | None:
         return None if self._refusal or self._monitor.overdue.is_set() else self._socket
@@ -200,8 +203,9 @@ class Session(Calls):
 
     def _on_deadline(self, call: Call) -> None:
         reason = self.trouble
-        if self._turned_away not in reason:
-            reason = f"{self._turned_away}; {reason}"
+        for refusal in (self._turned_away, self.scout.refusal):
+            if refusal not in reason:
+                reason = f"{refusal}; {reason}"
         self._fail(call, f"no answer within {call.deadline:g} s: {reason}")
         self._wake.set()
 
@@ -232,6 +236,7 @@ class Session(Calls):
                 await race(self._stay_connected(), self._wait_for_cleanup())
             self._mark_closed()
             await self._stale.close()
+            await self.scout.close()
             raise
 
     async def _wait_for_cleanup(self) -> None:
@@ -244,6 +249,8 @@ class Session(Calls):
             was_down = not await self._connect()
             self._set_state("connecting")
             self._stale.rescue()
+            if self._selector.have_all_failed():
+                await self.scout.search()
             await asyncio.sleep(self._route.pause(was_down))
 
     async def _connect(self) -> bool:
@@ -306,7 +313,7 @@ class Session(Calls):
         self._monitor.reset()
         self._set_state("connected")
         socket.on_replies = self._on_replies
-        probes = Probes(socket, self._selector, self._token)
+        probes = Probes(socket, self._selector, self.scout, self._token)
         try:
             await race(
                 self._write(socket),
@@ -315,11 +322,13 @@ class Session(Calls):
                 self._poll_token(),
                 self._follow_new_leader(probes),
                 self._move_to_better_node(probes),
+                self.scout.refresh(socket, lambda: self.post("members", {}, math.inf)),
             )
         finally:
             socket.on_replies = None
             self._socket = None
             self._idle_socket = None
+            self._route.home.book.in_use = None
 
     async def _follow_new_leader(self, probes: Probes) -> None:
         self._route.hint(await probes.find_new_leader(self._monitor.overdue))
@@ -348,6 +357,10 @@ class Session(Calls):
         if token in (self._token, self._rejected_token) or self._unresolved:
             return None
         return None if any(call.in_doubt for call in self._sent.values()) else token
+
+    def _possible_tokens(self) -> list[Token]:
+        current = self._tokens.current()
+        return [current] if current == self._token else [self._token, current]
 
     async def _poll_token(self) -> None:
         """Change sessions before the old token is revoked, which would leave writes unknown."""

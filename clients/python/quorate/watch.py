@@ -147,6 +147,7 @@ class Watcher:
                     await self._receive_from(connection)
                 else:
                     self._end_round()
+                    await self._pool.scout.search()
                     await asyncio.sleep(self._backoff.next())
         except Exception as error:
             self._fail(closed() if self._pool.is_closed else error)

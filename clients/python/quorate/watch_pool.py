@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection
 from .clock import now
 from .errors import NotExecuted, closed, failed
 from .route import MAX_PAUSE_SECONDS, Route
+from .scout import Scout
 from .secret import Token, TokenSource
 from .tasks import cancel, race
 from .transport import SILENCE_SECONDS, Socket, dial, explain, log
@@ -164,7 +165,10 @@ class WatchConnection:
 class WatchPool:
     """Finds or opens a connection for each watch."""
 
-    def __init__(self, route: Route, tokens: TokenSource, accepted: Callable[[], Token]) -> None:
+    def __init__(
+        self, route: Route, scout: Scout, tokens: TokenSource, accepted: Callable[[], Token]
+    ) -> None:
+        self.scout = scout
         self._route = route
         self._tokens = tokens
         self._accepted = accepted

@@ -180,5 +180,5 @@ async def test_garbage_or_fragments_in_a_running_session():
         pings.append(number)
         return reply[:-1] if len(pings) == 1 else [reply[:3], reply[3:]]
 
-    async with fake_server(answer) as address, quorate.connect(address):
+    async with fake_server(answer) as address, quorate.connect(address, learn_members=False):
         assert pings == [1, 2]

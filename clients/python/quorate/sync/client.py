@@ -224,6 +224,7 @@ def connect(
     deadline: float = 10,
     sessionless: bool = False,
     relay: bool | None = None,
+    learn_members: bool = True,
     on_state: Callable[[State], None] | None = None,
 ) -> Client:
     """Connect to a cluster. See `quorate.connect`. `on_state` runs on the background thread."""
@@ -238,6 +239,7 @@ def connect(
         deadline=deadline,
         sessionless=sessionless,
         relay=relay,
+        learn_members=learn_members,
         on_state=on_state,
     )
     client = Client(PerProcess(lambda: Background(connecting._make)), deadline)

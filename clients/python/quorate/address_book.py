@@ -1,0 +1,99 @@
+"""The addresses that a client knows: listed by the program, named as the leader's, or learned.
+
+A learned address is one of the cluster's members. From here it may lead nowhere, as behind a load
+balancer, or to another cluster. So it is used only after `scout.py` has confirmed it.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import math
+import re
+from collections.abc import Iterable
+
+from .clock import now
+from .transport import Socket
+
+MAX_ADDRESSES = 64
+CONFIRMED_SECONDS = 5.0
+"""How long a confirmation counts. The next outage begins with the listed addresses again."""
+HOST_AND_PORT = re.compile(r"(?:\[([0-9a-f:.]+)\]|([\w.-]+)):[0-9]{1,5}", re.IGNORECASE)
+
+
+class AddressBook:
+    """The addresses of one cluster. This class does no I/O."""
+
+    def __init__(self, listed: Iterable[str], learns: bool = True) -> None:
+        self.learns = learns
+        self.store = 0
+        """The store that the learned members have."""
+        self.updated_at = -math.inf
+        self.in_use: str | None = None
+        """Where the session is connected."""
+        self._listed = list(listed)
+        self._trusted = list(self._listed)
+        """The listed addresses, then those of leaders that a node has named."""
+        self._learned: list[str] = []
+        self._confirmed_at: dict[str, float] = {}
+
+    def usable(self) -> list[str]:
+        """Return the addresses that may be dialed now."""
+        return self._trusted + [address for address in self.spare() if self._is_confirmed(address)]
+
+    def spare(self) -> list[str]:
+        """Return the addresses that are only learned."""
+        return [address for address in self._learned if address not in self._trusted]
+
+    def add_leader(self, address: str) -> None:
+        """Remember an address that a node has named."""
+        if address not in self.usable() and len(self._trusted) < MAX_ADDRESSES:
+            self._trusted.append(address)
+
+    def confirm(self, address: str, is_member: bool) -> None:
+        """Note whether a member has just answered at a learned address."""
+        self._confirmed_at[address] = now() if is_member else -math.inf
+
+    def has_store_of(self, socket: Socket) -> bool:
+        """Tell a member from a node of another cluster with the same name."""
+        return self.store in (0, socket.store)
+
+    def update(self, socket: Socket, members: object) -> None:
+        """Take the client addresses that a node of the own cluster gives, if it gives any."""
+        if not self.learns or not (socket.address in self._trusted or self.has_store_of(socket)):
+            return
+        self.store = socket.store or self.store
+        if not members or not isinstance(members, list):
+            return
+        self.updated_at = now()
+        given = [address for address in members[:MAX_ADDRESSES] if isinstance(address, str)]
+        self._learned = [address for address in given if _may_lead_to(address, socket.address)]
+        kept = {*self._listed, *given, socket.address, self.in_use}
+        self._trusted = [address for address in self._trusted if address in kept]
+        self._confirmed_at = {key: at for key, at in self._confirmed_at.items() if key in kept}
+
+    def _is_confirmed(self, address: str) -> bool:
+        age = now() - self._confirmed_at.get(address, -math.inf)
+        return address == self.in_use or age < CONFIRMED_SECONDS
+
+
+def _may_lead_to(member: str, reached: str) -> bool:
+    """Return whether a member's address can mean that member to a client that has dialed here."""
+    scope = _scope(member)
+    # A listed address may have a password and a path.
+    return scope == "any" or scope == _scope(reached.partition("/")[0].rpartition("@")[2]) == "own"
+
+
+def _scope(address: str) -> str:
+    """Return from which machines an address can be used: `any`, its `own`, or `none`."""
+    found = HOST_AND_PORT.fullmatch(address)
+    if not found:
+        return "none"
+    host = (found[1] or found[2]).lower().rstrip(".")
+    try:
+        ip = ipaddress.ip_address(host)
+    except ValueError:
+        return "own" if host.rpartition(".")[2] == "localhost" else "any"
+    ip = getattr(ip, "ipv4_mapped", None) or ip
+    if ip.is_unspecified:
+        return "none"
+    return "own" if ip.is_loopback else "any"
