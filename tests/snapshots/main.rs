@@ -74,15 +74,19 @@ async fn a_log_is_trimmed_after_checkpoints_and_a_restart_loses_nothing() {
         assert!(status.snapshot_index >= status.first_index - 1, "{status:?}");
         assert!(status.snapshot_bytes > 0);
     }
-    let (_, before) = cluster.settled().await;
+    let (last, before) = cluster.settled().await;
     for id in 1..=3 {
         cluster.kill(id);
     }
     for id in 1..=3 {
         cluster.start_node(id);
     }
-    cluster.leader().await;
-    let (_, after) = cluster.settled().await;
+    // The nodes also agree before the new leader's first entry is applied.
+    let after = wait_for("the new term's entry", Duration::from_secs(60), async || {
+        let (index, hash) = cluster.settled().await;
+        (index > last).then_some(hash)
+    });
+    let after = after.await;
     assert_ne!(before, after, "a new term's entry counts");
     let again = cluster.client().await;
     for key in 0..100 {
