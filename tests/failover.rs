@@ -191,3 +191,20 @@ fn unread_bytes(address: &str) -> u64 {
     let of_port = of_port.filter(|row| row[1].ends_with(&local) && row[3] == "01");
     of_port.map(|row| u64::from_str_radix(row[4].split_once(':').unwrap().1, 16).unwrap()).sum()
 }
+
+#[tokio::test]
+async fn a_client_that_is_given_one_address_outlives_that_node_unless_it_must_not_learn() {
+    let mut cluster = Cluster::start(quorate(), 3, "");
+    let leader = cluster.leader().await;
+    let builder = || Client::builder().endpoint(cluster.endpoint(leader));
+    let learning = builder().deadline(Duration::from_secs(60)).start().unwrap();
+    let keeping = builder().learn_members(false).connect().await.unwrap();
+    learning.put("a", "1").await.unwrap();
+    let is_undisturbed = cluster.leader().await == leader;
+    cluster.kill(leader);
+    learning.put("a", "2").await.unwrap();
+    let get = Op::Get(Get { key: "a".into(), ..Get::default() });
+    let found = keeping.call(get, Some(Duration::from_secs(2))).await;
+    // After an election, a redirect may have shown it another node.
+    assert!(found.is_err() || !is_undisturbed, "{found:?}");
+}

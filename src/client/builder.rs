@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorate_core::client::{Config, Home, Resume, Session};
+use quorate_core::client::{Config, Home, Learning, Resume, Session};
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{ErrorCode, Op, Relay};
 use quorate_net::tls::{Pair, Security};
@@ -144,6 +144,14 @@ impl Builder {
     #[must_use]
     pub fn sessionless(mut self, sessionless: bool) -> Self {
         self.config.sessionless = sessionless;
+        self
+    }
+
+    /// Whether the client also uses the members that are not among its endpoints, so that one
+    /// address is enough. It follows a redirect to the leader in any case. Default: true.
+    #[must_use]
+    pub fn learn_members(mut self, learn: bool) -> Self {
+        self.config.learning = if learn { Learning::Always } else { Learning::Never };
         self
     }
 
@@ -311,6 +319,9 @@ impl Builder {
         let credentials = Credentials { security, token_file, admission };
         self.config.endpoints = endpoints;
         self.config.wall_clock = wall_clock();
+        if self.is_short_lived {
+            self.config.learning = self.config.learning.min(Learning::WhenAsked);
+        }
         let (sender, receiver) = mpsc::channel(self.config.queue.max(1));
         let watches = Watches::new(self.config.clone(), credentials.clone());
         let stale = StaleReads::new(&self.config, credentials.clone());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::client::{Config, Dial, Session};
+use quorate_core::client::{Config, Dial, Learning, Session};
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{
     Hello, MemberInfo, Op, RawReply, Replies, Success, decode_success, encode_request,
@@ -62,7 +62,9 @@ impl Side {
     }
 
     pub(super) fn learn(&mut self, members: &[MemberInfo]) {
-        self.learned = members.iter().map(|member| member.client.clone()).collect();
+        if self.config.learns(Learning::WhenAsked) {
+            self.learned = members.iter().map(|member| member.client.clone()).collect();
+        }
     }
 
     fn is_open(&self) -> bool {

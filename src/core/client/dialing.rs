@@ -20,6 +20,17 @@ const FALLBACK_DELAY: Duration = Duration::from_millis(500);
 /// How often that delay may double.
 const MOST_DOUBLINGS: u32 = 6;
 
+/// When a client learns the members' addresses. It follows a redirect to the leader in any case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Learning {
+    /// It keeps to its endpoints.
+    Never,
+    /// From the replies to `members`.
+    WhenAsked,
+    /// Also from each welcome, so that it hears of members that were added since.
+    Always,
+}
+
 /// A race between addresses. The first connection that opens is used, and the rest are closed. The
 /// race fails as soon as the preferred address does.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -55,7 +55,7 @@ use crate::wire::client::{ErrorCode, Failure, Limits, Op, Relay, Success, Welcom
 use book::Book;
 use link::{Link, Route};
 
-pub use dialing::Dial;
+pub use dialing::{Dial, Learning};
 pub use home::{Home, Verdict};
 pub use watching::{Watcher, WatcherAction};
 
@@ -83,6 +83,8 @@ pub struct Config {
     pub endpoints: Vec<String>,
     /// Stay on the given endpoints, and return `not_leader` instead of following redirects.
     pub pinned: bool,
+    /// When the client adds the members' addresses to its endpoints. Never if it is pinned.
+    pub learning: Learning,
     /// When a follower should serve the connection instead of redirecting it. Ignored if pinned.
     /// With this, the client also looks for the nearest node, and asks others about a silent one.
     pub relay: Option<Relay>,
@@ -116,6 +118,14 @@ pub struct Config {
     pub seed: u64,
 }
 
+impl Config {
+    /// Whether the client learns at least as much as `least`.
+    #[must_use]
+    pub fn learns(&self, least: Learning) -> bool {
+        !self.pinned && self.learning >= least
+    }
+}
+
 /// Leaves out the token.
 impl std::fmt::Debug for Config {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -136,6 +146,7 @@ impl Default for Config {
         Self {
             endpoints: Vec::new(),
             pinned: false,
+            learning: Learning::Always,
             relay: None,
             sessionless: false,
             resume: None,

@@ -4,10 +4,11 @@ use bytes::Bytes;
 
 use super::book::Owner;
 use super::link::Link;
-use super::{Outcome, Session, Trouble};
+use super::{Learning, Outcome, Session, Trouble};
 use crate::types::StoreId;
 use crate::wire::client::{
-    ErrorCode, Failure, Hello, Op, RawReply, Replies, Success, Welcome, decode_success,
+    ErrorCode, Failure, Hello, Introduction, Op, RawReply, Replies, Success, Welcome,
+    decode_success,
 };
 
 impl Session {
@@ -62,7 +63,12 @@ impl Session {
             Err(failure) => return self.not_greeted(failure),
         };
         match decode_success(&Op::Hello(Hello::default()), &ok) {
-            Ok(Success::Hello(welcome)) => self.welcomed(welcome),
+            Ok(Success::Hello(welcome)) => {
+                if self.config.learns(Learning::Always) {
+                    Introduction::members_in(&ok).iter().for_each(|it| self.route.learn(it));
+                }
+                self.welcomed(welcome);
+            }
             Ok(_) => self.protocol_error("hello was answered by something else"),
             Err(what) => self.protocol_error(&format!("hello's answer: {what}")),
         }
@@ -176,7 +182,7 @@ impl Session {
 
     fn learn(&mut self, success: &Success) {
         if let Success::Members(members) = success
-            && !self.config.pinned
+            && self.config.learns(Learning::WhenAsked)
         {
             for member in members {
                 self.route.learn(&member.client);

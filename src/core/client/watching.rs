@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::Config;
 use super::link::Route;
+use super::{Config, Learning};
 use crate::types::Moment;
 use crate::wire::client::{
     Begin, ErrorCode, Events, Failure, Hello, Op, RawReply, Replies, Success, WatchOp,
@@ -384,7 +384,7 @@ impl Watcher {
         let Ok(ok) = result else { return };
         let op = if matches!(asked, Asked::Members) { Op::Members } else { Op::Status };
         match decode_success(&op, &ok) {
-            Ok(Success::Members(members)) if !self.config.pinned => {
+            Ok(Success::Members(members)) if self.config.learns(Learning::WhenAsked) => {
                 members.iter().for_each(|member| self.route.learn(&member.client));
             }
             Ok(Success::Status(status)) if !status.is_kept_up() => {

@@ -147,6 +147,8 @@ impl World {
             return;
         }
         self.count_answer(conn);
-        self.send_down(conn, reply(id, result, CLUSTER));
+        let listed = if id == 0 { self.plan.machines() } else { 0 };
+        let members: Vec<String> = (1..=listed).map(|node| format!("n{node}")).collect();
+        self.send_down(conn, reply(id, result, CLUSTER, &members));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::client::{Action, Config, Outcome, Resume, Session};
+use quorate_core::client::{Action, Config, Learning, Outcome, Resume, Session};
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{
     Decoded, ErrorCode, Get, KeyRange, LeaseOp, Limits, Op, Range, Relay, Requests, Resolved,
@@ -89,6 +89,7 @@ impl World {
         let habits = self.habits_of(plan.seed, id);
         let pinned = endpoints.len() == 1 && chance.percent(50);
         let mut wishes = Chance::stream(plan.seed, "relay wish", id, 0);
+        let mut wishes_to_learn = Chance::stream(plan.seed, "learning", id, 0);
         let wish = wishes.pick(&[Relay::Near, Relay::Always]);
         // A probe that gives up sooner than a session takes to open would fill the leader's queue.
         let least = if id == PROBE { Config::default().silence } else { Duration::ZERO };
@@ -100,6 +101,7 @@ impl World {
             backoff_max: if is_hurried { usual.backoff_min * 2 } else { usual.backoff_max },
             endpoints,
             pinned,
+            learning: wishes_to_learn.pick(&[Learning::Never, Learning::Always]),
             relay: wishes.percent(plan.workload.relay_percent).then_some(wish),
             silence,
             seed: chance.draw(),

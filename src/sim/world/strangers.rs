@@ -67,7 +67,7 @@ impl World {
                 ..self.welcome(session.unwrap_or(1), node)
             })),
         };
-        self.send_down(conn, reply(0, &result, OTHER_CLUSTER));
+        self.send_down(conn, reply(0, &result, OTHER_CLUSTER, &[]));
         true
     }
 
@@ -106,11 +106,11 @@ impl World {
     }
 }
 
-/// The reply of a node of `cluster`, which names it if the request was `hello`.
-pub(super) fn reply(id: u64, result: &OpResult, cluster: &str) -> Bytes {
+/// The reply of a node of `cluster`, which names it and its members if the request was `hello`.
+pub(super) fn reply(id: u64, result: &OpResult, cluster: &str, members: &[String]) -> Bytes {
     let mut frame = BytesMut::new();
     match id {
-        0 => encode_hello_answer(&mut frame, result, cluster, &[]),
+        0 => encode_hello_answer(&mut frame, result, cluster, members),
         _ => encode_answer(&mut frame, id, result),
     }
     frame.freeze()

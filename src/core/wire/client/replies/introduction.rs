@@ -32,6 +32,12 @@ impl Introduction {
         }
     }
 
+    /// The members' addresses in the `ok` map of a welcome.
+    pub(crate) fn members_in(ok: &[u8]) -> Vec<String> {
+        let members = Map(ok).pick(["members"]).ok();
+        members.and_then(|[members]| addresses(members)).unwrap_or_default()
+    }
+
     fn decode(reply: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(reply);
         let (_array, _id) = (reader.token().ok()?, reader.token().ok()?);
