@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use futures_util::future::try_join_all;
 use quorate_harness::{Cluster, run, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -24,6 +25,34 @@ fn begin(cluster: &Cluster, words: &[&str]) -> Child {
 
 fn started() -> Cluster {
     Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "")
+}
+
+#[tokio::test]
+async fn a_key_with_a_time_to_live_costs_one_lease_however_often_it_is_written() {
+    let mut cluster = started();
+    let client = cluster.client().await;
+    let store = client.store();
+    let hour = Duration::from_secs(3_600);
+    let leases = async || client.leases().await.unwrap().len();
+    for _ in 0..5 {
+        run(command(&cluster, &["put", "beat", "x", "--ttl", "1h"])).success();
+    }
+    assert_eq!(leases().await, 1, "by the command");
+    let leader = cluster.endpoint(cluster.leader().await).to_owned();
+    for condition in ["", "", "&if_mod_revision=1"] {
+        let head = format!("PUT /v1/kv/beat?ttl_ms=3600000{condition}");
+        let (status, _) = quorate_harness::bare::http(&leader, &head, b"x").unwrap();
+        assert_eq!(status, if condition.is_empty() { 200 } else { 412 });
+    }
+    assert_eq!(leases().await, 1, "by HTTP");
+    try_join_all((0..100).map(|_| store.put_with_ttl("beat", "x", hour))).await.unwrap();
+    assert_eq!(leases().await, 1, "by the Rust client");
+
+    run(command(&cluster, &["snapshot"])).success();
+    cluster.restart_all();
+    assert!(store.get("beat").await.unwrap().is_some_and(|entry| entry.lease != 0));
+    store.delete("beat").await.unwrap();
+    assert_eq!(leases().await, 0, "after a restart and a delete");
 }
 
 #[test]

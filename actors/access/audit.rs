@@ -62,6 +62,7 @@ pub(crate) fn describe(op: &WriteOp) -> Option<String> {
         | WriteOp::Transaction(_)
         | WriteOp::GrantLease { .. }
         | WriteOp::RevokeLease { .. }
+        | WriteOp::EndLeaseWhenEmpty { .. }
         | WriteOp::Users(_) => None,
     }
 }

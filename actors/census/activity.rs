@@ -24,12 +24,18 @@ pub(crate) struct Activity {
     pub(super) key: Bytes,
     pub(super) reach: Reach,
     pub(super) is_write: bool,
+    /// The key of a refused write is not looked up, because the client may have no right to it.
+    pub(super) is_refused: bool,
 }
 
 impl Activity {
     /// An operation without a key.
     pub(crate) fn named(operation: &'static str) -> Self {
-        Self { operation, key: Bytes::new(), reach: Reach::Nothing, is_write: false }
+        Self::on(operation, (Bytes::new(), Reach::Nothing))
+    }
+
+    pub(crate) fn refused_if(self, is_refused: bool) -> Self {
+        Self { is_refused, ..self }
     }
 
     pub(crate) fn of_write(op: &WriteOp) -> Self {
@@ -44,6 +50,7 @@ impl Activity {
             WriteOp::Transaction(transaction) => return Self::of_transaction(transaction),
             WriteOp::GrantLease { .. } => Self::named("lease_grant"),
             WriteOp::RevokeLease { .. } => Self::named("lease_revoke"),
+            WriteOp::EndLeaseWhenEmpty { .. } => Self::named("lease_end_when_empty"),
             WriteOp::Compact { .. } => Self::named("compact"),
             WriteOp::Access(_) | WriteOp::Users(_) => Self::named("access"),
             WriteOp::Copy(_) => Self::named("migrate"),
@@ -96,7 +103,7 @@ impl Activity {
     }
 
     fn on(operation: &'static str, (key, reach): (Bytes, Reach)) -> Self {
-        Self { operation, key, reach, is_write: false }
+        Self { operation, key, reach, is_write: false, is_refused: false }
     }
 
     /// A copy that is small, and does not keep the request's whole message in memory.

@@ -81,7 +81,7 @@ impl ClientSessionActor {
             Op::Admin(admin) => {
                 return self.spawn(id, async move |client| client.admin(admin).await, ctx);
             }
-            Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_))
+            Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_) | LeaseOp::EndWhenEmpty(_))
             | Op::Compact { .. }
             | Op::Access(_)
             | Op::Put(_)

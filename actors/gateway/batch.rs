@@ -15,6 +15,7 @@ use crate::census::Activity;
 use crate::forward::Call;
 use crate::messages::reply::Reply;
 use crate::messages::{Dispatch, PassOn, Question, Submit};
+use crate::view::levels;
 use crate::view::refusals::{not_leader, require_directory};
 
 /// The requests of one client that arrived together. Each is answered through its [`Reply`], also
@@ -73,10 +74,11 @@ impl<'a> Batch<'a> {
     pub(crate) fn write(&mut self, op: WriteOp, id: WriteId, reply: Reply) -> bool {
         let client = self.client;
         let admitted = client.admit(|admission| admission.write(&op));
+        let admitted = admitted.and_then(|()| levels::keep_way_back(&op, &client.gateway.view));
         let removal = || audit::describe_removal(&op).map(|what| client.act(&what).if_large());
         let act = audit::describe(&op).map(|what| client.act(&what));
         let reply = reply.audited(act.or_else(removal));
-        self.count(op.key().is_some(), || Activity::of_write(&op));
+        self.count(op.key().is_some(), || Activity::of_write(&op).refused_if(admitted.is_err()));
         if let Err(failure) = admitted {
             reply.fail(failure);
             return false;

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_core::gateway::Upgrade;
-use quorate_core::kv::{Command, drawn};
-use quorate_core::levels::{Levels as Known, V0_1, of_command};
+use quorate_core::kv::{Command, WriteOp, drawn};
+use quorate_core::levels::{Levels as Known, V0_1, V0_4, of_command};
 use quorate_core::store::Incarnations;
 use quorate_core::types::{Membership, NodeId, StoreId};
-use quorate_core::wire::client::MemberLevel;
+use quorate_core::wire::client::{ErrorCode, Failure, MemberLevel};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 
@@ -170,6 +170,22 @@ pub(crate) fn session_number(view: &View) -> u64 {
 /// Whether all members can read a command that the leader itself wants to propose.
 pub(crate) fn all_read(command: &Command, view: &View) -> bool {
     view.members_reach(of_command(command))
+}
+
+/// Refuses to mark a lease while the store can still go back to 0.3.0. Clients send that write
+/// unasked with every key that has a time to live, and do without it.
+pub(crate) fn keep_way_back(op: &WriteOp, view: &View) -> Result<(), Failure> {
+    if !matches!(op, WriteOp::EndLeaseWhenEmpty { .. }) {
+        return Ok(());
+    }
+    let history = view.state.mark().history;
+    let used = view.levels.used.load(Ordering::Relaxed);
+    if history.has_times || history.retention.is_some() || used >= V0_4 {
+        return Ok(());
+    }
+    let text =
+        "version 0.3.0 could no longer read the store: set `storage.start_times` to allow that";
+    Err(Failure::new(ErrorCode::Unsupported, text))
 }
 
 /// Builds a websocket request to a peer, with this node's level in a header.

@@ -1,7 +1,7 @@
 //! The commands on single keys: `put`, `get`, `append`, `del`, `cas` and `incr`.
 
 use std::io::IsTerminal;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorate_client::Client;
 use quorate_core::wire::client::{
@@ -14,7 +14,7 @@ use super::args::{
 };
 use super::connect::{self, short};
 use super::output::{Failed, entry_json, escape, exit, insert_bytes, print_bytes, print_line};
-use super::{lease, range, times};
+use super::{range, times};
 
 /// The client connection of one command.
 struct Session<'a> {
@@ -77,12 +77,11 @@ pub async fn put(common: &Common, args: &PutArgs) -> Result<(), Failed> {
         lease: args.lease.unwrap_or(0),
     };
     let session = Session::open(common).await?;
-    let lease = match args.ttl {
-        Some(ttl_ms) => lease::grant(&session.client, ttl_ms).await?.lease,
-        None => put.lease,
+    let written = match args.ttl {
+        Some(ttl_ms) => session.client.put_expiring(put, Duration::from_millis(ttl_ms)).await?,
+        None => session.call(Op::Put(put)).await?,
     };
-    let put = Put { lease, ..put };
-    match session.call(Op::Put(put)).await? {
+    match written {
         Success::Put { revision, index, previous } => {
             let mut value = json!({"revision": revision, "index": index});
             if let (Some(previous), Some(map)) = (&previous, value.as_object_mut()) {

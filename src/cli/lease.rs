@@ -18,10 +18,12 @@ use super::output::{Failed, escape, exit, print_line, print_list};
 pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed> {
     let client = short::with_session(common).await?;
     let done = match command {
-        LeaseCommand::Grant { ttl } => grant(&client, *ttl).await.and_then(|lease| {
-            let object = json!({"lease": lease.lease, "ttl_ms": lease.ttl_ms});
-            if common.json() { print_line(object) } else { print_line(lease.lease) }
-        }),
+        LeaseCommand::Grant { ttl } => {
+            call_lease(&client, LeaseOp::Grant { lease: 0, ttl_ms: *ttl }).await.and_then(|lease| {
+                let object = json!({"lease": lease.lease, "ttl_ms": lease.ttl_ms});
+                if common.json() { print_line(object) } else { print_line(lease.lease) }
+            })
+        }
         LeaseCommand::Keep { lease, once } => keep(&client, *lease, *once).await,
         LeaseCommand::Revoke { lease } => revoke(common, &client, *lease).await,
         LeaseCommand::Show { lease } => show(common, &client, *lease).await,
@@ -30,14 +32,6 @@ pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed
     // Close the session now, so that the cluster need not wait for it to expire.
     short::leave(client).await;
     done
-}
-
-/// Grants a lease that lasts `ttl_ms` milliseconds.
-///
-/// # Errors
-/// If the request fails.
-pub async fn grant(client: &Client, ttl_ms: u64) -> Result<Lease, Failed> {
-    call_lease(client, LeaseOp::Grant { lease: 0, ttl_ms }).await
 }
 
 /// Sends a lease operation and returns the lease from the reply.

@@ -86,6 +86,7 @@ mod driver;
 mod early_hello;
 mod election;
 mod error;
+mod expiring;
 mod following;
 mod handle;
 mod held;

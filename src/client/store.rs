@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, try_unfold};
 use quorate_core::wire::client::{
-    Delete, Expect, Get, KeyRange, KeyValue, LeaseOp, Op, Put, Range, Transaction, Watch,
+    Delete, Expect, Get, KeyRange, KeyValue, Op, Put, Range, Transaction, Watch,
 };
 
 use crate::following::Following;
@@ -81,9 +81,6 @@ impl Store {
     /// Sets a key that is deleted after `ttl`, unless it is put again before. Returns the store's
     /// new revision.
     ///
-    /// Each call creates a lease that lasts the whole `ttl`. For a heartbeat, use one
-    /// [`Client::lease`] instead.
-    ///
     /// # Errors
     /// See [`Client::call`]. `bad_request` if `ttl` is less than a second, and `not_found` if it
     /// ran out before the key could be written.
@@ -93,12 +90,8 @@ impl Store {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<u64, Error> {
-        let lease = self.client.lease_grant(ttl).await.map_err(Error::before_main_write)?.lease;
-        let written = self.client.put_on(lease, copied(key), copied(value)).await;
-        if written.as_ref().is_err_and(Error::is_certain) {
-            drop(self.client.submit(Op::Lease(LeaseOp::Revoke(lease)), None));
-        }
-        Ok(written?.revision)
+        let put = Put { key: copied(key), value: copied(value), ..Put::default() };
+        Ok(answers::written(self.client.put_expiring(put, ttl).await?).revision)
     }
 
     /// Sets a key and returns its previous entry.

@@ -46,7 +46,7 @@ pub const V0_3: u64 = 2;
 
 /// The level of version 0.4.0: transactions that check in the log that an old revision can be read,
 /// those without a limit on the keys that they remove or attach to a lease, a history by age, times
-/// in the history, and copies of another store.
+/// in the history, copies of another store, and leases that end with their last key.
 pub const V0_4: u64 = 3;
 
 /// The level of this version.

@@ -60,6 +60,8 @@ pub struct Oracle {
     leases: BTreeMap<u64, Lease>,
     /// Expired leases, as pairs of the entry's index and the lease's id.
     expired: Vec<(u64, u64)>,
+    /// The leases whose last key the current write has overwritten, or deleted singly.
+    emptied: Vec<u64>,
     kept: Kept,
     retained: Retained,
     /// The existing tokens, by the index of the entry that created each.
@@ -223,6 +225,7 @@ impl Oracle {
             WriteOp::Transaction(transaction) => self.transact(&transaction, value_bytes, index),
             WriteOp::GrantLease { lease, ttl_ms } => self.grant(lease, ttl_ms),
             WriteOp::RevokeLease { lease } => self.revoke(lease, index),
+            WriteOp::EndLeaseWhenEmpty { lease } => self.end_when_empty(lease),
             WriteOp::Compact { revision } => self.compact(revision, index),
             WriteOp::Users(_) | WriteOp::Copy(_) => {
                 unreachable!("these have their own simulations")
@@ -265,13 +268,15 @@ impl Oracle {
             version: before.map_or(1, |old| old.version + 1),
             lease: lease.unwrap_or_else(|| before.map_or(0, |old| old.lease)),
         };
-        self.data.insert(key, entry);
+        let before = self.data.insert(key, entry);
+        self.note_departure(before.as_ref());
         revision
     }
 
     fn unset(&mut self, key: &Bytes) -> Option<KeyValue> {
         let before = self.data.remove(key);
         self.writes += u64::from(before.is_some());
+        self.note_departure(before.as_ref());
         before
     }
 }
@@ -321,6 +326,7 @@ fn op_of(op: &WriteOp) -> Op {
         | WriteOp::Transaction(_)
         | WriteOp::GrantLease { .. }
         | WriteOp::RevokeLease { .. }
+        | WriteOp::EndLeaseWhenEmpty { .. }
         | WriteOp::Access(_)
         | WriteOp::Users(_)
         | WriteOp::Copy(_)

@@ -96,7 +96,7 @@ impl Tenant {
             let value = self.token();
             return line::call(&mut self.chance, lease, value);
         }
-        match self.chance.below(20) {
+        match self.chance.below(22) {
             0..8 => Op::Lease(LeaseOp::KeepAlive(lease)),
             8..13 => self.put(lease),
             13 => self.put(0),
@@ -105,7 +105,8 @@ impl Tenant {
             16 => self.put_in_vain(lease),
             17 => Op::Lease(LeaseOp::Revoke(lease)),
             18 => Op::Lease(LeaseOp::Info(lease)),
-            _ => Op::Lease(LeaseOp::List(0)),
+            19 => Op::Lease(LeaseOp::List(0)),
+            _ => Op::Lease(LeaseOp::EndWhenEmpty(lease)),
         }
     }
 

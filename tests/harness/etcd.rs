@@ -122,6 +122,7 @@ impl Member {
                 return Ok(Success::Empty);
             }
             LeaseOp::List(_) => unreachable!("etcd's list has no times"),
+            LeaseOp::EndWhenEmpty(_) => unreachable!("etcd has no such call"),
         };
         if seconds == 0 {
             return Err(Outcome::NotExecuted(Failure::new(ErrorCode::NotFound, "no time to live")));

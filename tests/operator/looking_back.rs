@@ -156,6 +156,17 @@ async fn a_rollback_reports_what_it_overwrites_and_leaves_what_others_wrote_agai
     );
 }
 
+#[test]
+fn a_deleted_prefix_comes_back_with_the_time_to_live_of_its_keys() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    run(&cluster, "put p/login ann --ttl 1h").success();
+    let before = json(&cluster, "get p/login");
+    run(&cluster, "del --prefix p/ --yes").success();
+    run(&cluster, &format!("rollback --prefix p/ --to {} --yes", before["mod_revision"])).success();
+    assert!(before["lease"].is_u64(), "{before}");
+    assert_eq!(json(&cluster, "get p/login")["lease"], before["lease"]);
+}
+
 #[tokio::test]
 async fn a_key_that_is_written_during_a_rollback_is_kept_and_an_interrupted_one_can_go_on() {
     let cluster = Cluster::start(quorate(), 1, "");

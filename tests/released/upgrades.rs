@@ -196,6 +196,10 @@ async fn nodes_go_back_before_the_level_is_used() {
         }
         upgrade.cluster.quorate(&["leader", "transfer", "--to", "2"]).success();
         upgrade.some_writes().await;
+        if level > 0 {
+            // Its `lease_end_when_empty` must not end the way back.
+            upgrade.cluster.quorate(&["put", "brief", "x", "--ttl", "1h"]).success();
+        }
         upgrade.cluster.quorate(&["snapshot"]).success();
         for id in upgraded {
             upgrade.stop(id).await;

@@ -131,6 +131,7 @@ fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failur
         | WriteOp::DeleteRange { .. }
         | WriteOp::GrantLease { .. }
         | WriteOp::RevokeLease { .. }
+        | WriteOp::EndLeaseWhenEmpty { .. }
         | WriteOp::Compact { .. }
         | WriteOp::Access(_)
         | WriteOp::Users(_) => return Ok(()),
@@ -199,6 +200,7 @@ fn adds_data(op: &WriteOp) -> bool {
         WriteOp::Delete { .. }
         | WriteOp::DeleteRange { .. }
         | WriteOp::RevokeLease { .. }
+        | WriteOp::EndLeaseWhenEmpty { .. }
         | WriteOp::Compact { .. } => false,
         WriteOp::CompareAndSwap { value, .. } => value.is_some(),
         WriteOp::Transaction(transaction) => transaction.writes().any(adds_data),

@@ -60,6 +60,7 @@ pub(super) fn require_leases(op: &WriteOp) -> Result<(), Failure> {
         | WriteOp::DeleteRange { .. }
         | WriteOp::GrantLease { .. }
         | WriteOp::RevokeLease { .. }
+        | WriteOp::EndLeaseWhenEmpty { .. }
         | WriteOp::Access(_)
         | WriteOp::Users(_)
         | WriteOp::Copy(_)

@@ -208,6 +208,9 @@ pub(super) struct LeaseRecord {
     pub(super) ttl_ms: u64,
     /// The expiry time on the cluster clock, or 0 if the next clock advance will set it.
     pub(super) deadline_ms: u64,
+    /// Whether the lease ends with its last key. Stored only if set, for older versions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) ends_when_empty: bool,
 }
 
 /// The stored form of a key's value, revisions and lease.

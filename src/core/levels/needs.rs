@@ -21,7 +21,7 @@ pub fn of_op(op: &Op) -> u64 {
         | Op::Increment(_)
         | Op::DeleteRange(_)
         | Op::Transaction(_)
-        | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_))
+        | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_) | LeaseOp::EndWhenEmpty(_))
         | Op::Compact { .. }
         | Op::Access(_) => WriteOp::from_op(op).as_ref().map_or(V0_1, of_write),
         Op::Lease(LeaseOp::KeepAlive(_) | LeaseOp::Info(_) | LeaseOp::List(_))
@@ -84,7 +84,7 @@ pub fn of_write(op: &WriteOp) -> u64 {
         | WriteOp::Compact { revision: _ } => V0_2,
         WriteOp::Update { key: _, value: _, lease: _, return_previous: _ } => V0_3,
         WriteOp::Users(op) => of_users(op),
-        WriteOp::Copy(_) => V0_4,
+        WriteOp::Copy(_) | WriteOp::EndLeaseWhenEmpty { lease: _ } => V0_4,
         WriteOp::Access(access) => match **access {
             AccessOp::Create { token: _, hash: _ } | AccessOp::Revoke(_) | AccessOp::Set(_) => V0_2,
         },

@@ -63,9 +63,8 @@ pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> 
     }
     let granted = ttl_ms.map(|_| put.lease);
     let outcome = web.write(&client, request, &params, &key, Op::Put(put)).await;
-    if let Some(lease) = granted.filter(|_| outcome.as_ref().is_err_and(is_reused_id)) {
-        // If this fails, the lease expires.
-        drop(Box::pin(client.write(WriteOp::RevokeLease { lease }, WriteId::default())).await);
+    if let Some(lease) = granted {
+        Box::pin(give_up(&client, lease, outcome.as_ref().err())).await;
     }
     let outcome = outcome?;
     if client.way() == Way::RelayedHttp {
@@ -231,7 +230,7 @@ impl Web {
 const DRAWS: usize = 8;
 
 /// Grants a lease for a put with `ttl_ms`. Each attempt gets a new one, so that the key gets its full
-/// time. If the write then fails or is a repeat, the unused lease simply expires.
+/// time.
 async fn grant(
     client: &Client,
     request: &RequestHead,
@@ -253,6 +252,17 @@ async fn grant(
     }
     let text = "too many attempts under this `Idempotency-Key`: retry after its `ttl_ms`";
     Err(Failure::new(ErrorCode::Overloaded, text))
+}
+
+/// Lets the lease of a put with `ttl_ms` end with its key, or now if the put was not executed. If
+/// that fails, the lease expires.
+async fn give_up(client: &Client, lease: u64, failure: Option<&Failure>) {
+    let op = match failure {
+        None => WriteOp::EndLeaseWhenEmpty { lease },
+        Some(failure) if is_reused_id(failure) => WriteOp::RevokeLease { lease },
+        Some(_) => return,
+    };
+    drop(client.write(op, WriteId::default()).await);
 }
 
 /// A lease by which a session recognizes the repeat of a put with this key and time to live.

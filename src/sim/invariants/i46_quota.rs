@@ -72,6 +72,7 @@ fn adds_data(command: &Command) -> Option<bool> {
             WriteOp::Delete { .. }
             | WriteOp::DeleteRange { .. }
             | WriteOp::RevokeLease { .. }
+            | WriteOp::EndLeaseWhenEmpty { .. }
             | WriteOp::Compact { .. } => Some(false),
             WriteOp::CompareAndSwap { value, .. } => Some(value.is_some()),
             WriteOp::Transaction(it) => {

@@ -11,6 +11,7 @@ pub(super) struct Lease {
     ttl_ms: u64,
     /// Unknown until the clock has advanced.
     deadline_ms: Option<u64>,
+    ends_when_empty: bool,
 }
 
 impl Oracle {
@@ -18,7 +19,7 @@ impl Oracle {
         if self.leases.contains_key(&lease) {
             return refused(ErrorCode::BadRequest);
         }
-        self.leases.insert(lease, Lease { ttl_ms, deadline_ms: None });
+        self.leases.insert(lease, Lease { ttl_ms, ..Lease::default() });
         Ok(Success::Lease(Told { lease, ttl_ms, ..Told::default() }))
     }
 
@@ -26,6 +27,33 @@ impl Oracle {
         let Some(deleted) = self.end_lease(lease) else { return refused(ErrorCode::NotFound) };
         let revision = self.writes + 1;
         Ok(Success::Delete { revision, index, deleted, previous: None })
+    }
+
+    pub(super) fn end_when_empty(&mut self, lease: u64) -> OpResult {
+        let Some(found) = self.leases.get_mut(&lease) else { return refused(ErrorCode::NotFound) };
+        found.ends_when_empty = true;
+        self.emptied.push(lease);
+        Ok(Success::Lease(Told { lease, ttl_ms: found.ttl_ms, ..Told::default() }))
+    }
+
+    /// Notes that this entry was overwritten or deleted.
+    pub(super) fn note_departure(&mut self, entry: Option<&KeyValue>) {
+        let lease = entry.map(|entry| entry.lease).filter(|lease| self.is_spent(*lease));
+        self.emptied.extend(lease);
+    }
+
+    /// Ends the leases that a write has left empty, unless the write failed.
+    pub(super) fn end_emptied(&mut self, has_succeeded: bool) {
+        for lease in std::mem::take(&mut self.emptied) {
+            if has_succeeded && self.is_spent(lease) {
+                self.leases.remove(&lease);
+            }
+        }
+    }
+
+    fn is_spent(&self, lease: u64) -> bool {
+        self.leases.get(&lease).is_some_and(|it| it.ends_when_empty)
+            && self.data.values().all(|entry| entry.lease != lease)
     }
 
     /// Renews these leases.

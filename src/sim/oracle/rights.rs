@@ -79,7 +79,8 @@ impl Oracle {
         match op {
             WriteOp::Put { lease, .. }
             | WriteOp::Update { lease: Some(lease), .. }
-            | WriteOp::RevokeLease { lease } => {
+            | WriteOp::RevokeLease { lease }
+            | WriteOp::EndLeaseWhenEmpty { lease } => {
                 *lease != 0 && !self.foreign_entries(grant, *lease).is_empty()
             }
             WriteOp::Transaction(all) => {

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_core::gateway::{Upgrade, check_proposal};
 use quorate_core::kv::{Command, WriteOp};
-use quorate_core::levels::{LEVEL, Levels, V0_1, V0_2, V0_3, of_command};
+use quorate_core::levels::{LEVEL, Levels, V0_1, V0_2, V0_3, V0_4, of_command};
 use quorate_core::types::{Index, Membership, NodeId};
-use quorate_core::wire::client::{ErrorCode, Failure, Op};
+use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Op};
 
 use super::World;
 use super::queue::Event;
@@ -123,6 +123,8 @@ impl World {
     pub(super) fn lacks_feature(&self, node: NodeId, op: &Op, is_etcd: bool) -> Option<Failure> {
         let is_lacking = if is_etcd {
             self.level(node) < V0_3
+        } else if matches!(op, Op::Lease(LeaseOp::EndWhenEmpty(_))) {
+            self.level(node) < V0_4
         } else {
             self.is_old(node) && !is_in_old_version(op)
         };

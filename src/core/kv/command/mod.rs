@@ -210,6 +210,7 @@ impl Command {
             | WriteOp::Transaction(_)
             | WriteOp::GrantLease { .. }
             | WriteOp::RevokeLease { .. }
+            | WriteOp::EndLeaseWhenEmpty { .. }
             | WriteOp::Access(_)
             | WriteOp::Users(_)
             | WriteOp::Copy(_)

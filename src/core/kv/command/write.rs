@@ -113,6 +113,12 @@ pub enum WriteOp {
     /// Copies from another store.
     #[serde(rename = "y")]
     Copy(Box<CopyOp>),
+    /// See [`LeaseOp::EndWhenEmpty`].
+    #[serde(rename = "e")]
+    EndLeaseWhenEmpty {
+        /// The lease's number.
+        lease: u64,
+    },
 }
 
 /// The log's encoding of the protocol's [`Expect`].
@@ -163,6 +169,7 @@ impl WriteOp {
                 WriteOp::GrantLease { lease: *lease, ttl_ms: *ttl_ms }
             }
             Op::Lease(LeaseOp::Revoke(lease)) => WriteOp::RevokeLease { lease: *lease },
+            Op::Lease(LeaseOp::EndWhenEmpty(lease)) => WriteOp::EndLeaseWhenEmpty { lease: *lease },
             Op::Compact { revision } => WriteOp::Compact { revision: *revision },
             Op::Access(op) => WriteOp::Access(Box::new(op.clone())),
             Op::Hello(_)
@@ -196,6 +203,7 @@ impl WriteOp {
             | WriteOp::Transaction(_)
             | WriteOp::GrantLease { .. }
             | WriteOp::RevokeLease { .. }
+            | WriteOp::EndLeaseWhenEmpty { .. }
             | WriteOp::Access(_)
             | WriteOp::Users(_)
             | WriteOp::Copy(_)
@@ -219,7 +227,10 @@ impl WriteOp {
                 key.len() + value.len()
             }
             WriteOp::Delete { key, .. } | WriteOp::Increment { key, .. } => key.len(),
-            WriteOp::GrantLease { .. } | WriteOp::RevokeLease { .. } | WriteOp::Compact { .. } => 0,
+            WriteOp::GrantLease { .. }
+            | WriteOp::RevokeLease { .. }
+            | WriteOp::EndLeaseWhenEmpty { .. }
+            | WriteOp::Compact { .. } => 0,
             WriteOp::Access(_) | WriteOp::Users(_) => 0,
             WriteOp::Copy(op) => op.versions().iter().map(|it| it.key.len() + it.value.len()).sum(),
             WriteOp::Update { key, value, .. } => key.len() + value.as_ref().map_or(0, Bytes::len),

@@ -55,6 +55,8 @@ pub(in crate::kv) struct Leases {
     renewed: Vec<u64>,
     /// All attached keys, as (lease number, key).
     keys: OrdSet<(u64, Bytes)>,
+    /// The leases that end with their keys, and have lost the last one in the current write.
+    emptied: Vec<u64>,
     tally: Tally,
     /// How many leases were granted since the state was loaded.
     grants: u64,
@@ -68,6 +70,8 @@ struct LeaseState {
     /// The lease's time in the expiry queue, or [`NOT_QUEUED`].
     queued_ms: u64,
     keys: u64,
+    /// See [`Leases::end_when_empty`].
+    ends_when_empty: bool,
     /// The period of the lease's last change; see [`Changes`].
     period: u64,
     /// Its place among the grants; 0 if it was loaded. It is not stored, and only orders a list.
@@ -76,7 +80,7 @@ struct LeaseState {
 
 impl LeaseState {
     fn tally(&self, number: u64) -> Tally {
-        let hash = digest::lease([number, self.ttl_ms, self.deadline_ms]);
+        let hash = digest::lease([number, self.ttl_ms, self.deadline_ms], self.ends_when_empty);
         Tally { hash, bytes: OVERHEAD_BYTES }
     }
 
@@ -88,7 +92,8 @@ impl LeaseState {
     }
 
     fn encode(&self) -> Bytes {
-        record::encode(&LeaseRecord { ttl_ms: self.ttl_ms, deadline_ms: self.deadline_ms })
+        let Self { ttl_ms, deadline_ms, ends_when_empty, .. } = *self;
+        record::encode(&LeaseRecord { ttl_ms, deadline_ms, ends_when_empty })
     }
 }
 
@@ -123,10 +128,17 @@ impl Leases {
 
     /// Loads a lease from its stored record. Its keys must already be loaded.
     pub(in crate::kv) fn insert(&mut self, number: u64, record: &LeaseRecord) {
-        let LeaseRecord { ttl_ms, deadline_ms } = *record;
+        let LeaseRecord { ttl_ms, deadline_ms, ends_when_empty } = *record;
         let keys = self.keys_of(number).count() as u64;
-        let lease =
-            LeaseState { ttl_ms, deadline_ms, queued_ms: deadline_ms, keys, period: 0, serial: 0 };
+        let lease = LeaseState {
+            ttl_ms,
+            deadline_ms,
+            queued_ms: deadline_ms,
+            keys,
+            ends_when_empty,
+            period: 0,
+            serial: 0,
+        };
         self.tally.add(lease.tally(number));
         if deadline_ms == DEADLINE_PENDING {
             self.renewed.push(number);
@@ -157,6 +169,7 @@ impl Leases {
             queued_ms: NOT_QUEUED,
             // A copy may bring keys before their lease.
             keys: self.keys_of(number).count() as u64,
+            ends_when_empty: false,
             period,
         };
         self.tally.add(lease.tally(number));
@@ -249,6 +262,41 @@ impl Leases {
         Some(self.keys_of(number).cloned().collect())
     }
 
+    /// Lets a lease end as soon as a write leaves it without keys. Each write of a key with a time to
+    /// live has a lease of its own, which would otherwise stay for that whole time.
+    pub(super) fn end_when_empty(
+        &mut self,
+        number: u64,
+        changes: &mut Changes,
+    ) -> Result<Lease, Failure> {
+        let lease = self.map.get_mut(&number).ok_or_else(|| no_lease(number))?;
+        self.tally.remove(lease.tally(number));
+        lease.ends_when_empty = true;
+        self.tally.add(lease.tally(number));
+        lease.period = changes.lease(number, lease.period);
+        self.emptied.push(number);
+        Ok(Lease { lease: number, ttl_ms: lease.ttl_ms, ..Lease::default() })
+    }
+
+    /// Takes the leases that have become empty since the last call.
+    pub(super) fn take_emptied(&mut self) -> Vec<u64> {
+        std::mem::take(&mut self.emptied)
+    }
+
+    /// Forgets the leases that have become empty, except for these.
+    pub(super) fn set_emptied(&mut self, emptied: Vec<u64>) {
+        self.emptied = emptied;
+    }
+
+    /// Ends the leases that a write has left empty. A transaction may have given them keys again.
+    pub(super) fn end_emptied(&mut self, changes: &mut Changes) {
+        while let Some(number) = self.emptied.pop() {
+            if self.key_count(number) == 0 {
+                self.end(number, changes);
+            }
+        }
+    }
+
     /// The cluster-clock time until the next lease might expire; 0 if one waits for its deadline.
     pub(in crate::kv) fn next_end_ms(&self, clock_ms: u64) -> Option<u64> {
         let granted = self.renewed.first().map(|_| 0);
@@ -296,6 +344,9 @@ impl Leases {
             };
             if let Some(lease) = self.map.get_mut(&number).filter(|_| changed) {
                 lease.keys = if is_new { lease.keys + 1 } else { lease.keys - 1 };
+                if lease.ends_when_empty && lease.keys == 0 {
+                    self.emptied.push(number);
+                }
             }
         }
     }

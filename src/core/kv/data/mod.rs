@@ -148,7 +148,11 @@ impl Data {
     ) -> OpResult {
         self.require_open()?;
         self.check_lease_room(&op)?;
-        self.execute_unlimited(op, value_bytes, index, changes)
+        // A write that failed, or a copy, may have left some behind.
+        self.leases.set_emptied(Vec::new());
+        let success = self.execute_unlimited(op, value_bytes, index, changes)?;
+        self.leases.end_emptied(changes);
+        Ok(success)
     }
 
     /// Like [`Self::execute`], without the limit on the keys of a lease.
@@ -198,6 +202,9 @@ impl Data {
                 let index = index.0;
                 let previous = None;
                 Ok(Success::Delete { revision, index, deleted, previous })
+            }
+            WriteOp::EndLeaseWhenEmpty { lease } => {
+                self.leases.end_when_empty(lease, changes).map(Success::Lease)
             }
             WriteOp::Access(_) | WriteOp::Users(_) | WriteOp::Copy(_) => {
                 Err(Failure::new(ErrorCode::Internal, "this write cannot be in a transaction"))

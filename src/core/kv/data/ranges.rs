@@ -156,11 +156,14 @@ impl Data {
     ) -> OpResult {
         let previous = if return_previous { Some(self.entries(found, room)?) } else { None };
         let revision = self.revision;
+        // The leases of these keys stay, so that a rollback can undo the delete of a prefix.
+        let emptied = self.leases.take_emptied();
         for key in found {
             // Reset the revision, so that all keys are removed at the same one.
             self.revision = revision;
             self.remove(key, changes);
         }
+        self.leases.set_emptied(emptied);
         let deleted = found.len() as u64;
         self.revision = revision + u64::from(deleted > 0);
         Ok(Success::DeleteRange { revision: self.revision, index: index.0, deleted, previous })

@@ -32,7 +32,11 @@ impl Assembler {
 
     /// Adds a lease, which gets its whole time to live. Each lease must be added once.
     pub fn add_lease(&mut self, lease: u64, ttl_ms: u64) {
-        self.0.state.data.leases.insert(lease, &LeaseRecord { ttl_ms, deadline_ms: 0 });
+        self.0
+            .state
+            .data
+            .leases
+            .insert(lease, &LeaseRecord { ttl_ms, deadline_ms: 0, ends_when_empty: false });
     }
 
     /// Starts a history of at most `bytes`. All changes after `revision` must then be added.

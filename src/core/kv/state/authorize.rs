@@ -35,7 +35,8 @@ impl StateMachine {
             WriteOp::Put { lease: 0, .. } | WriteOp::Update { lease: None | Some(0), .. } => Ok(()),
             WriteOp::Put { lease, .. }
             | WriteOp::Update { lease: Some(lease), .. }
-            | WriteOp::RevokeLease { lease } => {
+            | WriteOp::RevokeLease { lease }
+            | WriteOp::EndLeaseWhenEmpty { lease } => {
                 let is_own = match rights {
                     Rights::Grant(grant) => self.data.leases.grant_covers_keys(*lease, grant),
                     Rights::Roles(_) => rights.may_write_all(self.data.leases.keys_of(*lease)),

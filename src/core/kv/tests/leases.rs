@@ -129,6 +129,48 @@ fn a_revoked_lease_takes_its_keys_and_its_number_is_free() {
     assert_eq!(replica.lease(7).unwrap().keys, Some(vec![]));
 }
 
+/// A replica with the keys `a` and `b` on lease 7, which ends when it is empty.
+fn with_a_lease_that_ends_when_empty() -> Replica {
+    let mut replica = Replica::default();
+    replica.grant(7).unwrap();
+    replica.write(lend("a", 7)).unwrap();
+    replica.write(lend("b", 7)).unwrap();
+    replica.write(WriteOp::EndLeaseWhenEmpty { lease: 7 }).unwrap();
+    replica
+}
+
+#[test]
+fn a_marked_lease_ends_with_its_last_key_and_not_before() {
+    let mut replica = with_a_lease_that_ends_when_empty();
+    replica.write(WriteOp::Delete { key: bytes("a"), return_previous: false }).unwrap();
+    assert_eq!(replica.lease(7).unwrap().keys, Some(vec![bytes("b")]));
+    replica.write(lend("b", 0)).unwrap();
+    assert_eq!(replica.lease(7), Err(ErrorCode::NotFound));
+    assert!(replica.entry("b").is_some());
+    replica.grant(7).unwrap();
+    replica.write(WriteOp::EndLeaseWhenEmpty { lease: 7 }).unwrap();
+    assert_eq!(replica.lease(7), Err(ErrorCode::NotFound));
+}
+
+#[test]
+fn a_marked_lease_outlasts_a_transaction_that_fails_or_refills_it() {
+    let mut replica = with_a_lease_that_ends_when_empty();
+    let emptying = || vec![set("a", "x"), set("b", "x")];
+    assert!(replica.write(doing([emptying(), vec![add("a", 1)]].concat())).is_err());
+    let refill = Op::Put(Put { key: bytes("c"), lease: 7, ..Put::default() });
+    replica.write(doing([emptying(), vec![refill]].concat())).unwrap();
+    assert_eq!(replica.lease(7).unwrap().keys, Some(vec![bytes("c")]));
+}
+
+#[test]
+fn a_marked_lease_outlasts_the_delete_of_a_range() {
+    let mut replica = with_a_lease_that_ends_when_empty();
+    let keys = crate::wire::client::KeyRange::all();
+    replica.write(WriteOp::DeleteRange { keys, return_previous: false }).unwrap();
+    replica.write(lend("other", 0)).unwrap();
+    assert_eq!(replica.lease(7).unwrap().keys, Some(vec![]));
+}
+
 #[test]
 fn a_failed_transaction_rolls_back_its_lease_attachments() {
     let mut replica = Replica::default();

@@ -240,6 +240,7 @@ impl Model {
             }
             WriteOp::RevokeLease { lease } => self.end_lease(lease),
             WriteOp::Update { .. } => unreachable!("`etcd.rs` has those"),
+            WriteOp::EndLeaseWhenEmpty { .. } => unreachable!("`leases.rs` has those"),
             WriteOp::Access(_) | WriteOp::Users(_) | WriteOp::Copy(_) => {
                 unreachable!("tested elsewhere")
             }

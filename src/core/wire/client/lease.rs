@@ -23,6 +23,10 @@ pub enum LeaseOp {
     Info(u64),
     /// `leases`: lists the leases with numbers greater than this one.
     List(u64),
+    /// `lease_end_when_empty`: ends the lease now if it has no keys, or else when its last key is
+    /// overwritten or deleted. The delete of a range leaves it to expire, so that a rollback can
+    /// bring the keys back.
+    EndWhenEmpty(u64),
 }
 
 impl LeaseOp {

@@ -73,6 +73,7 @@ names! {
     Op::Lease(LeaseOp::Grant { .. }) => "lease_grant",
     Op::Lease(LeaseOp::KeepAlive(_)) => "lease_keep_alive",
     Op::Lease(LeaseOp::Revoke(_)) => "lease_revoke",
+    Op::Lease(LeaseOp::EndWhenEmpty(_)) => "lease_end_when_empty",
     Op::Lease(LeaseOp::Info(_)) => "lease_info",
     Op::Lease(LeaseOp::List(_)) => "leases",
     Op::Resolve { .. } => "resolve",
@@ -106,7 +107,7 @@ impl Op {
             | Op::Increment(_)
             | Op::DeleteRange(_)
             | Op::Transaction(_)
-            | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_))
+            | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_) | LeaseOp::EndWhenEmpty(_))
             | Op::Compact { .. }
             | Op::Access(_) => true,
             Op::Hello(_)

@@ -52,7 +52,7 @@ pub fn needs(op: &Op) -> Vec<Need> {
         | Op::Increment(_)
         | Op::DeleteRange(_)
         | Op::Transaction(_)
-        | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_))
+        | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_) | LeaseOp::EndWhenEmpty(_))
         | Op::Compact { .. }
         | Op::Access(_) => {
             WriteOp::from_op(op).map_or_else(|| vec![Need::Role(Role::Admin)], |op| op.needs())
@@ -115,7 +115,9 @@ fn add_write(op: &WriteOp, all: &mut Vec<Need>) {
         }
         WriteOp::Transaction(transaction) => add_transaction(transaction, all),
         // The token must also cover the lease's keys. That is checked later, against the state.
-        WriteOp::GrantLease { .. } | WriteOp::RevokeLease { .. } => {
+        WriteOp::GrantLease { .. }
+        | WriteOp::RevokeLease { .. }
+        | WriteOp::EndLeaseWhenEmpty { .. } => {
             all.push(Need::Role(Role::Writer));
         }
         WriteOp::Compact { .. } => all.push(Need::Role(Role::Operator)),

@@ -93,6 +93,7 @@ fn lease() -> impl Strategy<Value = LeaseOp> {
             .prop_map(|(lease, ttl_ms)| LeaseOp::Grant { lease, ttl_ms }),
         number().prop_map(LeaseOp::KeepAlive),
         number().prop_map(LeaseOp::Revoke),
+        number().prop_map(LeaseOp::EndWhenEmpty),
         number().prop_map(LeaseOp::Info),
         any::<u64>().prop_map(LeaseOp::List),
     ]
@@ -135,7 +136,9 @@ fn leased(op: &LeaseOp, [revision, index, count]: [u64; 3], entry: Option<&KeyVa
     let told = Lease { lease: revision, ttl_ms: index, ..Lease::default() };
     let keys = entry.iter().map(|entry| entry.key.clone()).collect();
     match op {
-        LeaseOp::Grant { .. } | LeaseOp::KeepAlive(_) => Success::Lease(told),
+        LeaseOp::Grant { .. } | LeaseOp::KeepAlive(_) | LeaseOp::EndWhenEmpty(_) => {
+            Success::Lease(told)
+        }
         LeaseOp::Info(_) => {
             Success::Lease(Lease { left_ms: Some(count), keys: Some(keys), ..told })
         }

@@ -53,6 +53,7 @@ impl<'a> Arguments<'a, '_> {
             "lease_grant" => self.lease_grant(),
             "lease_keep_alive" => self.lease(LeaseOp::KeepAlive),
             "lease_revoke" => self.lease(LeaseOp::Revoke),
+            "lease_end_when_empty" => self.lease(LeaseOp::EndWhenEmpty),
             "lease_info" => self.lease(LeaseOp::Info),
             "leases" => self.leases(),
             "resolve" => self.resolve(),

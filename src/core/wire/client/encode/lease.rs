@@ -13,7 +13,10 @@ pub(super) fn put_op(out: &mut BytesMut, op: &LeaseOp) {
             uint(out, "ttl_ms", *ttl_ms);
             uint_unless_0(out, "lease", *lease);
         }
-        LeaseOp::KeepAlive(lease) | LeaseOp::Revoke(lease) | LeaseOp::Info(lease) => {
+        LeaseOp::KeepAlive(lease)
+        | LeaseOp::Revoke(lease)
+        | LeaseOp::EndWhenEmpty(lease)
+        | LeaseOp::Info(lease) => {
             pack::map(out, 1);
             uint(out, "lease", *lease);
         }

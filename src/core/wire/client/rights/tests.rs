@@ -64,6 +64,7 @@ fn rows(at: &str) -> Vec<Row> {
         (Op::Lease(LeaseOp::Grant { lease: 0, ttl_ms: 1_000 }), Writer),
         (Op::Lease(LeaseOp::KeepAlive(7)), Writer),
         (Op::Lease(LeaseOp::Revoke(7)), Writer),
+        (Op::Lease(LeaseOp::EndWhenEmpty(7)), Writer),
         (Op::Lease(LeaseOp::Info(7)), Reader),
         (Op::Resolve { session: 1, id: 1 }, Writer),
         (Op::Compact { revision: 1 }, Operator),

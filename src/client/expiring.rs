@@ -1,0 +1,27 @@
+//! Writes a key with a time to live, so that it costs one lease however often it is written.
+
+use std::time::Duration;
+
+use quorate_core::wire::client::{LeaseOp, Op, Put, Success};
+
+use crate::{Client, Error};
+
+impl Client {
+    /// Executes `put` with a new lease, which is never renewed and ends when the key leaves it.
+    ///
+    /// # Errors
+    /// See [`Store::put_with_ttl`](crate::Store::put_with_ttl).
+    #[doc(hidden)]
+    pub async fn put_expiring(&self, put: Put, ttl: Duration) -> Result<Success, Error> {
+        let lease = self.lease_grant(ttl).await.map_err(Error::before_main_write)?.lease;
+        // Writes keep their order, so the second costs no round trip.
+        let writing = self.submit(Op::Put(Put { lease, ..put }), None);
+        let marking = self.submit(Op::Lease(LeaseOp::EndWhenEmpty(lease)), None);
+        let written = writing.await;
+        // Older nodes refuse the mark. The lease then stays until it expires.
+        if marking.await.is_err() && written.as_ref().is_err_and(Error::is_certain) {
+            drop(self.submit(Op::Lease(LeaseOp::Revoke(lease)), None));
+        }
+        written
+    }
+}
