@@ -101,6 +101,13 @@ impl Client {
         outcome.result.map(|_| if number == 0 { outcome.index.0 } else { number })
     }
 
+    /// Gives a session its full time to live again.
+    pub async fn renew_session(&self, session: u64) -> OpResult {
+        self.caller()?;
+        let command = Command::KeepAlive { session };
+        self.send(|batch, reply| batch.session(command, reply)).await.result
+    }
+
     /// Closes a session. Closing a missing one succeeds.
     pub async fn close_session(&self, session: u64) -> OpResult {
         self.caller()?;

@@ -141,8 +141,10 @@ impl From<Failure> for Error {
             ErrorCode::NotFound => Self::LEASE_NOT_FOUND,
             ErrorCode::BadRequest if is_reused => explained(Code::FailedPrecondition),
             ErrorCode::BadRequest | ErrorCode::TooLarge => explained(Code::InvalidArgument),
-            ErrorCode::SessionExpired | ErrorCode::StaleRequest => {
-                explained(Code::FailedPrecondition)
+            // Released programs match the code and the words, so the name of the cause comes last.
+            cause @ (ErrorCode::SessionExpired | ErrorCode::StaleRequest) => {
+                let Self { code, message } = explained(Code::FailedPrecondition);
+                Self::new(code, format!("{message} [{}]", cause.as_str()))
             }
             // A client would remember `Unimplemented`.
             ErrorCode::Unsupported if is_copying => explained(Code::FailedPrecondition),

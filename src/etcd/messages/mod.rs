@@ -14,6 +14,7 @@ mod kv;
 mod lease;
 mod lock;
 mod maintenance;
+mod session;
 mod watch;
 
 pub use auth::*;
@@ -26,4 +27,5 @@ pub use kv::*;
 pub use lease::*;
 pub use lock::*;
 pub use maintenance::*;
+pub use session::*;
 pub use watch::*;

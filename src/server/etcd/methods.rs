@@ -1,26 +1,13 @@
 //! The table of all calls, which every transport uses.
 
-use std::rc::Rc;
-
-use bytes::Bytes;
-use futures_util::future::LocalBoxFuture;
-use quorate_actors::metrics::Timer;
-use quorate_actors::runtime::logging::or_unknown;
-use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::protobuf::most_elements;
-use quorate_etcd::{Code, Error};
 
-use super::call::nearest_code;
-use super::encoding::Messages;
 use super::grpc::health;
 use super::locks::{self, elections};
-use super::outgoing::{Outgoing, Responses};
+use super::method::{Handler, Method};
+use super::outgoing::Outgoing;
 use super::range_stream::range_stream;
-use super::series::Handled;
-use super::{
-    Api, Call, Credentials, Encoding, alarms, auth, copy, kv, leases, maintenance, members,
-    snapshot, streams,
-};
+use super::{alarms, auth, copy, kv, leases, maintenance, members, sessions, snapshot, streams};
 
 /// A row for `async fn(&Call, Request) -> Result<Response, Error>`.
 macro_rules! unary {
@@ -135,147 +122,12 @@ pub(super) static METHODS: &[Method] = &[
     unary!("/auth/role/delete", "/etcdserverpb.Auth/RoleDelete", auth::delete_role),
     unary!("", "/quorate.Copy/Step", copy::step),
     unary!("", "/quorate.Copy/Report", copy::report).counted("status").open(),
+    unary!("", "/quorate.Session/Open", sessions::open).counted("hello"),
+    unary!("", "/quorate.Session/Renew", sessions::renew).counted("ping"),
+    unary!("", "/quorate.Session/Close", sessions::close).counted("bye"),
+    unary!("", "/quorate.Retry/Put", kv::put).counted("put"),
+    unary!("", "/quorate.Retry/Txn", kv::txn).counted("transaction"),
+    unary!("", "/quorate.Retry/DeleteRange", kv::delete_range).counted("delete_range"),
+    unary!("", "/quorate.Retry/LeaseGrant", leases::grant).counted("lease_grant"),
+    unary!("", "/quorate.Retry/LeaseRevoke", leases::revoke).counted("lease_revoke"),
 ];
-
-/// Answers an encoded request with an encoded response.
-pub(super) type Unary =
-    fn(Call, Encoding, Bytes) -> LocalBoxFuture<'static, Result<Outgoing, Error>>;
-
-/// Answers a stream of requests with a stream of responses, which ends at its first error.
-pub(super) type Streaming = fn(Call, Encoding, Messages) -> Responses;
-
-/// The code that serves a call.
-#[derive(Clone, Copy)]
-pub(super) enum Handler {
-    Unary(Unary),
-    Stream(Streaming),
-}
-
-/// One call of the API.
-pub(super) struct Method {
-    /// The path below `/v3`; empty if the JSON gateway does not have the call.
-    path: &'static str,
-    pub(super) grpc_path: &'static str,
-    pub(super) handler: Handler,
-    /// The operation under which the metrics count the call.
-    operation: &'static str,
-    /// Whether the call needs no token.
-    pub(super) is_open: bool,
-    /// Whether the transport must notice a lost client: the call may wait without end, or must not
-    /// take effect late.
-    pub(super) waits: bool,
-    /// Whether a caller without a valid token gets its refusal as a response of the stream.
-    refuses_inside: bool,
-}
-
-impl Method {
-    const fn new(path: &'static str, grpc_path: &'static str, handler: Handler) -> Self {
-        Self {
-            path,
-            grpc_path,
-            handler,
-            operation: "other",
-            is_open: false,
-            waits: false,
-            refuses_inside: false,
-        }
-    }
-
-    const fn stream(path: &'static str, grpc_path: &'static str, handler: Streaming) -> Self {
-        Self::new(path, grpc_path, Handler::Stream(handler))
-    }
-
-    const fn refusing_inside(self) -> Self {
-        Self { refuses_inside: true, ..self }
-    }
-
-    /// A name that is neither in `Op::NAMES` nor in `MORE_NAMES` (`actors/metrics/requests.rs`) counts
-    /// as `other`.
-    const fn counted(self, operation: &'static str) -> Self {
-        Self { operation, ..self }
-    }
-
-    const fn open(self) -> Self {
-        Self { is_open: true, ..self }
-    }
-
-    const fn waiting(self) -> Self {
-        Self { waits: true, ..self }
-    }
-
-    /// The call at a path of the JSON gateway.
-    pub(super) fn at(path: &str) -> Option<&'static Self> {
-        let path = match path.strip_prefix("/v3beta").or_else(|| path.strip_prefix("/v3"))? {
-            "" => return None,
-            "/kv/lease/revoke" => "/lease/revoke",
-            "/kv/lease/timetolive" => "/lease/timetolive",
-            "/kv/lease/leases" => "/lease/leases",
-            path => path,
-        };
-        METHODS.iter().find(|method| method.path == path)
-    }
-
-    /// The call with this gRPC path.
-    pub(super) fn named(path: &str) -> Option<&'static Self> {
-        METHODS.iter().find(|method| method.grpc_path == path)
-    }
-
-    /// Counts a call and starts to time it. A stream is timed only until it is open.
-    pub(super) fn start(&self, api: &Api) -> Timer {
-        api.gateway.metrics.requests.start(self.operation)
-    }
-
-    /// Counts a call under the names that etcd has for that, until the result is dropped.
-    pub(super) fn count(&self, api: &Api) -> Handled {
-        let place = METHODS.iter().position(|method| std::ptr::eq(method, self));
-        api.shared.series.start(place.expect("every method is in the table"))
-    }
-
-    /// Authenticates a call, and waits for its slot.
-    pub(super) async fn admit(
-        &self,
-        api: &Rc<Api>,
-        credentials: Credentials,
-    ) -> Result<Call, Error> {
-        let call = self.authenticate(api, credentials).await?;
-        call.client.take_slot().await?;
-        Ok(call)
-    }
-
-    /// Authenticates a call, which must then take a slot.
-    pub(super) async fn authenticate(
-        &self,
-        api: &Rc<Api>,
-        credentials: Credentials,
-    ) -> Result<Call, Error> {
-        log::trace!("request {} came in from {}", self.grpc_path, or_unknown(credentials.from));
-        if credentials.idempotency.is_some() && !self.grpc_path.starts_with("/etcdserverpb.") {
-            let text =
-                "quorate: `Idempotency-Key` names one write, and locks and elections make several";
-            return Err(Error::new(Code::InvalidArgument, text));
-        }
-        if credentials.requires_leader {
-            api.require_leader(matches!(self.handler, Handler::Stream(_))).await?;
-        }
-        let call = Call::new(api, &credentials);
-        call.client.count_at_least(self.operation);
-        if self.is_open {
-            return Ok(call);
-        }
-        match call.client.authenticate().await {
-            Err(failure)
-                if !(self.refuses_inside && failure.code == ErrorCode::Unauthenticated) =>
-            {
-                Err(call.error(failure))
-            }
-            Ok(()) | Err(_) => Ok(call),
-        }
-    }
-}
-
-impl Api {
-    /// Counts a failed call.
-    pub(super) fn count_error(&self, error: &Error) {
-        self.gateway.metrics.failed(nearest_code(error).as_str());
-    }
-}

@@ -19,7 +19,8 @@ use quorate_core::wire::client::{ErrorCode, Failure, Status};
 use quorate_etcd::{Code, Error};
 
 use super::Api;
-use super::methods::{Handler, METHODS, Method};
+use super::method::{Handler, Method};
+use super::methods::METHODS;
 
 type Labels = Vec<(&'static str, &'static str)>;
 

@@ -1,6 +1,7 @@
 //! Sessions for programs that speak HTTP.
 
 use actix_web::{HttpRequest, HttpResponse, web};
+use quorate_actors::gateway::Gateway;
 use quorate_core::wire::client::{ErrorCode, Failure};
 use serde_json::json;
 
@@ -9,9 +10,15 @@ use super::conditions::unconditional;
 use super::params::bad_request;
 use super::{Web, respond};
 
-/// One in this many of `limits.sessions` is kept for websocket clients. A session over HTTP has no
-/// connection that bounds it, so a program that opens one for each request would take them all.
+/// One in this many of `limits.sessions` is kept for websocket clients.
 const RESERVED_ONE_IN: u64 = 10;
+
+/// How many sessions the cluster may have when HTTP or gRPC asks for another. No connection bounds
+/// these, so a program that opens one for each request would take them all.
+pub(crate) fn most_without_connection(gateway: &Gateway) -> u64 {
+    let most = gateway.settings.queues.sessions;
+    most - most / RESERVED_ONE_IN
+}
 
 pub(super) async fn open(
     request: HttpRequest,
@@ -21,10 +28,9 @@ pub(super) async fn open(
     let answer = async {
         nothing(&request, body).await?;
         unconditional(request.headers())?;
-        let most = web.gateway.settings.queues.sessions;
+        let most = most_without_connection(&web.gateway);
         let client = web.client(request.head()).await?;
-        let session =
-            client.open_session(most - most / RESERVED_ONE_IN).await.map_err(with_advice)?;
+        let session = client.open_session(most).await.map_err(with_advice)?;
         let session_ttl_ms = web.gateway.limits.session_ttl_ms;
         Ok(HttpResponse::Ok().json(json!({"session": session, "session_ttl_ms": session_ttl_ms})))
     };

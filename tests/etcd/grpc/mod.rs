@@ -7,5 +7,6 @@ mod frames;
 pub(crate) mod from_json;
 mod kubernetes;
 mod range_stream;
+mod sessions;
 mod streams;
 mod web;

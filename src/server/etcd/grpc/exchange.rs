@@ -21,7 +21,7 @@ use super::requests::{Intake, Requests};
 use super::responses::{Piece, Responses};
 use super::web::{self, Web};
 use crate::etcd::call::nearest_code;
-use crate::etcd::methods::{Handler, Method, Streaming};
+use crate::etcd::method::{Handler, Method, Streaming};
 use crate::etcd::outgoing::Outgoing;
 use crate::etcd::{Api, Call, Credentials, Encoding};
 

@@ -9,7 +9,7 @@ use quorate_etcd::{Code, Error};
 use tokio::time::Instant;
 
 use crate::etcd::Credentials;
-use crate::etcd::methods::Method;
+use crate::etcd::method::Method;
 use crate::http::idempotency;
 
 static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");

@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 use super::gzip;
 use super::progress::Progress;
 use crate::etcd::encoding::Messages;
-use crate::etcd::methods::{Handler, Method};
+use crate::etcd::method::{Handler, Method};
 use crate::etcd::{Api, Call};
 
 /// How long a call waits for its request while nothing of any request arrives.

@@ -8,7 +8,7 @@ use actix_web::{HttpRequest, HttpResponse, Resource, web};
 
 use super::{credentials, overloaded, plain, refusal, streams, unary, websocket};
 use crate::etcd::Api;
-use crate::etcd::methods::{Handler, Method};
+use crate::etcd::method::{Handler, Method};
 
 /// The route of all calls.
 pub(crate) fn calls() -> Resource {

@@ -10,7 +10,7 @@ use quorate_etcd::{Code, Error, json};
 use super::{chunked, credentials, refusal, split};
 use crate::accept::hangup::hangup;
 use crate::etcd::call::nearest_code;
-use crate::etcd::methods::{Method, Streaming};
+use crate::etcd::method::{Method, Streaming};
 use crate::etcd::outgoing::Outgoing;
 use crate::etcd::{Api, Encoding};
 

@@ -12,7 +12,7 @@ use quorate_etcd::Error;
 use super::{body, credentials_of, refusal, response};
 use crate::accept::OnConnection;
 use crate::etcd::call::nearest_code;
-use crate::etcd::methods::{Handler, Method, Unary};
+use crate::etcd::method::{Handler, Method, Unary};
 use crate::etcd::{Api, Credentials, Encoding};
 
 /// Serves ordinary calls without the router and the middleware, which cost more than the calls do.

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use super::{body, credentials, split, streams};
 use crate::etcd::call::nearest_code;
 use crate::etcd::encoding::Messages;
-use crate::etcd::methods::{Handler, Method};
+use crate::etcd::method::{Handler, Method};
 use crate::etcd::outgoing::{Outgoing, PIECE_BYTES};
 use crate::etcd::{Api, Call, Encoding};
 

@@ -1,0 +1,173 @@
+//! One row of the table of calls, and what precedes every call: its checks and its counting.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
+use quorate_actors::metrics::Timer;
+use quorate_actors::runtime::logging::or_unknown;
+use quorate_core::wire::client::ErrorCode;
+use quorate_etcd::{Code, Error};
+
+use super::call::nearest_code;
+use super::encoding::Messages;
+use super::methods::METHODS;
+use super::outgoing::{Outgoing, Responses};
+use super::series::Handled;
+use super::{Api, Call, Credentials, Encoding};
+
+/// Answers an encoded request with an encoded response.
+pub(super) type Unary =
+    fn(Call, Encoding, Bytes) -> LocalBoxFuture<'static, Result<Outgoing, Error>>;
+
+/// Answers a stream of requests with a stream of responses, which ends at its first error.
+pub(super) type Streaming = fn(Call, Encoding, Messages) -> Responses;
+
+/// The code that serves a call.
+#[derive(Clone, Copy)]
+pub(super) enum Handler {
+    Unary(Unary),
+    Stream(Streaming),
+}
+
+/// One call of the API.
+pub(super) struct Method {
+    /// The path below `/v3`; empty if the JSON gateway does not have the call.
+    path: &'static str,
+    pub(super) grpc_path: &'static str,
+    pub(super) handler: Handler,
+    /// The operation under which the metrics count the call.
+    operation: &'static str,
+    /// Whether the call needs no token.
+    pub(super) is_open: bool,
+    /// Whether the transport must notice a lost client: the call may wait without end, or must not
+    /// take effect late.
+    pub(super) waits: bool,
+    /// Whether a caller without a valid token gets its refusal as a response of the stream.
+    refuses_inside: bool,
+}
+
+impl Method {
+    pub(super) const fn new(path: &'static str, grpc_path: &'static str, handler: Handler) -> Self {
+        Self {
+            path,
+            grpc_path,
+            handler,
+            operation: "other",
+            is_open: false,
+            waits: false,
+            refuses_inside: false,
+        }
+    }
+
+    pub(super) const fn stream(
+        path: &'static str,
+        grpc_path: &'static str,
+        handler: Streaming,
+    ) -> Self {
+        Self::new(path, grpc_path, Handler::Stream(handler))
+    }
+
+    pub(super) const fn refusing_inside(self) -> Self {
+        Self { refuses_inside: true, ..self }
+    }
+
+    /// A name that is neither in `Op::NAMES` nor in `MORE_NAMES` (`actors/metrics/requests.rs`) counts
+    /// as `other`.
+    pub(super) const fn counted(self, operation: &'static str) -> Self {
+        Self { operation, ..self }
+    }
+
+    pub(super) const fn open(self) -> Self {
+        Self { is_open: true, ..self }
+    }
+
+    pub(super) const fn waiting(self) -> Self {
+        Self { waits: true, ..self }
+    }
+
+    /// The call at a path of the JSON gateway.
+    pub(super) fn at(path: &str) -> Option<&'static Self> {
+        let path = match path.strip_prefix("/v3beta").or_else(|| path.strip_prefix("/v3"))? {
+            "" => return None,
+            "/kv/lease/revoke" => "/lease/revoke",
+            "/kv/lease/timetolive" => "/lease/timetolive",
+            "/kv/lease/leases" => "/lease/leases",
+            path => path,
+        };
+        METHODS.iter().find(|method| method.path == path)
+    }
+
+    /// The call with this gRPC path.
+    pub(super) fn named(path: &str) -> Option<&'static Self> {
+        METHODS.iter().find(|method| method.grpc_path == path)
+    }
+
+    /// Counts a call and starts to time it. A stream is timed only until it is open.
+    pub(super) fn start(&self, api: &Api) -> Timer {
+        api.gateway.metrics.requests.start(self.operation)
+    }
+
+    /// Counts a call under the names that etcd has for that, until the result is dropped.
+    pub(super) fn count(&self, api: &Api) -> Handled {
+        let place = METHODS.iter().position(|method| std::ptr::eq(method, self));
+        api.shared.series.start(place.expect("every method is in the table"))
+    }
+
+    /// Authenticates a call, and waits for its slot.
+    pub(super) async fn admit(
+        &self,
+        api: &Rc<Api>,
+        credentials: Credentials,
+    ) -> Result<Call, Error> {
+        let call = self.authenticate(api, credentials).await?;
+        call.client.take_slot().await?;
+        Ok(call)
+    }
+
+    /// Authenticates a call, which must then take a slot.
+    pub(super) async fn authenticate(
+        &self,
+        api: &Rc<Api>,
+        credentials: Credentials,
+    ) -> Result<Call, Error> {
+        log::trace!("request {} came in from {}", self.grpc_path, or_unknown(credentials.from));
+        self.check_key(credentials.idempotency.is_some())?;
+        if credentials.requires_leader {
+            api.require_leader(matches!(self.handler, Handler::Stream(_))).await?;
+        }
+        let call = Call::new(api, &credentials);
+        call.client.count_at_least(self.operation);
+        if self.is_open {
+            return Ok(call);
+        }
+        match call.client.authenticate().await {
+            Err(failure)
+                if !(self.refuses_inside && failure.code == ErrorCode::Unauthenticated) =>
+            {
+                Err(call.error(failure))
+            }
+            Ok(()) | Err(_) => Ok(call),
+        }
+    }
+
+    /// Refuses an `Idempotency-Key` that the call cannot honor, and a retry that lacks one.
+    fn check_key(&self, has_key: bool) -> Result<(), Error> {
+        let is_retry = self.grpc_path.starts_with("/quorate.Retry/");
+        let text = if is_retry && !has_key {
+            "quorate: a retry needs the `Idempotency-Key` of its first attempt"
+        } else if has_key && !is_retry && !self.grpc_path.starts_with("/etcdserverpb.") {
+            "quorate: `Idempotency-Key` names one write, and locks and elections make several"
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(Code::InvalidArgument, text))
+    }
+}
+
+impl Api {
+    /// Counts a failed call.
+    pub(super) fn count_error(&self, error: &Error) {
+        self.gateway.metrics.failed(nearest_code(error).as_str());
+    }
+}

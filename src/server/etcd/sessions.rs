@@ -1,0 +1,42 @@
+//! The service `quorate.Session`, which gives a gRPC client the session for its `Idempotency-Key`.
+//!
+//! Its companion `quorate.Retry` is etcd's five writes under other paths. etcd would ignore the key
+//! and execute a repeated write again, but it refuses these paths. So a retry is safe even if etcd
+//! has taken over the cluster's addresses since the first attempt.
+
+use quorate_core::wire::client::ErrorCode;
+use quorate_etcd::messages::{Empty, Session, SessionRequest};
+use quorate_etcd::{Code, Error};
+
+use super::Call;
+use crate::http::sessions::most_without_connection;
+
+pub(super) async fn open(call: &Call, _: Empty) -> Result<Session, Error> {
+    let gateway = call.gateway();
+    match call.client.open_session(most_without_connection(gateway)).await {
+        Ok(id) => {
+            Ok(Session { id, ttl_ms: gateway.limits.session_ttl_ms, window: gateway.limits.window })
+        }
+        // etcd's `too many requests` would hide that the cluster has too many sessions.
+        Err(failure) if failure.code == ErrorCode::Overloaded => {
+            Err(Error::new(Code::ResourceExhausted, failure.message))
+        }
+        Err(failure) => Err(call.error(failure)),
+    }
+}
+
+pub(super) async fn renew(call: &Call, request: SessionRequest) -> Result<Empty, Error> {
+    call.client.renew_session(id_of(request)?).await.map_err(|failure| call.error(failure))?;
+    Ok(Empty {})
+}
+
+/// Closing a missing session succeeds, so the call can be repeated.
+pub(super) async fn close(call: &Call, request: SessionRequest) -> Result<Empty, Error> {
+    call.client.close_session(id_of(request)?).await.map_err(|failure| call.error(failure))?;
+    Ok(Empty {})
+}
+
+fn id_of(request: SessionRequest) -> Result<u64, Error> {
+    let missing = || Error::new(Code::InvalidArgument, "quorate: the session's id is not provided");
+    Some(request.id).filter(|id| *id != 0).ok_or_else(missing)
+}
