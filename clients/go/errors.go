@@ -1,0 +1,78 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// Test for these errors with errors.Is.
+var (
+	// ErrUnknownOutcome means that the write may have been executed, or may still be, but at most
+	// once. If a timeout or the context is the cause, the error matches that too.
+	ErrUnknownOutcome = errors.New("quorate: the write may or may not have been executed")
+	// ErrSessionExpired is a cause of ErrUnknownOutcome: the session ended before the write was
+	// answered. The next write opens a new session.
+	ErrSessionExpired = errors.New("quorate: the session has expired")
+	// ErrReplyForgotten is a cause of ErrUnknownOutcome: the session no longer has the reply.
+	ErrReplyForgotten = errors.New("quorate: the session has forgotten the reply")
+)
+
+type unknownOutcome struct{ cause error }
+
+func (e unknownOutcome) Error() string {
+	return ErrUnknownOutcome.Error() + ": " + textOf(e.cause)
+}
+
+// visibleCauses are those that Is reports. There is no Unwrap either, because etcd's client 3.6 sends
+// a write again, under a new key, if errors.Is finds an invalid token or one of several other errors.
+var visibleCauses = []string{
+	context.Canceled.Error(),
+	context.DeadlineExceeded.Error(),
+	noLeader,
+	"etcdserver: request timed out",
+	"etcdserver: leader changed",
+	"etcdserver: server stopped",
+}
+
+// Is compares texts, as etcd's client does when it turns a status into one of its own errors.
+func (e unknownOutcome) Is(target error) bool {
+	switch target {
+	case ErrUnknownOutcome:
+		return true
+	case ErrSessionExpired:
+		return isExpired(e.cause)
+	case ErrReplyForgotten:
+		return isForgotten(e.cause)
+	}
+	text := textOf(e.cause)
+	for _, visible := range visibleCauses {
+		if strings.HasPrefix(text, visible) {
+			return textOf(target) == text
+		}
+	}
+	return false
+}
+
+// GRPCStatus hides the code of the cause. After Unavailable, Canceled or DeadlineExceeded, etcd's
+// client would send the write again under a new key, or replace the error with the context's.
+func (e unknownOutcome) GRPCStatus() *status.Status {
+	return status.New(codes.Unknown, e.Error())
+}
+
+func textOf(err error) string { return status.Convert(err).Message() }
+
+// isExpired also knows the words of version 0.3.0, which does not name the cause.
+func isExpired(err error) bool {
+	text := textOf(err)
+	return status.Code(err) == codes.FailedPrecondition &&
+		(strings.HasSuffix(text, "[session_expired]") || strings.Contains(text, "open a new one"))
+}
+
+func isForgotten(err error) bool {
+	return status.Code(err) == codes.FailedPrecondition &&
+		strings.HasSuffix(textOf(err), "[stale_request]")
+}

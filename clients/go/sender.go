@@ -1,0 +1,82 @@
+package quorate
+
+import (
+	"context"
+	"math/rand"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	firstPause   = 20 * time.Millisecond
+	longestPause = 500 * time.Millisecond
+	// mostOddAnswers bounds the attempts that fail in a way that may last. It is enough to find the
+	// one upgraded node of a cluster, although gRPC chooses the node.
+	mostOddAnswers = 20
+)
+
+// errClosed has the code and the text by which etcd's client recognizes a closed connection.
+var errClosed = status.Error(codes.Canceled, "grpc: the client connection is closing")
+
+// A sender makes the attempts of one call, and paces them. etcd's client gives each attempt to the
+// next node that it is connected to.
+type sender struct {
+	conn    *grpc.ClientConn
+	invoker grpc.UnaryInvoker
+	options []grpc.CallOption
+	// step is the time limit of the first attempt, and what each timeout adds to it.
+	step      time.Duration
+	added     time.Duration
+	nextPause time.Duration
+}
+
+// send makes an attempt that lasts as long as ctx.
+func (s *sender) send(ctx context.Context, method string, request, reply any) (verdict, error) {
+	var node peer.Peer
+	options := append([]grpc.CallOption{grpc.Peer(&node)}, s.options...)
+	err := s.invoker(ctx, method, request, reply, s.conn, options...)
+	return judge(err, node.Addr != nil, request), err
+}
+
+// attempt is like send, with a time limit: a frozen node keeps its connection and never answers.
+func (s *sender) attempt(ctx context.Context, method string, request, reply any) (verdict, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.step+s.added)
+	defer cancel()
+	result, err := s.send(ctx, method, request, reply)
+	if result == lost && status.Code(err) == codes.DeadlineExceeded {
+		s.added += s.step
+	}
+	return result, err
+}
+
+// pause waits before the attempt that follows failure. It returns an error if there must be none.
+func (s *sender) pause(ctx context.Context, failure error) error {
+	// A caller that uses WithRequireLeader wants to hear of this at once.
+	if textOf(failure) == noLeader && len(outgoing(ctx, "hasleader")) > 0 {
+		return failure
+	}
+	timer := time.NewTimer(s.nextPause/2 + time.Duration(rand.Int63n(int64(s.nextPause/2)+1)))
+	defer timer.Stop()
+	if s.nextPause = 2*s.nextPause + firstPause; s.nextPause > longestPause {
+		s.nextPause = longestPause
+	}
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	if ctx.Err() != nil {
+		return ended(ctx)
+	}
+	if s.conn.GetState() == connectivity.Shutdown {
+		return errClosed
+	}
+	return nil
+}
+
+// ended is the error of gRPC for a context that has ended.
+func ended(ctx context.Context) error { return status.FromContextError(ctx.Err()).Err() }

@@ -1,0 +1,55 @@
+package quorate
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+)
+
+// A session is the cluster's memory of a client's writes.
+type session struct {
+	id     uint64
+	ttl    time.Duration
+	window *window
+	conn   *grpc.ClientConn
+	login  login
+	// lifetime ends with abandon, or when the client is closed.
+	lifetime context.Context
+	// abandon keeps new writes out of the session, and ends its renewal.
+	abandon context.CancelFunc
+}
+
+// keepAlive renews the session until its lifetime ends, or a renewal fails for a lasting reason.
+// A write could replace an expired session, but only if its first attempt is answered.
+func (s *session) keepAlive() {
+	defer s.abandon()
+	timer := time.NewTimer(s.ttl / 3)
+	defer timer.Stop()
+	for oddAnswers := 0; oddAnswers < mostOddAnswers; {
+		select {
+		case <-timer.C:
+		case <-s.lifetime.Done():
+			return
+		}
+		err := s.renew()
+		next := s.ttl / 100
+		switch result := judge(err, true, nil); {
+		case err == nil:
+			oddAnswers = 0
+			next = s.ttl / 3
+		case result == unserved, result == garbled:
+			oddAnswers++
+		case result != busy && result != lost:
+			return
+		}
+		timer.Reset(next)
+	}
+}
+
+// renew makes one attempt. Several of them, at frozen nodes, fit into the time that is left.
+func (s *session) renew() error {
+	ctx, cancel := context.WithTimeout(s.login.attach(s.lifetime), s.ttl/10)
+	defer cancel()
+	return s.conn.Invoke(ctx, renewMethod, &message{ID: s.id}, &message{}, grpc.WaitForReady(true))
+}

@@ -1,0 +1,150 @@
+package tests
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"sync/atomic"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"quorate"
+)
+
+// A load is writers that each put their own key again and again.
+type load struct {
+	client       *client
+	isEnding     atomic.Bool
+	results      []func() error
+	acknowledged [16]atomic.Int64
+	unknown      [16]atomic.Int64
+}
+
+func startLoad(c *client) *load {
+	l := &load{client: c}
+	for writer := range l.acknowledged {
+		writer := writer
+		l.results = append(l.results, background(func() error { return l.write(writer) }))
+	}
+	return l
+}
+
+func (l *load) write(writer int) error {
+	for !l.isEnding.Load() {
+		if err := l.client.put(fmt.Sprint(writer)); err == nil {
+			l.acknowledged[writer].Add(1)
+		} else if errors.Is(err, quorate.ErrUnknownOutcome) {
+			l.unknown[writer].Add(1)
+		} else {
+			return err
+		}
+	}
+	return nil
+}
+
+// advance waits until every writer has completed a write that began after this call.
+func (l *load) advance() {
+	var goals []int64
+	for writer := range l.acknowledged {
+		goals = append(goals, l.acknowledged[writer].Load()+2)
+	}
+	for writer, goal := range goals {
+		until(l.client.t, "a writer goes on", func() bool { return l.acknowledged[writer].Load() >= goal })
+	}
+}
+
+// finish checks that no write was lost or doubled, and returns how many had an unknown outcome.
+func (l *load) finish() (unknown int64) {
+	t := l.client.t
+	l.isEnding.Store(true)
+	var acknowledged int64
+	for writer, result := range l.results {
+		check(t, result())
+		least := l.acknowledged[writer].Load()
+		most := least + l.unknown[writer].Load()
+		if got := int64(l.client.executed(fmt.Sprint(writer))); got < least || got > most {
+			t.Fatalf("writer %d: %d writes were executed, want %d to %d", writer, got, least, most)
+		}
+		acknowledged += least
+		unknown += most - least
+	}
+	t.Logf("%d acknowledged, %d unknown, %d retries", acknowledged, unknown, l.client.sent("Retry/"))
+	return unknown
+}
+
+func TestWritesRunOnceThroughKilledLeaders(t *testing.T) {
+	t.Parallel()
+	cluster := start(t, 3, "")
+	c := cluster.connect()
+	load := startLoad(c)
+	for kills := 0; kills < 3 || c.sent("Retry/") == 0 && kills < 10; kills++ {
+		load.advance()
+		leader := cluster.leader()
+		cluster.kill(leader)
+		load.advance()
+		cluster.start(leader, current(t))
+	}
+	equal(t, "unknown outcomes", load.finish(), 0)
+	equal(t, "has retried", c.sent("Retry/") > 0, true)
+}
+
+func TestWritesRunOnceAndGoOnWhileTheLeaderIsFrozen(t *testing.T) {
+	t.Parallel()
+	// With so small a window, the other writers would soon overtake one at the frozen node.
+	cluster := start(t, 3, "[limits]\nwindow = 16\n")
+	c := cluster.connect()
+	load := startLoad(c)
+	load.advance()
+	leader := cluster.leader()
+	cluster.freeze(leader)
+	load.advance()
+	cluster.thaw(leader)
+	load.advance()
+	equal(t, "unknown outcomes", load.finish(), 0)
+	equal(t, "has retried", c.sent("Retry/") > 0, true)
+}
+
+func TestAWriteWaitsForTheQuorumUnlessItRequiresALeader(t *testing.T) {
+	t.Parallel()
+	cluster := start(t, 3, "")
+	c := connect(t, clientv3.Config{Endpoints: cluster.endpoints[:1]})
+	check(t, c.put("a"))
+	cluster.kill(1)
+	cluster.kill(2)
+	waiting := background(func() error { return c.put("a") })
+	until(t, "a write reports that there is no leader", func() bool {
+		_, err := c.Put(clientv3.WithRequireLeader(c.ctx), "b", "")
+		return err == rpctypes.ErrNoLeader
+	})
+	cluster.start(1, current(t))
+	check(t, waiting())
+	equal(t, "writes", c.executed("a"), 2)
+}
+
+func TestAWriteThatReachesNoNodeIsNotUnknown(t *testing.T) {
+	t.Parallel()
+	cluster := start(t, 1, "")
+	c := cluster.connect()
+	check(t, c.put("a"))
+	cluster.kill(0)
+	until(t, "the connection is gone", func() bool {
+		return c.ActiveConnection().GetState().String() != "READY"
+	})
+	ctx, cancel := context.WithCancel(c.ctx)
+	c.inject(func(_ string, send func() error) error {
+		defer cancel()
+		return send()
+	})
+	_, err := c.Put(ctx, "a", "")
+	equal(t, "error", err, context.Canceled)
+}
+
+func TestTheExample(t *testing.T) {
+	t.Parallel()
+	output, err := exec.Command(program(t, "QUORATE_EXAMPLE"), start(t, 3, "").endpoints...).Output()
+	equal(t, "output", string(output), "200 calls used 200 numbers\n")
+	check(t, err)
+}

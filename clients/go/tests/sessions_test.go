@@ -1,0 +1,135 @@
+package tests
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+
+	"quorate"
+)
+
+func TestAnIdleSessionOutlivesItsTimeToLive(t *testing.T) {
+	t.Parallel()
+	cluster := start(t, 1, "[session]\nttl_ms = 9_000\n")
+	c := cluster.connect(patient)
+	check(t, c.put("a"))
+	// A younger session that is not renewed shows when the time is over.
+	equal(t, "opened", cluster.ask(0, "POST", "/v1/session", new(any)), true)
+	until(t, "the younger session expires", func() bool { return cluster.status(0).Sessions < 2 })
+	c.inject(loseAnswer)
+	check(t, c.put("a"))
+	equal(t, "sessions", c.sent("/Open"), 1)
+	equal(t, "writes", c.executed("a"), 2)
+}
+
+func TestAnExpiredSessionIsReplacedUnlessAWriteIsInDoubt(t *testing.T) {
+	t.Parallel()
+	cluster := start(t, 1, "")
+	c := cluster.connect(patient)
+	check(t, c.put("a"))
+	cluster.endSession(c.lastKey())
+	check(t, c.put("a"))
+
+	c.inject(func(key string, send func() error) error {
+		defer cluster.endSession(key)
+		return loseAnswer(key, send)
+	})
+	err := c.put("a")
+	isUnknown(t, err, quorate.ErrSessionExpired)
+	equal(t, "is forgotten", errors.Is(err, quorate.ErrReplyForgotten), false)
+	check(t, c.put("a"))
+	equal(t, "writes", c.executed("a"), 4)
+}
+
+func TestAForgottenReplyIsNotAnExpiredSession(t *testing.T) {
+	t.Parallel()
+	c := start(t, 1, "[limits]\nwindow = 1\n").connect(patient)
+	c.inject(func(key string, send func() error) error {
+		check(t, send())
+		overtaking := metadata.AppendToOutgoingContext(c.ctx, "idempotency-key", sessionOf(key)+"/9")
+		_, err := c.Put(overtaking, "b", "")
+		check(t, err)
+		return errBroken
+	})
+	err := c.put("a")
+	isUnknown(t, err, quorate.ErrReplyForgotten)
+	equal(t, "is expired", errors.Is(err, quorate.ErrSessionExpired), false)
+	check(t, c.put("a"))
+	equal(t, "writes", c.executed("a"), 2)
+}
+
+func TestNoWriteIsOvertakenBeyondTheWindow(t *testing.T) {
+	t.Parallel()
+	c := start(t, 1, "[limits]\nwindow = 4\n").connect(patient)
+	c.inject(func(_ string, send func() error) error {
+		check(t, send())
+		for overtaking := 0; overtaking < 3; overtaking++ {
+			check(t, c.put("fast"))
+		}
+		ctx, cancel := context.WithTimeout(c.ctx, 300*time.Millisecond)
+		defer cancel()
+		_, err := c.Put(ctx, "fast", "")
+		equal(t, "the write beyond the window", err, context.DeadlineExceeded)
+		return errBroken
+	})
+	check(t, c.put("slow"))
+	var results []func() error
+	for len(results) < 100 {
+		results = append(results, background(func() error { return c.put("fast") }))
+	}
+	for _, result := range results {
+		check(t, result())
+	}
+	equal(t, "slow writes", c.executed("slow"), 1)
+	equal(t, "fast writes", c.executed("fast"), 103)
+}
+
+func TestAClusterWithoutRoomForASessionGetsEachWriteOnce(t *testing.T) {
+	t.Parallel()
+	cluster := start(t, 1, "[limits]\nsessions = 1\n")
+	check(t, cluster.connect(patient).put("a"))
+	c := cluster.connect(patient)
+	check(t, c.put("a"))
+	c.inject(loseAnswer)
+	isUnknown(t, c.put("a"))
+	equal(t, "writes", c.executed("a"), 3)
+}
+
+func TestCloseSessionEndsItAtOnce(t *testing.T) {
+	t.Parallel()
+	cluster := start(t, 1, "")
+	c := cluster.connect(patient)
+	check(t, c.put("a"))
+	check(t, quorate.CloseSession(c.ctx, c.ActiveConnection()))
+	equal(t, "sessions", cluster.status(0).Sessions, 0)
+	check(t, c.put("a"))
+	equal(t, "sessions", cluster.status(0).Sessions, 1)
+}
+
+// It is not parallel, so the goroutines of no other client are there.
+func TestClosingTheClientEndsItsRenewalAndItsRetries(t *testing.T) {
+	cluster := start(t, 1, "[session]\nttl_ms = 3_600_000\n")
+	c := cluster.connect()
+	check(t, c.put("a"))
+	has := func(function string) bool {
+		stacks := make([]byte, 1<<20)
+		return strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), "\nquorate."+function)
+	}
+	until(t, "the session is kept alive", func() bool { return has("(*session).keepAlive") })
+	cluster.freeze(0)
+	retries := c.sent("Retry/")
+	result := background(func() error { return c.put("a") })
+	until(t, "the write is retried", func() bool { return c.sent("Retry/") > retries })
+	c.Close()
+	isUnknown(t, result())
+	err := c.put("a")
+	equal(t, fmt.Sprint(err), err != nil && !errors.Is(err, quorate.ErrUnknownOutcome), true)
+	equal(t, "the context's error", c.ctx.Err(), nil)
+	until(t, "no goroutine is left", func() bool { return !has("") })
+}
