@@ -327,10 +327,25 @@ fn others(cluster: &Cluster, id: u64) -> Vec<u64> {
     cluster.ids().into_iter().filter(|other| *other != id).collect()
 }
 
+/// Starts three nodes, of which node 1 leads and stays the leader for 50 s without a quorum.
+/// Node 3 has a short election timeout, or the first election would take that long too.
+async fn led_patiently_by_node_1(raft: &str) -> Cluster {
+    let more = format!("[session]\nttl_ms = 600_000\n[raft]\nelection_timeout_ms = 50_000\n{raft}");
+    let mut cluster = Setup::new(quorate(), 3).more(&more).prepare();
+    for id in [1, 2] {
+        cluster.start_node(id);
+        wait_for("start with the long timeout", SOON, async || cluster.status(id).await).await;
+    }
+    cluster.edit_config("election_timeout_ms = 50_000", "election_timeout_ms = 2_000");
+    cluster.start_node(3);
+    cluster.leader().await;
+    cluster.quorate(&["leader", "transfer", "--to", "1"]).success();
+    cluster
+}
+
 #[tokio::test]
 async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_flat() {
-    let more = "[raft]\nelection_timeout_ms = 4_000\nuncommitted_bytes = 1_048_576\n";
-    let cluster = Cluster::start(quorate(), 3, more);
+    let cluster = led_patiently_by_node_1("uncommitted_bytes = 1_048_576\n").await;
     let leader = cluster.leader().await;
     let (mut socket, _) = Socket::in_session(&cluster.addresses[&leader], None).await;
     let memory = Memory::of(&cluster, leader);
