@@ -133,6 +133,9 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     let (status, body) = http(address, "PUT /v1/kv/key", b"no").unwrap();
     assert!(status == 503 && body.contains("overloaded"), "{status} {body}");
     assert_eq!(http(address, "GET /v1/kv/key", b"").unwrap(), (200, "before".to_owned()));
+    // The log's file grows 8 MiB ahead of its data. The node counts that as used, so it may have
+    // raised the alarm early, and cleared it at the next measurement.
+    let early_alarms = lines_with(&cluster, "writes are taken");
     for graceful in [false, true] {
         if graceful {
             assert_eq!(cluster.stop(1), Some(0));
@@ -156,7 +159,7 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     assert!(code == Some(75) && said.contains("storage.min_free_bytes"), "{code:?} {said}");
     assert_eq!(
         lines_with(&cluster, "storage.min_free_bytes is"),
-        3,
+        early_alarms + 3,
         "{}",
         cluster.last_lines(1, 40)
     );
@@ -164,7 +167,7 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     small.empty();
     until_writes_are_taken(&client).await;
     assert_eq!(client.get("key").await.unwrap().entry.unwrap().value, "before");
-    assert_eq!(lines_with(&cluster, "writes are taken"), 1);
+    assert_eq!(lines_with(&cluster, "writes are taken"), early_alarms + 1);
     assert_eq!(lines_with(&cluster, "set aside"), 1);
     assert_eq!(cluster.status(1).await.unwrap().alarms, Vec::<String>::new());
 }
