@@ -4,8 +4,9 @@ mod guests;
 mod limits;
 mod support;
 
+use std::pin::pin;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::{SinkExt, StreamExt};
 use quorate_core::wire::client::{Append, Consistency, Get, Op, Put, Success};
@@ -238,19 +239,32 @@ async fn a_read_that_may_be_so_old_is_not_answered_from_an_older_state() {
         }
         let mut follower = Socket::connect(&node.client).await;
         follower.hello(Some(0)).await.unwrap();
-        let read = follower.ask(1, recent.clone()).await.unwrap();
-        assert_eq!(value(&read).as_deref(), Some("old"));
+        assert_eq!(read_once_the_leader_is_heard(&mut follower, &recent).await, "old");
         // The follower can no longer store entries, so it stops applying them.
         node.disk.stuck.store(true, Ordering::SeqCst);
         leader.ask(2, put("a", "new")).await.unwrap();
         tokio::time::sleep(Duration::from_millis(300)).await;
-        follower.send(&[(2, recent.clone())]).await;
-        let early = tokio::time::timeout(Duration::from_millis(200), follower.reply(2)).await;
+        let mut read = pin!(read_once_the_leader_is_heard(&mut follower, &recent));
+        let early = tokio::time::timeout(Duration::from_millis(200), &mut read).await;
         node.disk.stuck.store(false, Ordering::SeqCst);
         assert!(early.is_err(), "answered from a state that is too old");
-        let late = follower.ask(3, recent).await.unwrap();
-        assert_eq!(value(&late).as_deref(), Some("new"));
+        assert_eq!(read.await, "new");
         return;
     }
     panic!("no follower");
+}
+
+/// A follower refuses a read with a maximum age while the leader's last heartbeat is older than that.
+async fn read_once_the_leader_is_heard(follower: &mut Socket, read: &Op) -> String {
+    let deadline = Instant::now() + Duration::from_secs(20);
+    let mut id = 0;
+    loop {
+        id += 1;
+        match follower.ask(id, read.clone()).await {
+            Ok(read) => return value(&read).expect("the key exists"),
+            Err(why) => {
+                assert!(why.starts_with("not_leader") && Instant::now() < deadline, "{why}")
+            }
+        }
+    }
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -46,15 +46,24 @@ pub(crate) struct Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
+        self.disk.stuck.store(false, Ordering::SeqCst);
         drop(self.stop.take());
-        if let Some(thread) = self.thread.take() {
-            thread.join().unwrap();
-        }
+        let has_panicked = self.thread.take().is_some_and(|thread| thread.join().is_err());
+        // A second panic would abort the process, and hide the message of the first.
+        assert!(!has_panicked || std::thread::panicking(), "the node has panicked");
     }
 }
 
-fn free_port() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+/// Members that listen already. A port that was only looked up could be taken by an outgoing
+/// connection before its node starts.
+fn listening(size: u64) -> (Membership, Vec<Listeners>) {
+    let bind = |_| Listeners::bind("127.0.0.1:0", "127.0.0.1:0").unwrap();
+    let all: Vec<Listeners> = (0..size).map(bind).collect();
+    let address = |listener: &TcpListener| listener.local_addr().unwrap().to_string();
+    let members = (1..).zip(&all).map(|(id, Listeners { clients, peers })| {
+        Member::voter(NodeId(id), address(peers), address(clients))
+    });
+    (Membership::of(members.collect()), all)
 }
 
 /// Starts a cluster of that many nodes.
@@ -64,27 +73,21 @@ pub(crate) fn cluster(size: u64) -> Vec<Node> {
 
 /// Starts a cluster of that many nodes, whose queues have these bounds.
 pub(crate) fn cluster_with(size: u64, bounds: fn(&mut Queues)) -> Vec<Node> {
-    let members: Vec<Member> =
-        (1..=size).map(|id| Member::voter(NodeId(id), free_port(), free_port())).collect();
-    let membership = Membership::of(members);
-    membership
-        .members
-        .iter()
-        .map(|member| start(member, &membership, bounds, KnownDisks::default()))
-        .collect()
+    let (membership, listeners) = listening(size);
+    let members = membership.members.iter().zip(listeners);
+    members.map(|member| start(member, &membership, bounds, KnownDisks::default())).collect()
 }
 
 /// Starts two of three nodes. Their disks remember the third, which stays down.
 pub(crate) fn cluster_with_a_member_down() -> Vec<Node> {
-    let member = |id| Member::voter(NodeId(id), free_port(), free_port());
-    let membership = Membership::of((1..=3).map(member).collect());
+    let (membership, listeners) = listening(3);
     let known = || KnownDisks(BTreeMap::from([(NodeId(3), 3)]));
-    let running = membership.members.iter().take(2);
+    let running = membership.members.iter().zip(listeners).take(2);
     running.map(|member| start(member, &membership, |_| {}, known())).collect()
 }
 
 fn start(
-    member: &Member,
+    (member, listeners): (&Member, Listeners),
     membership: &Membership,
     bounds: fn(&mut Queues),
     known: KnownDisks,
@@ -142,8 +145,6 @@ fn start(
             eprintln!("{}", halted.why);
             std::process::exit(halted.code)
         });
-        let Settings { client_address, peer_address, .. } = &start.settings;
-        let listeners = Listeners::bind(client_address, peer_address).unwrap();
         let stopped = async { drop(stopped.await) };
         actix_rt::System::new()
             .block_on(run::run(start, None, listeners, &run::Probe::default(), stopped))
