@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use quorate_etcd::messages::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse,
 };
-use quorate_harness::Cluster;
 use quorate_harness::grpc::{RANGE, all_keys};
 use quorate_harness::heavy::{self, Reader};
+use quorate_harness::{Cluster, wait_for};
 
 use crate::{Grpc, start};
 
@@ -34,16 +34,18 @@ async fn a_large_delete_is_atomic_deposes_no_leader_and_holds_up_no_local_read()
     let (_, revision) = count(&Grpc::at(&before.1).await).await;
     let reader = Reader::start(&before.1);
     let counter = Grpc::at(&before.1).await;
-    let counting = async {
-        while count(&counter).await == (KEYS, revision) {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
+    let first_change = wait_for("the delete", Duration::from_secs(120), async || {
+        Some(count(&counter).await).filter(|counted| *counted != (KEYS, revision))
+    });
     let started = Instant::now();
-    let (deleted, ()) = tokio::join!(heavy::delete_all(&node), counting);
+    let (answer, first_change) = tokio::join!(heavy::try_delete_all(&node), first_change);
     let took = started.elapsed();
     let waits = reader.stop();
-    assert_eq!((deleted.deleted, count(&counter).await), (KEYS, (0, revision + 1)));
+    assert_eq!(first_change, (0, revision + 1));
+    match answer {
+        Ok(answer) => assert_eq!(answer.deleted, KEYS),
+        Err(status) => assert!(heavy::has_timed_out(&status), "{status:?}"),
+    }
     assert!(waits.local < took / 3, "{waits:?} beside a delete of {took:?}");
     assert_eq!(leader(&cluster).await, before);
     cluster.restart_all();

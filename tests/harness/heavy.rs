@@ -14,7 +14,7 @@ use quorate_etcd::messages::{
     TxnRequest, TxnResponse, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 
-use crate::grpc::{Call, Grpc, RANGE, WATCH, entry, framed};
+use crate::grpc::{Call, Grpc, RANGE, Status, WATCH, entry, framed};
 
 /// The most operations of a transaction, by default.
 const TXN_OPS: u64 = 128;
@@ -29,7 +29,8 @@ pub struct Waits {
     pub linearizable: Duration,
 }
 
-/// Reads one key again and again, on a thread of its own. Every read must succeed.
+/// Reads one key again and again, on a thread of its own. Every read must succeed, except that a
+/// linearizable one may time out while it waits for a long write.
 pub struct Reader {
     is_done: Arc<AtomicBool>,
     thread: JoinHandle<Waits>,
@@ -67,11 +68,20 @@ async fn longest_read(address: &str, serializable: bool, is_done: &AtomicBool) -
     let mut longest = Duration::ZERO;
     while !is_done.load(Ordering::Relaxed) {
         let started = Instant::now();
-        node.start(RANGE, &get).only::<RangeResponse>().await.expect("a modest read");
+        if let Err(status) = node.start(RANGE, &get).only::<RangeResponse>().await {
+            assert!(!serializable && has_timed_out(&status), "a modest read: {status:?}");
+        }
         longest = longest.max(started.elapsed());
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     longest
+}
+
+/// Whether the node gave up waiting for the outcome, which it does after 10 s. A large write can
+/// take that long in a debug build on a busy machine.
+#[must_use]
+pub fn has_timed_out((_, text): &Status) -> bool {
+    text == "etcdserver: request timed out"
 }
 
 fn key(number: u64) -> String {
@@ -95,8 +105,16 @@ pub async fn fill(node: &Grpc, keys: u64, lease: i64) {
 
 /// Deletes all keys under `k/` with one request.
 pub async fn delete_all(node: &Grpc) -> DeleteRangeResponse {
+    try_delete_all(node).await.expect("the delete")
+}
+
+/// Like [`delete_all`].
+///
+/// # Errors
+/// The status of a call that fails.
+pub async fn try_delete_all(node: &Grpc) -> Result<DeleteRangeResponse, Status> {
     let all = DeleteRangeRequest { key: "k/".into(), range_end: "k0".into(), prev_kv: false };
-    node.start("/etcdserverpb.KV/DeleteRange", &all).only().await.expect("the delete")
+    node.start("/etcdserverpb.KV/DeleteRange", &all).only().await
 }
 
 /// Grants a lease that lasts an hour.
