@@ -1,6 +1,7 @@
 // Eight workers each take 25 numbers from a counter. Kill or freeze a node while they run: no
 // worker sees an error, and no number is skipped.
 //
+//	go mod tidy
 //	go run . 127.0.0.1:7101 127.0.0.1:7102 127.0.0.1:7103
 package main
 
