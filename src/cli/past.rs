@@ -11,7 +11,7 @@ use serde_json::json;
 use super::args::{Common, HistoryArgs, SessionCommand};
 use super::connect::http::{Nodes, percent};
 use super::connect::{self, short};
-use super::output::{Failed, escape, exit, print_line, print_list};
+use super::output::{Failed, escape, exit, print_line, print_list, warn};
 use super::say::say;
 use super::{times, watch};
 
@@ -77,8 +77,13 @@ fn print_changes(
     let shows_times = args.times || args.at.is_some() || std::io::stdout().is_terminal();
     let stamps = match (shows_times || common.json()).then(|| stamps(common, key)) {
         Some(Err(failed)) if args.times => return Err(failed),
-        // Older nodes have the changes, but no times.
-        stamps => stamps.and_then(Result::ok).unwrap_or_default(),
+        // The changes are of use without their times, which older nodes do not have.
+        Some(Err(failed)) => {
+            warn(common.json(), &format!("times and authors are left out: {}", failed.message));
+            BTreeMap::new()
+        }
+        Some(Ok(stamps)) => stamps,
+        None => BTreeMap::new(),
     };
     let as_json = |(revision, event): &(u64, Event)| {
         let mut change = watch::as_json(*revision, event);
