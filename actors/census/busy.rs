@@ -9,7 +9,8 @@ use super::text::printable;
 
 /// The most prefixes of one key that are counted, shortest first.
 const DEPTH: usize = 6;
-/// A key with fewer samples is not busy, or was met by chance and has the rate of many others.
+/// A key needs this many samples to be listed. A sample stands for many requests, so one alone could
+/// make a rare key look busy.
 const FEWEST_SAMPLES: usize = 3;
 /// A prefix is left out if a longer one has this part of its requests.
 const EXPLAINED: f64 = 0.9;

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::activity::{Activity, Reach, shared_length};
-use super::report::Habit;
+use super::report::{Habit, Rates};
 use super::samples::Sample;
+use super::tally::Tally;
 use super::text::printable;
 
 /// The bytes at which people divide keys.
@@ -20,6 +21,13 @@ impl Habit {
     }
 }
 
+/// What these connections mostly do. If they make no requests, that is a watch that they hold.
+pub(super) fn habit(tallies: &[&Tally], rates: &Rates) -> Option<Habit> {
+    let watched = tallies.iter().find_map(|tally| tally.watched.as_ref());
+    let watched = watched.filter(|_| rates.watches > 0);
+    mostly(tallies.iter().flat_map(|tally| tally.samples())).or_else(|| watched.map(Habit::of))
+}
+
 /// The most frequent operation, with the key or the longest prefix that most of its requests have.
 pub(super) fn mostly<'a>(samples: impl Iterator<Item = &'a Sample>) -> Option<Habit> {
     let mut operations: BTreeMap<&str, Vec<&Sample>> = BTreeMap::new();
@@ -27,7 +35,7 @@ pub(super) fn mostly<'a>(samples: impl Iterator<Item = &'a Sample>) -> Option<Ha
         operations.entry(sample.activity.operation).or_default().push(sample);
     }
     let mut samples = operations.into_values().max_by_key(|all| weight(all, |_| true))?;
-    // What more than half of the keys begin with, the middle one begins with too.
+    // If more than half of the keys share a prefix, the median key has it too.
     samples.sort_by_key(|sample| &sample.activity.key);
     let total = weight(&samples, |_| true);
     let mut before = 0;

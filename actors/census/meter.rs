@@ -38,7 +38,7 @@ pub struct Meter {
     next_sample: AtomicU64,
     /// The state machine's thread counts these.
     pub(super) watches: AtomicUsize,
-    /// Copies of what the tally has, to see without its lock that nothing is new.
+    /// These four repeat what the tally has, so that it is locked only when one of them changes.
     slowest_us: AtomicU64,
     way: AtomicU8,
     token: AtomicU64,
@@ -210,7 +210,8 @@ impl Meter {
         tally.end_period()
     }
 
-    /// Makes room for new leases. It may forget one that is just being granted, until its renewal.
+    /// Removes the leases that have ended. One that is still being granted may be removed too, and
+    /// counts again from its next renewal.
     pub(super) fn forget_leases(&self, has_ended: impl Fn(u64) -> bool) {
         if self.tally().leases.len() > FEW_LEASES {
             let mut ended = self.tally().leases.clone();

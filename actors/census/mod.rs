@@ -29,6 +29,7 @@ mod activity;
 mod busy;
 mod habit;
 mod meter;
+mod programs;
 mod ranking;
 mod report;
 mod samples;
@@ -129,7 +130,7 @@ impl Register {
         Arc::new(Self { view: Arc::clone(view), connections, entries: Mutex::new(entries) })
     }
 
-    /// The open connections. Dropping a meter locks the entries, so they must be used outside.
+    /// The open connections. Dropping a meter locks `entries`, so never drop one under that lock.
     fn meters(&self) -> Vec<Arc<Meter>> {
         lock(&self.entries).open.values().filter_map(Weak::upgrade).collect()
     }

@@ -1,6 +1,7 @@
 //! Sorts clients so that the one that misbehaves comes first, and joins the reports of nodes.
 
 use super::busy::{merged, most_specific};
+use super::programs::standing_out;
 use super::report::{ClientRow, Order, Rates, SlowRow, Top};
 
 /// The most clients in a report.
@@ -48,13 +49,18 @@ impl Rates {
         }
     }
 
-    /// The harmless amount is added to the total, so that the only watch of a cluster is no finding.
+    /// The harmless amount is added to the total, so that a client with the cluster's only watch does
+    /// not stand out.
     fn share(&self, (order, harmless, _): &Resource, total: &Self) -> f64 {
         self.measure(*order, total) / (total.measure(*order, total) + harmless)
     }
 
-    fn remark(&self, total: &Self) -> Option<String> {
-        let notable = RESOURCES.iter().filter(|resource| self.share(resource, total) >= NOTABLE);
+    /// Says what this has a notable share of, except for what one of `reported` has too.
+    pub(super) fn remark(&self, total: &Self, reported: &[&Self]) -> Option<String> {
+        let notable = RESOURCES.iter().filter(|resource| {
+            let is_notable = |rates: &Self| rates.share(resource, total) >= NOTABLE;
+            is_notable(self) && !reported.iter().copied().any(is_notable)
+        });
         let parts = notable.map(|(order, _, name)| {
             let percent = 100.0 * self.measure(*order, total) / total.measure(*order, total);
             format!("{percent:.0}% of all {name}")
@@ -104,12 +110,14 @@ impl Top {
             all.total.add(&node.total);
             all.more_clients += node.more_clients;
             all.clients.extend(node.clients);
+            all.programs.extend(node.programs);
             all.keys.extend(node.keys);
             all.prefixes.extend(node.prefixes);
             all.slowest.extend(node.slowest);
         }
+        all.programs = standing_out(all.programs, &all.clients, &all.total);
         all.more_clients += rank(&mut all.clients, |row| row, order, &all.total);
-        all.clients.iter_mut().for_each(|row| row.remark = row.rates.remark(&all.total));
+        all.clients.iter_mut().for_each(|row| row.remark = row.rates.remark(&all.total, &[]));
         all.keys = merged(all.keys);
         all.keys.truncate(ROWS);
         all.prefixes = most_specific(&merged(all.prefixes));

@@ -80,6 +80,9 @@ pub struct Top {
     pub clients: Vec<ClientRow>,
     /// How many clients are not listed.
     pub more_clients: usize,
+    /// The programs that stand out only in the sum of their connections. The address is a host, and
+    /// the node is the one with the largest part. A single node's report has the candidates.
+    pub programs: Vec<ClientRow>,
     /// The busiest keys.
     pub keys: Vec<Busy>,
     /// The busiest prefixes.
@@ -96,7 +99,7 @@ pub struct Who {
     pub node: u64,
     /// `HOST:PORT`, or only the host for a group of closed connections.
     pub address: String,
-    /// The name of its token or user; empty for none.
+    /// The name of its token or user; empty for none. `NAME and others` if it has shown several.
     pub user: String,
     /// The name that the program gives itself; empty for none.
     pub program: String,

@@ -9,12 +9,12 @@ use quorate_core::wire::client::{KeyRange, Range, Success};
 
 use super::activity::Reach;
 use super::busy::Usage;
-use super::habit::mostly;
+use super::habit::habit;
 use super::ranking::{rank, slowest};
 use super::report::{Busy, ClientRow, Habit, Question, Rates, Scope, SlowRow, Top, Who};
 use super::samples::Sample;
 use super::tally::{Identity, Slow, Tally};
-use super::{Census, lock, text};
+use super::{Census, lock, programs, text};
 use crate::runtime::tasks;
 
 /// The most keys and prefixes in a node's report. The cluster's report shows fewer of them.
@@ -49,9 +49,10 @@ impl Census {
         }
         let (keys, prefixes) = busiest(&clients);
         let slowest = self.slowest(&clients, scope);
+        let programs = programs::of_node(clients.iter().map(|it| (&it.row, &it.tally)), &total);
         let more_clients = rank(&mut clients, |found| &found.row, order, &total);
         let clients = clients.into_iter().map(Found::into_row).collect();
-        Top { total, clients, more_clients, keys, prefixes, slowest }
+        Top { total, clients, more_clients, programs, keys, prefixes, slowest }
     }
 
     fn open_clients(&self, scope: Scope) -> Vec<Found> {
@@ -72,7 +73,7 @@ impl Census {
         all
     }
 
-    /// The connections of one program are spread over all threads.
+    /// Joins the groups of all threads, because one program's connections are spread over them.
     fn closed_clients(&self, scope: Scope) -> Vec<Found> {
         let mut groups: BTreeMap<Identity, Tally> = BTreeMap::new();
         let mut time = Duration::ZERO;
@@ -108,17 +109,20 @@ impl Census {
         Who {
             node: self.own.view.node().0,
             address,
-            user: identity.user.clone(),
+            user: identity.users(),
             program: identity.program.clone(),
             protocol: identity.protocol.to_owned(),
         }
     }
 
-    /// The part of a client's requests that have created a key. Such a key has its first version.
+    /// Estimates the part of a client's requests that have created a key, by checking whether some
+    /// of the written keys are at their first version.
     fn part_of_new_keys(&self, tally: &Tally, page: Page) -> f64 {
-        let writes_key = |it: &&Sample| it.activity.is_write && it.activity.reach == Reach::Key;
+        let writes_key = |Sample { activity, .. }: &&Sample| {
+            activity.is_write && !activity.is_refused && activity.reach == Reach::Key
+        };
         let mut writes: Vec<&Sample> = tally.samples().filter(writes_key).collect();
-        // Attempts that fail, as those to take a lock, leave somebody else's key at that version.
+        // Repeated writes that leave a key at its first version have failed, as when a lock is taken.
         writes.sort_by_key(|sample| &sample.activity.key);
         let by_key = writes.chunk_by(|a, b| a.activity.key == b.activity.key);
         let once: Vec<&Sample> = by_key.filter(|all| all.len() == 1).map(|all| all[0]).collect();
@@ -158,9 +162,7 @@ impl Census {
 
 impl Found {
     fn into_row(self) -> ClientRow {
-        let watched = self.tally.watched.as_ref().filter(|_| self.row.rates.watches > 0);
-        let mostly = mostly(self.tally.samples()).or_else(|| watched.map(Habit::of));
-        ClientRow { mostly, ..self.row }
+        ClientRow { mostly: habit(&[&self.tally], &self.row.rates), ..self.row }
     }
 }
 

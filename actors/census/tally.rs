@@ -20,7 +20,7 @@ pub(super) enum Owner {
     Unknown,
     /// The number of a token or user; 0 for none.
     Token(u64),
-    /// As behind a proxy.
+    /// More than one, as on a proxy's connection.
     Several,
 }
 
@@ -40,6 +40,12 @@ impl Identity {
     /// Collects the groups that exceed the limit.
     pub(super) fn others() -> Self {
         Self { owner: Owner::Several, protocol: "any", ..Self::default() }
+    }
+
+    /// The name to show. The latest user alone would be blamed for the requests of the others.
+    pub(super) fn users(&self) -> String {
+        let is_shared = self.owner == Owner::Several && !self.user.is_empty();
+        format!("{}{}", self.user, if is_shared { " and others" } else { "" })
     }
 
     pub(super) fn is_in(&self, scope: Scope) -> bool {
@@ -117,7 +123,8 @@ impl Tally {
     }
 
     pub(super) fn hold(&mut self, lease: u64) {
-        // A group never checks which leases have ended, so new ones must be able to get in.
+        // A full set drops another lease, not the new one. A group of closed connections never
+        // removes its ended leases, and they would otherwise fill the set for good.
         if self.leases.insert(lease) && self.leases.len() > LEASES {
             let first = self.leases.first().copied();
             _ = if first == Some(lease) { self.leases.pop_last() } else { self.leases.pop_first() };

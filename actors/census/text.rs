@@ -19,7 +19,7 @@ pub fn is_unprintable(character: char) -> bool {
         || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Keeps printable text, and writes other bytes as `\xNN`, which `--escapes` reads.
+/// Keeps printable text, and writes other bytes as `\xNN`, which `--escaped` reads.
 pub(super) fn printable(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len());
     let escape = |out: &mut String, bytes: &[u8]| {

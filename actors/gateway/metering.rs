@@ -29,8 +29,8 @@ impl Client {
         self
     }
 
-    /// Has a call counted under this name, if it ends without a read or write: a login in a loop
-    /// is load, too.
+    /// Counts the call under this name if it ends without a read or write, so that a loop of logins
+    /// shows up too.
     pub fn count_at_least(&self, operation: &'static str) {
         self.metering.uncounted.set(Some(operation));
     }
@@ -55,8 +55,8 @@ impl Client {
         }
     }
 
-    /// Counts a request. The key of a caller without a valid token is not recorded, because it
-    /// would be shown to the connection's other token.
+    /// Counts a request. Its key is recorded only if the caller's token is valid. Otherwise another
+    /// caller on the same connection, as behind a proxy, could see that key in its own report.
     pub(crate) fn count(&self, activity: impl FnOnce() -> Activity) {
         let Some(meter) = self.meter() else { return };
         self.count_no_more();
@@ -64,7 +64,7 @@ impl Client {
         meter.count(|| if is_known { activity() } else { Activity::named("refused") });
     }
 
-    /// Records how long a request has taken, which does not wait by design.
+    /// Records how long a request has taken. Not for requests that are meant to wait, such as locks.
     pub(super) fn finished(&self, activity: &Activity, began: Moment) {
         if let Some(meter) = self.meter() {
             meter.finished(activity, self.gateway.view.clock.now().since(began));

@@ -110,6 +110,8 @@ async fn each_kind_of_misbehaviour_stands_out_among_fifty_programs() {
         assert_eq!(mostly(found), habit);
         assert!(found["remark"].as_str().unwrap().contains(remark), "{found}");
     }
+    let mut sums = report["programs"].as_array().unwrap().iter();
+    assert!(sums.all(|it| it["program"] != "leaker"), "it is reported twice: {report:#}");
     assert!((0..46).all(|it| client(&report, &format!("app-{it}"))["remark"].is_null()));
     assert_eq!(report["keys"][0]["key"], "flags/checkout");
     assert_eq!(report["keys"][0]["client"]["program"], "hot");
@@ -120,6 +122,19 @@ async fn each_kind_of_misbehaviour_stands_out_among_fifty_programs() {
     let text = cluster.quorate(&["top"]).success();
     println!("{text}");
     assert!(text.contains("leaker: 100% of all watches") && text.contains("BUSIEST KEY"), "{text}");
+}
+
+#[tokio::test]
+async fn a_program_that_leaks_a_connection_with_each_watch_stands_out() {
+    let cluster = Cluster::start(quorate(), 3, "");
+    cluster.leader().await;
+    let mut leaked = Vec::new();
+    for number in 0..60 {
+        leaked.push(watching(cluster.endpoint(number % 3 + 1), "leaker", "config/", 1).await);
+    }
+    let text = cluster.quorate(&["top"]).success();
+    let line = text.lines().find(|line| line.starts_with("! 127.0.0.1 leaker (60 connections): "));
+    assert!(line.is_some_and(|line| line.contains("100% of all watches, mostly ")), "{text}");
 }
 
 #[tokio::test]
@@ -266,6 +281,12 @@ async fn a_token_with_a_prefix_sees_and_closes_only_its_own_clients() {
     for secret in ["salary", "payroll", "ledger", "proxy", "root"] {
         assert!(all.to_string().contains(secret) && !own.to_string().contains(secret), "{own}");
     }
+    // A refused write must not reveal that its key exists.
+    let _probe = request(address, "PUT /v1/kv/salary/ceo", &headers("shop", "probe"));
+    let own = top(&cluster, &format!("--token-file {dir}/shop"));
+    assert_eq!(mostly(client(&own, "probe")), "put salary/ceo");
+    assert_eq!(client(&own, "probe")["new_keys_per_s"], 0.0);
+    assert_eq!(client(&all, "proxy")["user"], "shop and others");
     assert_eq!(run("top").code, Some(77));
     let close = format!("top --endpoints {address} --close {}", name(client(&all, "ledger")));
     assert_eq!(run(&format!("--token-file DIR/shop {close}")).code, Some(77));
@@ -286,12 +307,13 @@ async fn names_and_keys_cannot_control_the_terminal() {
 }
 
 #[tokio::test]
-async fn in_a_terminal_it_refreshes_sorts_and_gives_the_screen_back() {
+async fn in_a_terminal_it_refreshes_sorts_marks_old_figures_and_gives_the_screen_back() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let file = cluster.dir.path().join("screen");
     let mut command = Command::new("script");
-    command.args(["-qfec", "\"$PROGRAM\" top"]).arg(&file).env("PROGRAM", quorate());
+    command.args(["-qfec", "\"$PROGRAM\" top --timeout-ms 600000"]).arg(&file);
+    command.env("PROGRAM", quorate());
     command.env("SHELL", "/bin/sh").env("TERM", "xterm");
     command.env("QUORATE_ENDPOINTS", cluster.endpoint(1));
     let mut terminal = Running::start(command.stdin(Stdio::piped()).stdout(Stdio::null()));
@@ -303,6 +325,8 @@ async fn in_a_terminal_it_refreshes_sorts_and_gives_the_screen_back() {
     shows("latecomer");
     terminal.stdin.as_mut().unwrap().write_all(b"s").unwrap();
     shows("(by requests)");
+    cluster.pause(1);
+    shows("s old: waiting for a node's answer");
     terminal.stdin.as_mut().unwrap().write_all(b"q").unwrap();
     shows("\x1b[?1049l");
     assert!(terminal.wait().unwrap().success());

@@ -52,3 +52,45 @@ async fn the_client_that_leaks_watches_comes_first_and_can_be_closed() {
     cluster.kill(gone);
     browser.until(&format!("{text}.includes('n{gone} does not answer')")).await;
 }
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn a_program_that_leaks_a_connection_with_each_watch_is_named() {
+    let mut browser = Browser::start().await;
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.leader().await;
+    let mut leaked = Vec::new();
+    for _ in 0..60 {
+        let leaker = Grpc::at(cluster.endpoint(1)).await.with("user-agent", "<b>leaker</b>");
+        leaked.push((leaker.watch("config/flags").await.unwrap(), leaker));
+    }
+    browser.open(&format!("http://{}/ui/#clients", cluster.endpoint(1))).await;
+    let line = "document.querySelector('.clients .program').innerText";
+    browser.until(&format!("{line}.includes('<b>leaker</b> at 127.0.0.1, with 60 ')")).await;
+    browser.until(&format!("{line}.includes('100% of all watches')")).await;
+    for (width, dark) in [(390, true), (1280, false)] {
+        browser.look(Look { width, height: 700, dark }).await;
+        assert_eq!(browser.value(FAULTS).await, "", "at {width} pixels");
+        browser.picture(&format!("clients-program-{width}")).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn the_view_does_not_wait_for_a_frozen_node_that_the_page_has_left() {
+    let mut browser = Browser::start().await;
+    let cluster = Cluster::start(quorate(), 3, "");
+    let home = cluster.leader().await % 3 + 1;
+    browser.open(&format!("http://{}/ui/#clients", cluster.endpoint(home))).await;
+    browser.until(FIRST_ROW).await;
+    // No request ends by its timeout, and the node freezes just before it is asked.
+    let hold = "AbortSignal.timeout = () => undefined; const send = fetch; \
+                window.fetch = (...request) => window.resume ? send(...request) : new Promise( \
+                (resolve) => { window.resume = () => resolve(send(...request)); }); 0";
+    browser.value(hold).await;
+    browser.until("Boolean(window.resume)").await;
+    cluster.pause(home);
+    browser.value("resume(); 0").await;
+    let text = "document.querySelector('.clients')?.innerText";
+    browser.until(&format!("{text}?.includes('n{home} does not answer')")).await;
+}

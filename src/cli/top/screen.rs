@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crossterm::cursor::{Hide, MoveTo, Show};
 use crossterm::style::{Attribute, Print, SetAttribute};
@@ -21,6 +21,8 @@ use super::text;
 use crate::cli::output::{Failed, exit};
 
 const REFRESH: Duration = Duration::from_secs(1);
+/// From this age on, a report is marked as old. A node may wait 2 s for another before it answers.
+const OLD: Duration = Duration::from_secs(4);
 /// How long to wait for a key, before looking for a new report or size.
 const KEY_WAIT: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 const CONTROL_C: u8 = 3;
@@ -43,6 +45,7 @@ pub(super) fn size() -> Size {
 /// What is on the screen.
 struct Shown {
     report: ClusterTop,
+    received: Instant,
     order: Order,
     is_paused: bool,
     /// Why the report is out of date, if it is.
@@ -58,7 +61,8 @@ pub(super) fn show(source: Source, report: ClusterTop, order: Order) -> Result<(
     }
     let (orders, reports) = start_fetching(source, order);
     let _screen = Screen::enter().map_err(failed)?;
-    let mut shown = Shown { report, order, is_paused: false, trouble: None };
+    let mut shown =
+        Shown { report, received: Instant::now(), order, is_paused: false, trouble: None };
     let mut drawn = Vec::new();
     while !is_stopped.load(Ordering::Relaxed) {
         reports.try_iter().try_for_each(|fetched| shown.take(fetched))?;
@@ -100,6 +104,7 @@ impl Shown {
             _ if self.is_paused => {}
             Ok(report) => {
                 self.report = report;
+                self.received = Instant::now();
                 self.trouble = None;
             }
             Err(failed) if failed.exit == exit::UNREACHABLE => self.trouble = Some(failed.message),
@@ -115,9 +120,16 @@ impl Shown {
         self.order
     }
 
+    /// A frozen node causes no error until the request times out, so the report's age counts too.
+    fn warning(&self) -> Option<String> {
+        let age = self.received.elapsed();
+        let is_late = age >= OLD && !self.is_paused;
+        let why = self.trouble.as_deref().or(is_late.then_some("waiting for a node's answer"))?;
+        Some(format!("! These figures are {} s old: {why}", age.as_secs()))
+    }
+
     fn lines(&self, size: &Size) -> Vec<String> {
-        let trouble = self.trouble.iter().map(|why| format!("! These figures are old: {why}"));
-        let mut lines = text::printable(trouble.collect());
+        let mut lines = text::printable(self.warning().into_iter().collect());
         let height = size.height - 1;
         lines.extend(text::fitted(&self.report, size.width, height.saturating_sub(lines.len())));
         lines.resize(height, String::new());

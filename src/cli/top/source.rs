@@ -82,7 +82,7 @@ impl Source {
                     return Ok(answer);
                 }
                 Ok(Err(reason)) => reasons.push(format!("{address}: {reason}")),
-                // Such a node does not name its cluster, so the others are asked too.
+                // The node that refuses may belong to another cluster, so the others are asked too.
                 Err(failed) if failed.exit == exit::NOT_PERMITTED => {
                     refusal.get_or_insert(failed);
                 }

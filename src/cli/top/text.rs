@@ -97,7 +97,18 @@ fn summary(report: &ClusterTop) -> Vec<String> {
         let who = format!("{} {program}", name(&row.who));
         lines.push(format!("! {}: {remark}", who.trim_end()));
     }
+    lines.extend(report.top.programs.iter().filter_map(program_remark));
     lines
+}
+
+/// No row of the table stands out for such a program, so the line also says what it does.
+fn program_remark(ClientRow { who, rates, mostly, remark }: &ClientRow) -> Option<String> {
+    let name = format!("{} {}", who.address, cut(&who.program, PROGRAM_CHARS));
+    let user = if who.user.is_empty() { String::new() } else { format!(" as {}", who.user) };
+    let connections = rates.connections + rates.closed_connections;
+    let mostly = mostly.as_ref().map(|it| format!(", mostly {}", habit(it))).unwrap_or_default();
+    let remark = remark.as_ref()?;
+    Some(format!("! {}{user} ({connections} connections): {remark}{mostly}", name.trim_end()))
 }
 
 fn clients(report: &ClusterTop, most: usize, width: Option<usize>) -> Vec<String> {
@@ -157,7 +168,7 @@ fn cut(text: &str, most: usize) -> String {
     format!("{head}..{}", text.chars().skip(count - tail).collect::<String>())
 }
 
-/// Nodes escape names and keys. This also covers the rest, and what answers in a node's place.
+/// Nodes escape names and keys. This also covers error messages, and answers from other servers.
 pub(super) fn printable(lines: Vec<String>) -> Vec<String> {
     lines.into_iter().map(|line| line.replace(is_unprintable, "?")).collect()
 }

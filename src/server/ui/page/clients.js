@@ -15,7 +15,8 @@ import { knownRights } from "./token.js";
  * @typedef {{key: string, reads_per_s: number, writes_per_s: number, client: Who}} Busy
  * @typedef {{took_ms: number, ago_s: number, request: Habit, client: Who}} Slow
  * @typedef {{is_limited: boolean, nodes: {node: number, missing: string | null}[], total: Rates,
- *   clients: Client[], more_clients: number, keys: Busy[], prefixes: Busy[], slowest: Slow[]}} Top
+ *   clients: Client[], more_clients: number, programs: Client[], keys: Busy[], prefixes: Busy[],
+ *   slowest: Slow[]}} Top
  */
 
 /** The orders that a node knows, with their labels. */
@@ -48,8 +49,9 @@ const inWords = ({ operation, key, is_prefix: isPrefix }) =>
 export class Clients {
   #order = "share";
   #showsAll = false;
-  #isAsking = false;
-  /** The connection whose Close button was last pressed down. Rows move while one looks. */
+  /** The node whose answer the view waits for, if any. */
+  #askedHost = "";
+  /** The connection whose Close button was pressed down. The rows may move before the release. */
   #aimedAt = "";
   /** @type {Top | undefined} */
   #top;
@@ -67,18 +69,17 @@ export class Clients {
     view.addEventListener("click", (event) => this.#click(event));
   }
 
-  /** Fetches the report and draws it, unless the last request is still on its way. */
+  /** Fetches the report and draws it. It does not wait for a node that the page has left. */
   async update() {
-    if (this.#isAsking) return;
-    this.#isAsking = true;
-    try {
-      this.#top = await this.nodes.json(`/v1/top?sort=${this.#order}`);
-      this.#draw();
-    } catch (error) {
-      this.put(element("p", { class: "bad" }, String(/** @type {Error} */ (error).message)));
-    } finally {
-      this.#isAsking = false;
-    }
+    const { host } = this.nodes;
+    if (this.#askedHost === host) return;
+    this.#askedHost = host;
+    const answer = await this.nodes.json(`/v1/top?sort=${this.#order}`).catch((error) => error);
+    if (this.#askedHost !== host) return;
+    this.#askedHost = "";
+    if (answer instanceof Error) return this.put(element("p", { class: "bad" }, answer.message));
+    this.#top = answer;
+    this.#draw();
   }
 
   /** @param {MouseEvent} event */
@@ -115,7 +116,7 @@ export class Clients {
         "section",
         { class: "clients" },
         element("h2", {}, "Clients", element("small", {}, summary(top.total))),
-        element("div", {}, ...caveats(top)),
+        element("div", {}, ...caveats(top), ...top.programs.map(drawProgram)),
         element("div", { class: "tools", role: "group", "aria-label": "Sort by" }, ...sorters),
         element("div", { class: "list" }, table(HEADS, shown.map(clientRow))),
         more(top, this.#showsAll),
@@ -149,6 +150,19 @@ function caveats({ nodes, is_limited: isLimited }) {
   );
   const limited = "Your token covers only some keys, so only its own clients are shown.";
   return isLimited ? [...lines, element("p", { class: "soft" }, limited)] : lines;
+}
+
+/** A program that stands out only in the sum of its connections. @param {Client} sum */
+function drawProgram(sum) {
+  const connections = counted(sum.connections + sum.closed_connections);
+  return element(
+    "p",
+    { class: "program" },
+    element("bdi", {}, sum.program || "A program without a name"),
+    ` at ${sum.address}${sum.user && `, as ${sum.user}`}, with ${connections} connections: `,
+    element("mark", {}, sum.remark ?? ""),
+    sum.mostly ? ` Mostly ${inWords(sum.mostly)}` : "",
+  );
 }
 
 const HEADS = [
