@@ -15,6 +15,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget};
+use quorate_client::Consistency;
+use quorate_client::download::{self, NotCopied, NotSent, Request, exact_reader};
 use quorate_core::kv::backup::{Head, MAGIC, Reader, Writer};
 use quorate_core::kv::{Outline, StateMachine};
 use quorate_etcd::file::is_etcds;
@@ -22,9 +24,9 @@ use serde_json::json;
 
 use self::etcd::{Input, Snapshot};
 use self::spool::Spool;
+use super::access;
 use super::args::{BackupCommand, BackupFormat, Common};
-use super::connect::http_get;
-use super::connect::refusal::{plain, refused};
+use super::connect::refusal::{of_status, plain, refused};
 use super::connect::sieve::Sieve;
 use super::out_file::OutFile;
 use super::output::{Failed, exit, print_line};
@@ -63,7 +65,7 @@ fn inspect(common: &Common, path: &Path, verifies: bool) -> Result<(), Failed> {
             snapshot.head(&outline)
         }
         (false, from) if verifies => {
-            copy_verified(common, from, io::sink()).map_err(|error| error.of(path))?.0
+            copy_verified(common, from, io::sink()).map_err(|error| not_read(path, error))?.0
         }
         (false, from) => Reader::new(exact_reader(from)).map_err(|what| damaged(path, &what))?.head,
     };
@@ -112,16 +114,6 @@ fn bar(common: &Common, records: u64) -> ProgressBar {
     bar
 }
 
-/// Adapts a reader to the callback that the backup decoder reads from.
-fn exact_reader(mut from: impl Read) -> impl FnMut(&mut [u8]) -> Result<(), String> {
-    move |buffer| {
-        from.read_exact(buffer).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => "it is cut short".to_owned(),
-            _ => error.to_string(),
-        })
-    }
-}
-
 /// Whether a CR precedes every LF at the start of a file, which is unlikely in binary data.
 fn was_copied_as_text(file: &Path) -> bool {
     // A pipe cannot be read again.
@@ -168,82 +160,57 @@ fn recognized<R: Read>(file: &Path, mut from: R) -> Result<(bool, impl Read + us
     Ok((is_etcds(&start), io::Cursor::new(start).chain(BufReader::new(from))))
 }
 
-/// Why a backup was not copied.
-enum NotCopied {
-    /// The input is damaged or incomplete.
-    Damaged(String),
-    /// An operation on a local file failed.
-    File(io::Error),
-}
-
-impl From<io::Error> for NotCopied {
-    fn from(error: io::Error) -> Self {
-        Self::File(error)
+/// The failure of a command that reads `file`.
+fn not_read(file: &Path, error: NotCopied) -> Failed {
+    match error {
+        NotCopied::Damaged(what) => damaged(file, &what),
+        NotCopied::File(error) => Failed::file(&file.to_string_lossy(), &error),
     }
 }
 
-impl NotCopied {
-    /// The failure of a command that reads `file`.
-    fn of(self, file: &Path) -> Failed {
-        match self {
-            Self::Damaged(what) => damaged(file, &what),
-            Self::File(error) => Failed::file(&file.to_string_lossy(), &error),
-        }
-    }
-}
-
-/// Verifies a backup while it copies it, one chunk at a time.
+/// Verifies a backup while it copies it, and shows the progress.
 fn copy_verified(
     common: &Common,
     from: impl Read,
-    mut to: impl Write,
+    to: impl Write,
 ) -> Result<(Head, Outline), NotCopied> {
-    let mut read = exact_reader(from);
-    let mut written = Ok(());
-    let copy = |buffer: &mut [u8]| {
-        read(buffer)?;
-        written = to.write_all(buffer);
-        written.as_ref().copied().map_err(ToString::to_string)
-    };
-    let verified = Reader::new(copy).and_then(|reader| {
-        let head = reader.head.clone();
-        let bar = bar(common, head.records);
-        let outline = reader.outline(|done| bar.set_position(done));
-        bar.finish_and_clear();
-        Ok((head, outline?))
+    let mut shown = None;
+    let copied = download::copy_verified(from, to, |done, records| {
+        shown.get_or_insert_with(|| bar(common, records)).set_position(done);
     });
-    written?;
-    verified.map_err(NotCopied::Damaged)
+    shown.iter().for_each(ProgressBar::finish_and_clear);
+    copied
 }
 
 /// Downloads and verifies the state from the first node that answers. The file gets its final name
 /// only when it is complete and durable.
 fn save(common: &Common, file: &Path, is_stale: bool) -> Result<(), Failed> {
     let mut errors = Vec::new();
-    // The timeout applies to each step, since a large download can take arbitrarily long.
-    let time = Some(Duration::from_millis(common.timeout_ms));
     let mut sieve = Sieve::new(common)?;
     let mut refusal = None;
     // Open the file first, so that an unwritable path fails before the download.
     let mut out = begin(file)?;
-    let (addresses, page) = match is_stale {
-        true => (most_advanced(common)?, "/v1/backup?consistency=stale"),
-        false => (sieve.endpoints.clone(), "/v1/backup"),
+    let (addresses, consistency) = match is_stale {
+        true => (most_advanced(common)?, Consistency::Stale),
+        false => (sieve.endpoints.clone(), Consistency::Linearizable),
+    };
+    let request = Request {
+        security: access::security(),
+        token: access::token().map(str::to_owned),
+        patience: Duration::from_millis(common.timeout_ms),
+        consistency,
     };
     for address in addresses {
-        let request = http_get(&address, page).config();
-        let request = request.timeout_connect(time).timeout_recv_response(time);
-        let answer = request.timeout_per_read(time).build().call();
-        // A node that refuses the token does not name its cluster, so the others are asked too.
-        refusal = refusal.or_else(|| answer.as_ref().err().and_then(refused));
-        let mut body = match answer {
-            Ok(answer) => answer.into_body(),
+        let body = match request.send(&address).map_err(not_sent) {
+            Ok(body) => body,
             Err(error) => {
+                // A node that refuses the token does not name its cluster, so the others are asked too.
+                refusal = refusal.or_else(|| refused(&error));
                 errors.push(format!("{address}: {}", plain(&error)));
                 continue;
             }
         };
-        match receive(common, body.with_config().limit(u64::MAX).reader(), &mut out) {
+        match receive(common, body, &mut out) {
             Ok((head, spool)) => match sieve.admit_by_http(&address, &head.cluster)? {
                 Ok(()) => {
                     unspool(spool, &mut out).map_err(|error| Failed::file(&name(file), &error))?;
@@ -260,6 +227,14 @@ fn save(common: &Common, file: &Path, is_stale: bool) -> Result<(), Failed> {
     let text =
         format!("no backup, nothing was saved: no node provided one ({})", errors.join("; "));
     Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
+}
+
+/// Converts the error, so that it is explained as in the other commands that use HTTP.
+fn not_sent(error: NotSent) -> ureq::Error {
+    match error {
+        NotSent::Refused(status, message) => of_status(status, message),
+        NotSent::Unreachable(error) => ureq::Error::Io(error),
+    }
 }
 
 /// The address of the node that has applied the most. Another would silently give an older state.

@@ -4,13 +4,13 @@
 //! the cluster, unless `--force` is given.
 
 use std::io::{BufRead, IsTerminal};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use comfy_table::{Table, presets::NOTHING};
-use quorate_client::Client;
+use quorate_client::{Addresses, Client, Leader, Safety};
 use quorate_core::health::{Condition, Health, quorum};
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{Admin, MemberInfo, Op, Success};
+use quorate_core::wire::client::{Admin, MemberInfo, Op};
 use serde_json::json;
 
 use super::args::{AddArgs, Common, LeaderCommand, MemberCommand, ReplaceArgs};
@@ -19,7 +19,7 @@ use super::connect::sieve::Sieve;
 use super::connect::{client, short};
 use super::output::{Failed, exit, print_line};
 use super::say::{ask, say};
-use super::status::{Answer, Survey, ask_all, leader, sift};
+use super::status::{Survey, ask_all, sift};
 
 /// Runs `quorate members`.
 ///
@@ -80,33 +80,30 @@ fn tolerance(voters: usize, health: &Health) -> String {
 /// # Errors
 /// If the leader refuses the change, or the request fails.
 pub async fn member(common: &Common, command: &MemberCommand) -> Result<(), Failed> {
-    let client = short::sessionless(common).await?;
+    let client = for_changes(common).await?;
     match command {
         MemberCommand::Add(add) => self::add(common, &client, add).await,
         MemberCommand::Promote { id, force } => {
-            let admin = Admin::PromoteMember { id: NodeId(*id), force: *force };
-            changed(common, &call(&client, admin).await?).await
+            changed(common, &client.promote_member(NodeId(*id), safety(*force)).await?).await
         }
         MemberCommand::Remove { id, force, yes } => {
             remove(common, &client, NodeId(*id), *force, *yes).await
         }
         MemberCommand::Replace(replace) => self::replace(common, &client, replace).await,
         MemberCommand::Set { id, peer, client: address } => {
-            let id = NodeId(*id);
-            let peer = peer.clone();
-            let to = address.clone();
-            let admin = Admin::MoveMember { id, peer, client: to };
-            changed(common, &call(&client, admin).await?).await
+            let to = Addresses { peer: peer.clone(), client: address.clone() };
+            changed(common, &client.move_member(NodeId(*id), to).await?).await
         }
     }
 }
 
-async fn call(client: &Client, admin: Admin) -> Result<Vec<MemberInfo>, Failed> {
+async fn for_changes(common: &Common) -> Result<Client, Failed> {
     // A change waits for two commits, and perhaps for an election.
-    match client.call(Op::Admin(admin), Some(Duration::from_secs(30))).await? {
-        Success::Members(members) => Ok(members),
-        _ => Ok(vec![]),
-    }
+    Ok(short::sessionless(common).await?.with_deadline(Duration::from_secs(30)))
+}
+
+fn safety(force: bool) -> Safety {
+    if force { Safety::Forced } else { Safety::Checked }
 }
 
 async fn changed(common: &Common, members: &[MemberInfo]) -> Result<(), Failed> {
@@ -119,12 +116,12 @@ async fn changed(common: &Common, members: &[MemberInfo]) -> Result<(), Failed> 
 async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Failed> {
     let AddArgs { id, peer, client: address, standby, wait } = args;
     let id = NodeId(*id);
-    let peer = peer.clone();
-    let address = address.clone();
     let before = count_voters(&member_list(common, client).await?);
     let health = Survey::take_now(common).await?.health;
-    let admin = Admin::AddMember { id, peer, client: address, standby: *standby };
-    let members = call(client, admin).await?;
+    let members = match standby {
+        true => client.add_standby(id, peer, address).await?,
+        false => client.add_member(id, peer, address).await?,
+    };
     if common.json() {
         return changed(common, &members).await;
     }
@@ -142,7 +139,7 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
             "start it with an empty data directory and cluster.join (or --join); it becomes a voter once it has caught up"
         ));
     }
-    wait_for_vote(common, client, id).await?;
+    client.await_voter(id, Duration::from_secs(600)).await?;
     printed?;
     let health = Survey::take_now(common).await?.health;
     print_line(format_args!("n{id} is a voter: {}", tolerance(before + 1, &health)))?;
@@ -154,23 +151,6 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     Ok(())
 }
 
-/// Waits until a learner has become a voter.
-async fn wait_for_vote(common: &Common, client: &Client, id: NodeId) -> Result<(), Failed> {
-    let deadline = Instant::now() + Duration::from_secs(600);
-    while Instant::now() < deadline {
-        let members = member_list(common, client).await?;
-        match members.iter().find(|member| member.id == id) {
-            None => return Err(Failed::new(exit::NO, "not_found", format!("n{id} was removed"))),
-            Some(member) if member.role == "voter" => return Ok(()),
-            Some(_) => tokio::time::sleep(Duration::from_millis(100)).await,
-        }
-    }
-    let text = format!(
-        "n{id} has not caught up within 10 minutes: is it running with cluster.join, and can the leader reach its peer address?"
-    );
-    Err(Failed::new(exit::UNREACHABLE, "timeout", text))
-}
-
 async fn remove(
     common: &Common,
     client: &Client,
@@ -180,10 +160,11 @@ async fn remove(
 ) -> Result<(), Failed> {
     preview(common, id).await?;
     confirm(&format!("remove n{id}?"), yes)?;
-    changed(common, &call(client, Admin::RemoveMember { id, force }).await?).await
+    changed(common, &client.remove_member(id, safety(force)).await?).await
 }
 
-/// Removes a node that lost its disk, and adds it back as a new member.
+/// Removes a node that lost its disk, and adds it back as a new member. It takes the two steps of
+/// [`Client::replace_member`] itself, to print between them how to go on after an interruption.
 async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result<(), Failed> {
     let id = NodeId(args.id);
     let members = member_list(common, client).await?;
@@ -203,15 +184,15 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
         &format!("replace n{id}? Its data directory must be empty when it starts again."),
         args.yes,
     )?;
-    call(client, Admin::RemoveMember { id, force: args.force }).await?;
+    client.remove_member(id, safety(args.force)).await?;
     let line = add_line(id, &peer, &address);
     if !common.json() {
         say(format_args!(
             "n{id} is removed. If this command stops before the node is added again: {line}"
         ));
     }
-    let admin = Admin::AddMember { id, peer, client: address, standby: false };
-    let members = call(client, admin).await.map_err(|failed| only_removed(failed, id, &line))?;
+    let added = client.add_member(id, peer, address).await;
+    let members = added.map_err(|error| only_removed(error.into(), id, &line))?;
     if !common.json() {
         print_line(format_args!(
             "n{id} is a new member now. Start it with an empty data directory: quorate node --id {id} --join {}",
@@ -292,46 +273,42 @@ pub fn confirm(question: &str, yes: bool) -> Result<(), Failed> {
 /// # Errors
 /// If there is no leader, or the transfer fails.
 pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Result<(), Failed> {
+    if let Some(LeaderCommand::Transfer { to }) = command {
+        return transfer(common, to.filter(|to| *to != 0).map(NodeId)).await;
+    }
     let timeout = Duration::from_millis(common.timeout_ms.min(2_000));
     let mut sieve = Sieve::new(common)?;
-    if let Some(LeaderCommand::Transfer { to }) = command {
-        let client = short::sessionless(common).await?;
-        let to = NodeId(to.unwrap_or(0));
-        if let Err(mut failed) = call(&client, Admin::TransferLeadership { to }).await {
-            let members = client.members().await.unwrap_or_default();
-            if to.0 != 0 && !members.is_empty() && members.iter().all(|member| member.id != to) {
-                failed.message = format!("there is no node {to}: `quorate members` lists them");
-            }
-            return Err(failed);
-        }
-        // The old leader has stepped down, but the new one may not be elected yet.
-        let started = Instant::now();
-        while started.elapsed() < timeout {
-            let mut answers = ask_all(&sieve.endpoints, timeout).await;
-            sift(&mut sieve, &mut answers)?;
-            if leader(&answers).is_some_and(|status| to.0 == 0 || status.node == to.0) {
-                return print_leader(common, &answers);
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
     let mut answers = ask_all(&sieve.endpoints, timeout).await;
     sift(&mut sieve, &mut answers)?;
-    print_leader(common, &answers)
-}
-
-fn print_leader(common: &Common, answers: &[Answer]) -> Result<(), Failed> {
-    // The new leader's own status may predate its election, so use any node's view of the leader.
+    // A new leader's own status may predate its election, so use any node's view of the leader.
     let newest = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
     let newest = newest.filter(|status| status.leader.is_some()).max_by_key(|status| status.term);
-    let Some((status, known)) = newest.and_then(|status| Some((status, status.leader.as_ref()?)))
-    else {
-        return Err(Failed::new(exit::UNREACHABLE, "no_leader", "no node knows a leader"));
-    };
-    if common.json() {
-        return print_line(json!({ "leader": known, "term": status.term }));
+    match newest.and_then(|status| Some((status.leader.as_ref()?, status.term))) {
+        Some((leader, term)) => print_leader(common, leader, term),
+        None => Err(Failed::new(exit::UNREACHABLE, "no_leader", "no node knows a leader")),
     }
-    print_line(format_args!("n{}  {}  term {}", known.id, known.address, status.term))
+}
+
+async fn transfer(common: &Common, to: Option<NodeId>) -> Result<(), Failed> {
+    let client = for_changes(common).await?;
+    let mut failed = match client.transfer_leadership(to).await {
+        Ok(new) => return print_leader(common, &new.leader, new.term),
+        Err(error) => Failed::from(error),
+    };
+    let members = client.with_deadline(Duration::from_millis(common.timeout_ms)).members().await;
+    let members = members.unwrap_or_default();
+    let is_unknown = |to: &NodeId| !members.is_empty() && members.iter().all(|it| it.id != *to);
+    if let Some(to) = to.filter(is_unknown) {
+        failed.message = format!("there is no node {to}: `quorate members` lists them");
+    }
+    Err(failed)
+}
+
+fn print_leader(common: &Common, leader: &Leader, term: u64) -> Result<(), Failed> {
+    if common.json() {
+        return print_line(json!({ "leader": leader, "term": term }));
+    }
+    print_line(format_args!("n{}  {}  term {term}", leader.id, leader.address))
 }
 
 /// Runs `quorate snapshot`: writes a checkpoint on every node that answers.

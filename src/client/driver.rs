@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::error::FORGOTTEN;
 use crate::link::{Link, reason_to_leave};
+use crate::outage::Outage;
 use crate::outcomes::Reply;
 use crate::rotation::Rotation;
 use crate::socket::Event;
@@ -25,6 +26,8 @@ pub(crate) enum Command {
     Resolve { session: u64, id: u64, deadline: Instant, reply: Reply },
     /// Asks for the members, but replies as soon as a node has accepted the client.
     AwaitWelcome { deadline: Instant, reply: Reply },
+    /// Asks whether no node has served the client for a long time.
+    CheckOutage { reply: oneshot::Sender<bool> },
     /// Describes the current connection, and the store that it reaches.
     Describe { reply: oneshot::Sender<(Connection, StoreId)> },
 }
@@ -55,6 +58,7 @@ pub(crate) struct Driver {
     /// The token of a waiting [`Command::AwaitWelcome`].
     awaits_welcome: Option<u64>,
     rotation: Rotation,
+    outage: Outage,
     commands: mpsc::Receiver<Command>,
     waiting: HashMap<u64, Reply>,
     origin: Instant,
@@ -85,6 +89,7 @@ impl Driver {
             stale,
             awaits_welcome: None,
             rotation,
+            outage: Outage::new(),
             commands,
             waiting,
             origin: Instant::now(),
@@ -134,6 +139,7 @@ impl Driver {
             self.carry_out(frame.as_ref());
             self.report_welcome();
             self.rotate_token();
+            self.outage.observe(self.session.is_open());
         }
         self.link.close().await;
     }
@@ -193,6 +199,7 @@ impl Driver {
                     self.waiting.insert(token, reply);
                     self.awaits_welcome = Some(token);
                 }
+                Command::CheckOutage { reply } => _ = reply.send(self.outage.is_long()),
                 Command::Describe { reply } => {
                     let store = self.session.welcome().map_or(0, |welcome| welcome.store);
                     let _ = reply.send((self.describe(), StoreId(store)));

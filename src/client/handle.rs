@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
+use quorate_core::client::{Config, Outcome};
 use quorate_core::types::StoreId;
 use quorate_core::wire::client::{
     Append, Begin, CompareAndSwap, Consistency, Delete, DeleteRange, ErrorCode, Expect, Get,
@@ -18,6 +18,8 @@ use tokio::time::Instant;
 
 use crate::driver::{Command, Connection};
 use crate::error::{result, stopped};
+use crate::link::Credentials;
+use crate::outage::GIVEN_UP;
 use crate::outcomes::{Outcomes, Reply};
 use crate::watching::{BURST_BYTES, Watches, Watching};
 use crate::{
@@ -51,6 +53,21 @@ impl Client {
         watches: Arc<Watches>,
     ) -> Self {
         Self { commands, deadline, watches }
+    }
+
+    /// Returns a handle to the same client whose calls have another time limit.
+    #[must_use]
+    pub fn with_deadline(&self, deadline: Duration) -> Self {
+        Self { deadline, ..self.clone() }
+    }
+
+    pub(crate) fn deadline(&self) -> Duration {
+        self.deadline.min(LONGEST_DEADLINE)
+    }
+
+    /// What the client was built with.
+    pub(crate) fn settings(&self) -> (&Config, &Credentials) {
+        self.watches.settings()
     }
 
     /// Returns the simpler interface that suits most programs. It borrows keys and values, scans
@@ -208,13 +225,13 @@ impl Client {
     }
 
     async fn begin_watch(&self, begin: Begin) -> Result<Watching, Error> {
-        self.watches.begin(begin, 0, self.deadline.min(LONGEST_DEADLINE)).await
+        self.watches.begin(begin, 0, self.deadline()).await
     }
 
     /// A watch that buffers bursts of events, instead of fetching them from the history again.
     pub(crate) async fn watch_bursts(&self, watch: Watch) -> Result<Watching, Error> {
         let begin = Begin { omit_long_previous: watch.return_previous, watch };
-        self.watches.begin(begin, BURST_BYTES, self.deadline.min(LONGEST_DEADLINE)).await
+        self.watches.begin(begin, BURST_BYTES, self.deadline()).await
     }
 
     /// The state of the connected node.
@@ -241,12 +258,17 @@ impl Client {
         self.call(Op::Ping, None).await.map(drop)
     }
 
-    /// Ends the session permanently. Wait for other calls to finish first.
+    /// Ends the session permanently. Wait for other calls to finish first. Once no node has served
+    /// the client for 3 s, this waits only 1 s.
     ///
     /// # Errors
     /// See [`Client::call`]. The session then expires after its time to live.
     pub async fn close(self) -> Result<(), Error> {
-        self.call(Op::Bye, None).await.map(drop)
+        let given_up = || Err(Error::Unreachable { reason: GIVEN_UP.to_owned() });
+        self.unless_out_of_service(self.call(Op::Bye, None))
+            .await
+            .unwrap_or_else(given_up)
+            .map(drop)
     }
 
     /// Executes any operation. `deadline` is measured from now, and defaults to the client's.
@@ -278,7 +300,7 @@ impl Client {
     pub async fn resolve(&self, error: &Error) -> Result<Success, Error> {
         let Error::Unknown { session, id, .. } = error else { return Err(error.clone()) };
         let (reply, outcome) = oneshot::channel();
-        let deadline = Instant::now() + self.deadline.min(LONGEST_DEADLINE);
+        let deadline = Instant::now() + self.deadline();
         let session = *session;
         let id = *id;
         let reply = Reply::one(reply);
@@ -312,9 +334,10 @@ impl Client {
         let deadline = Instant::now() + within;
         let refused = |command: Command, error: Error| match command {
             Command::Call { reply, .. } => Err((reply, error)),
-            Command::Describe { .. } | Command::Resolve { .. } | Command::AwaitWelcome { .. } => {
-                Ok(())
-            }
+            Command::Describe { .. }
+            | Command::CheckOutage { .. }
+            | Command::Resolve { .. }
+            | Command::AwaitWelcome { .. } => Ok(()),
         };
         match self.commands.try_send(Command::Call { op, deadline, reply }) {
             Ok(()) => Ok(()),
@@ -329,10 +352,16 @@ impl Client {
     /// Waits until a node has accepted the client.
     pub(crate) async fn await_welcome(&self) -> Result<(), Error> {
         let (reply, outcome) = oneshot::channel();
-        let deadline = Instant::now() + self.deadline.min(LONGEST_DEADLINE);
+        let deadline = Instant::now() + self.deadline();
         let command = Command::AwaitWelcome { deadline, reply: Reply::one(reply) };
         self.commands.send(command).await.map_err(|_| stopped(false))?;
         outcome.await.map_or_else(|_| Err(stopped(false)), result).map(drop)
+    }
+
+    pub(crate) async fn is_in_long_outage(&self) -> bool {
+        let (reply, answer) = oneshot::channel();
+        drop(self.commands.send(Command::CheckOutage { reply }).await);
+        answer.await.unwrap_or(true)
     }
 
     /// Returns the current session and the connected node.

@@ -156,7 +156,7 @@ impl Held {
     /// Releases the lock to the next waiter. Dropping the guard does the same without waiting.
     ///
     /// # Errors
-    /// See [`Client::call`]. The lock then expires after its time to live.
+    /// See [`Lease::release`], which also says how long this waits without a quorum.
     pub async fn release(self) -> Result<(), Error> {
         self.lease.release().await
     }

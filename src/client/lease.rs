@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::clock::{self, sleep_until};
 use crate::error::stopped;
+use crate::outage::GIVEN_UP;
 use crate::runtime::{self, sleep};
 use crate::store::copied;
 use crate::task::Task;
@@ -180,11 +181,17 @@ impl Lease {
     }
 
     /// Revokes the lease and deletes its keys. Dropping the lease does the same without waiting.
+    /// Once no node has served the client for 3 s, this waits only 1 s.
     ///
     /// # Errors
-    /// See [`Client::call`]. The lease then expires after its time to live.
+    /// See [`Client::call`]. The client goes on trying in the background. If the program ends
+    /// first, the lease expires after its time to live.
     pub async fn release(mut self) -> Result<(), Error> {
-        self.end().await.unwrap_or_else(|_| Err(stopped(true)))
+        let first_attempt = self.end();
+        match self.client.unless_out_of_service(first_attempt).await {
+            Some(outcome) => outcome.unwrap_or_else(|_| Err(stopped(true))),
+            None => Err(Error::Unknown { session: 0, id: 0, reason: GIVEN_UP.to_owned() }),
+        }
     }
 
     /// Submits the revocation and returns the outcome of the first attempt. Retries continue

@@ -58,6 +58,10 @@
 //! | [`Client::election`] | electing a leader that all clients can observe |
 //! | [`Client::queue`] | work items that return to the queue if their worker dies |
 //!
+//! # Managing a cluster
+//! [`Client::add_member`], [`Client::replace_member`], [`Client::remove_member`],
+//! [`Client::transfer_leadership`] and [`Client::save_backup`] do what the `quorate` command does.
+//!
 //! # Executors
 //! A client runs its tasks on the tokio runtime in which it was started, which must have time and
 //! I/O enabled. Outside tokio it uses a background thread that all such clients share, so its
@@ -80,8 +84,12 @@
 mod access;
 mod admission;
 mod answers;
+mod backup;
 mod builder;
 mod clock;
+// Shared with the `quorate` command. It may change in any version.
+#[doc(hidden)]
+pub mod download;
 mod driver;
 mod early_hello;
 mod election;
@@ -94,7 +102,9 @@ mod lease;
 mod line;
 mod link;
 mod lock;
+mod members;
 mod metered;
+mod outage;
 mod outcomes;
 mod pages;
 mod past;
@@ -119,6 +129,7 @@ mod watching;
 pub use access::new_token;
 pub use admission::OTHER_CLUSTER_LOG;
 pub use answers::{Appended, Deleted, DeletedRange, Found, Incremented, Read, Swapped, Written};
+pub use backup::{Backup, BackupError};
 pub use builder::Builder;
 pub use bytes::Bytes;
 pub use driver::Connection;
@@ -130,14 +141,15 @@ pub use held::{Held, LockError};
 pub use lease::{LEASE_TTL, Lease, Lost, expired};
 pub use line::Contender;
 pub use lock::Lock;
+pub use members::{Addresses, ReplaceError, Safety, Transferred};
 pub use outcomes::{Outcomes, Tagged};
 pub use pages::Pages;
 pub use present::Present;
-pub use queue::{Queue, Taken};
+pub use queue::{Queue, Queued, Taken};
 pub use quorate_core::client::Resume;
 pub use quorate_core::types::NodeId;
 pub use quorate_core::wire::client::{
-    AccessOp, Append, Compare, CompareAndSwap, Conflict, Consistency, Delete, DeleteRange,
+    AccessOp, Admin, Append, Compare, CompareAndSwap, Conflict, Consistency, Delete, DeleteRange,
     ErrorCode, Event, EventKind, Events, Expect, Failure, Get, Grant, Increment, KeyRange,
     KeyValue, Leader, Lease as LeaseInfo, LeaseOp, Limits, MemberInfo, MemberLevel, Mode, Op,
     PeerStatus, Put, Range, Relation, Resolved, Role, RoundTrip, StateHash, Status, Success,

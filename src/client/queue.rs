@@ -80,17 +80,50 @@ impl Queue {
     /// See [`Client::call`]. After an unknown outcome, [`Client::resolve`] adds the item exactly
     /// once.
     pub async fn put(&self, value: impl Into<Bytes>) -> Result<u64, Error> {
-        let number = self
-            .client
-            .increment(self.name.clone(), 1)
-            .await
-            .map_err(Error::before_main_write)?
-            .number;
+        let (number, key) = self.next_item().await?;
+        self.client.put(key, value).await?;
+        Ok(number)
+    }
+
+    /// Executes `txn`, and appends an item in the same step only if the conditions of `txn` hold.
+    /// With [`Txn::if_held`], a program that has lost its lock or its leadership queues nothing.
+    ///
+    /// ```no_run
+    /// # use quorate_client::{Error, Held, Queue, Txn};
+    /// # async fn example(queue: &Queue, leading: &Held) -> Result<(), Error> {
+    /// let planned = Txn::new().if_held(leading).put("planned", "May");
+    /// match queue.put_if("report for May", planned).await?.number {
+    ///     Some(number) => println!("queued as item {number}"),
+    ///     None => println!("no longer the leader: nothing was queued"),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// Only the conditions of `txn` itself count, not those of a transaction inside it. So prefer
+    /// `if_held` to [`Held::guard`], which nests. If a condition fails, the queue skips one number.
+    ///
+    /// # Errors
+    /// See [`Client::transaction`]. After an unknown outcome, `succeeded` in the result of
+    /// [`Client::resolve`] says whether the item was added.
+    pub async fn put_if(&self, value: impl Into<Bytes>, txn: Txn) -> Result<Queued, Error> {
+        let (number, key) = self.next_item().await?;
+        let mut committed = self.client.transaction(txn.on_success().put(key, value)).await?;
+        if committed.succeeded {
+            // The put is not the caller's operation.
+            committed.results.pop();
+        }
+        Ok(Queued { number: committed.succeeded.then_some(number), committed })
+    }
+
+    /// Draws the number and the key of a new item.
+    async fn next_item(&self) -> Result<(u64, String), Error> {
+        let counted = self.client.increment(self.name.clone(), 1).await;
+        let number = counted.map_err(Error::before_main_write)?.number;
         let negative =
             |_| Error::refused(ErrorCode::BadRequest, &format!("{} is negative", self.name));
         let number = u64::try_from(number).map_err(negative)?;
-        self.client.put(format!("{}/{number:0NUMBER$}", self.name), value).await?;
-        Ok(number)
+        Ok((number, format!("{}/{number:0NUMBER$}", self.name)))
     }
 
     /// Takes the first free item, waiting for one without a time limit.
@@ -230,6 +263,17 @@ impl Queue {
     fn range(&self) -> Range {
         Range { keys_only: true, ..Range::of(KeyRange::prefix(format!("{}/", self.name))) }
     }
+}
+
+/// The result of [`Queue::put_if`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use = "nothing was queued if a condition failed"]
+#[non_exhaustive]
+pub struct Queued {
+    /// The item's number, or `None` if a condition failed and nothing was queued.
+    pub number: Option<u64>,
+    /// The result of the caller's transaction.
+    pub committed: Committed,
 }
 
 /// The kind of a key under the queue's prefix.

@@ -48,6 +48,12 @@ pub(crate) fn timeout_at<F: Future>(end: Instant, work: F) -> Timeout<F> {
     within(|| tokio::time::timeout_at(end, work))
 }
 
+/// Awaits a socket or a timer on a thread that may block. The caller's runtime is not used, because
+/// nothing may be driving it.
+pub(crate) fn block_on<F: Future>(work: F) -> F::Output {
+    BACKGROUND.block_on(work)
+}
+
 /// Awaits a future that opens sockets.
 pub(crate) async fn with_io<F: Future>(work: F) -> F::Output {
     let mut work = pin!(work);

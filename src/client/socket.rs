@@ -206,7 +206,7 @@ async fn connect(
 }
 
 /// The reason in the body of a node's refusal. A proxy's own error page has none.
-fn message_of(body: &[u8]) -> Option<String> {
+pub(crate) fn message_of(body: &[u8]) -> Option<String> {
     let json: serde_json::Value = serde_json::from_slice(body).ok()?;
     Some(json.get("message")?.as_str()?.to_owned())
 }

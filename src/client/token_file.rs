@@ -68,6 +68,12 @@ impl TokenFile {
         }
     }
 
+    /// The file's token as it is now, or else the last usable one.
+    pub(crate) fn newest(mut self) -> String {
+        self.reload();
+        self.token
+    }
+
     /// Puts the token into a message if that is a `hello`.
     pub(crate) fn present(&mut self, message: Bytes) -> Bytes {
         let Some(hello) = hello_in(&message) else { return message };

@@ -145,6 +145,10 @@ impl Watches {
         Arc::new(Self { config, credentials, next: AtomicU64::new(1), commands: OnceLock::new() })
     }
 
+    pub(crate) fn settings(&self) -> (&Config, &Credentials) {
+        (&self.config, &self.credentials)
+    }
+
     pub(crate) async fn begin(
         &self,
         begin: Begin,

@@ -9,7 +9,7 @@ use quorate_core::kv::{Outline, Record};
 
 use super::etcd::{Input, Snapshot, bytes_bar};
 use super::spool::Spool;
-use super::{NotCopied, copy_verified, damaged, exact_reader, open, recognized};
+use super::{NotCopied, copy_verified, damaged, exact_reader, not_read, open, recognized};
 use crate::cli::args::Common;
 use crate::cli::output::Failed;
 
@@ -53,7 +53,7 @@ impl<'a> Verified<'a> {
             Some(spool) => copy_verified(common, from, spool),
             None => copy_verified(common, from, io::sink()),
         };
-        let (head, outline) = copied.map_err(|error| error.of(path))?;
+        let (head, outline) = copied.map_err(|error| not_read(path, error))?;
         Ok((Self { head, common, path, contents: Contents::Backup(file, spool) }, outline))
     }
 
@@ -77,7 +77,7 @@ impl<'a> Verified<'a> {
             Contents::Backup(file, spool) => {
                 let from = rewound(file, spool.as_ref());
                 self.keys_of_backup(
-                    from.map_err(|error| NotCopied::File(error).of(self.path))?,
+                    from.map_err(|error| not_read(self.path, NotCopied::File(error)))?,
                     write,
                 )
             }

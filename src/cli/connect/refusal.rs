@@ -42,14 +42,18 @@ pub(super) fn keep_reason(
 ) -> Result<Response<Body>, Error> {
     let mut response = next.handle(request)?;
     let status = response.status().as_u16();
-    match status {
-        ..=399 => Ok(response),
+    if status < 400 {
+        return Ok(response);
+    }
+    Err(of_status(status, message_of(response.body_mut())))
+}
+
+/// The error for a status and the node's message.
+pub(in crate::cli) fn of_status(status: u16, message: Option<String>) -> Error {
+    match (status, message) {
         // For a missing token or CA the command line has advice of its own.
-        401 | 426 => Err(Error::StatusCode(status)),
-        _ => Err(match message_of(response.body_mut()) {
-            Some(message) => Error::Other(Box::new(Refusal { status, message })),
-            None => Error::StatusCode(status),
-        }),
+        (401 | 426, _) | (_, None) => Error::StatusCode(status),
+        (_, Some(message)) => Error::Other(Box::new(Refusal { status, message })),
     }
 }
 

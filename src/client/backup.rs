@@ -1,0 +1,171 @@
+//! Saves a cluster's state to a file that `quorate restore` reads.
+
+use std::fs::File;
+use std::io::{self, Seek};
+use std::path::{Path, PathBuf};
+
+use quorate_core::kv::backup::Head;
+use quorate_net::tls;
+use tokio::sync::oneshot;
+
+use crate::download::{NotCopied, NotSent, Request, copy_verified};
+use crate::error::stopped;
+use crate::token_file::TokenFile;
+use crate::{Client, Consistency, Error, ErrorCode};
+
+/// What a saved backup holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Backup {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The store's revision.
+    pub revision: u64,
+    /// How many keys there are.
+    pub keys: u64,
+}
+
+/// Why no backup was saved.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupError {
+    /// No node provided one, or the token lacks the rights.
+    #[error(transparent)]
+    Client(#[from] Error),
+    /// The file cannot be written.
+    #[error("cannot write {}: {error}", path.display())]
+    File {
+        /// The backup's file.
+        path: PathBuf,
+        /// The operating system's error.
+        error: io::Error,
+    },
+}
+
+/// Backups.
+impl Client {
+    /// Saves all keys, leases and tokens, with every write that was acknowledged before the call.
+    /// If the connected node fails to send them, the other members are asked in turn.
+    ///
+    /// The backup is verified and synced before it replaces `file`, and only its owner may read it.
+    /// The client's deadline applies to each step, not to the whole download. Dropping the future
+    /// does not cancel it.
+    ///
+    /// # Errors
+    /// If the file cannot be written, or no node provides a backup. With tokens, it needs the role
+    /// `operator` and the right to read all keys.
+    pub async fn save_backup(&self, file: impl AsRef<Path>) -> Result<Backup, BackupError> {
+        let mut members = self.members().await?;
+        if self.settings().0.pinned {
+            members.clear();
+        }
+        let others = members.into_iter().map(|member| member.client).collect();
+        self.save(file.as_ref(), Consistency::Linearizable, others).await
+    }
+
+    /// Like [`save_backup`](Self::save_backup), but saves the connected node's state as it is. That
+    /// needs no quorum, and may lack acknowledged writes. Choose the node with
+    /// [`Builder::pinned`](crate::Builder::pinned).
+    ///
+    /// # Errors
+    /// See [`save_backup`](Self::save_backup).
+    pub async fn save_stale_backup(&self, file: impl AsRef<Path>) -> Result<Backup, BackupError> {
+        self.status().await?;
+        self.save(file.as_ref(), Consistency::Stale, Vec::new()).await
+    }
+
+    async fn save(
+        &self,
+        file: &Path,
+        consistency: Consistency,
+        mut addresses: Vec<String>,
+    ) -> Result<Backup, BackupError> {
+        let connection = self.connection().await?;
+        addresses.retain(|address| Some(address) != connection.address.as_ref());
+        addresses.splice(..0, connection.address);
+        let (config, credentials) = self.settings();
+        let token = credentials.token_file.clone().map(TokenFile::newest);
+        let request = Request {
+            security: credentials.security.clone(),
+            token: token.or_else(|| config.token.clone()),
+            patience: self.deadline(),
+            consistency,
+        };
+        let saving = Saving { request, addresses, cluster: connection.cluster, path: file.into() };
+        let (report, saved) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("quorate-backup".to_owned());
+        let spawned = thread.spawn(move || drop(report.send(saving.run())));
+        spawned.map_err(|error| BackupError::File { path: file.into(), error })?;
+        let Head { cluster, revision, keys, .. } = saved.await.map_err(|_| stopped(false))??;
+        Ok(Backup { cluster, revision, keys })
+    }
+}
+
+/// The work of a thread that saves one backup.
+struct Saving {
+    request: Request,
+    addresses: Vec<String>,
+    cluster: String,
+    path: PathBuf,
+}
+
+impl Saving {
+    fn run(&self) -> Result<Head, BackupError> {
+        let written = self.write();
+        Ok(written.map_err(|error| BackupError::File { path: self.path.clone(), error })??)
+    }
+
+    /// The outer error is the file's, and the inner one the cluster's.
+    fn write(&self) -> io::Result<Result<Head, Error>> {
+        // A symbolic link stays, and its target is replaced.
+        let target = self.path.canonicalize().or_else(|_| std::path::absolute(&self.path))?;
+        let dir = target.parent().filter(|_| target.is_file() || !target.exists());
+        let dir = dir.ok_or_else(|| io::Error::other("it is not a regular file"))?;
+        let mut names = tempfile::Builder::new();
+        let mut partial = names.prefix(".quorate-").suffix(".partial").tempfile_in(dir)?;
+        let head = self.ask_in_turn(partial.as_file_mut())?;
+        if head.is_ok() {
+            partial.as_file().sync_all()?;
+            partial.persist(&target)?;
+            #[cfg(unix)]
+            File::open(dir)?.sync_all()?;
+        }
+        Ok(head)
+    }
+
+    fn ask_in_turn(&self, file: &mut File) -> io::Result<Result<Head, Error>> {
+        let mut reasons = Vec::new();
+        let mut refusal = None;
+        for address in &self.addresses {
+            file.set_len(0)?;
+            file.rewind()?;
+            let copy = |body| copy_verified(body, &mut *file, |_, _| ());
+            let why = match self.request.send(address).map(copy) {
+                Ok(Ok((head, _))) if head.cluster == self.cluster => return Ok(Ok(head)),
+                Ok(Ok((head, _))) => format!("it belongs to cluster \"{}\"", head.cluster),
+                Ok(Err(NotCopied::File(error))) => return Err(error),
+                Ok(Err(NotCopied::Damaged(what))) => {
+                    format!("the backup did not arrive whole: {what}")
+                }
+                Err(NotSent::Unreachable(error)) => tls::plain(&error),
+                Err(NotSent::Refused(status, why)) => {
+                    let why = why.unwrap_or_else(|| format!("HTTP {status}"));
+                    refusal = refusal.or_else(|| Some(Error::refused(lasting(status)?, &why)));
+                    why
+                }
+            };
+            reasons.push(format!("{address}: {why}"));
+        }
+        let reason = format!("no node provided a backup ({})", reasons.join("; "));
+        Ok(Err(refusal.unwrap_or(Error::Unreachable { reason })))
+    }
+}
+
+/// The code of a refusal that a retry cannot change.
+fn lasting(status: u16) -> Option<ErrorCode> {
+    match status {
+        401 => Some(ErrorCode::Unauthenticated),
+        403 => Some(ErrorCode::PermissionDenied),
+        _ => None,
+    }
+}
