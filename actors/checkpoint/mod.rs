@@ -11,7 +11,7 @@ use quorate_core::types::Index;
 
 use crate::messages::{Captured, Discard, Reload, Save, Saved, Tidy};
 use crate::metrics::Metrics;
-use crate::runtime::fatal::{disk_failed, exit, fatal};
+use crate::runtime::fatal::{disk_failed, exit, fatal, unwind_if_halted};
 use crate::runtime::tasks;
 use crate::view::View;
 
@@ -100,7 +100,9 @@ impl CheckpointActor {
         self.view.space.has_room_for(bytes)
     }
 
+    /// Never returns if the node has halted.
     fn is_ending(&self) -> bool {
+        unwind_if_halted();
         self.view.stopping.load(Ordering::SeqCst)
     }
 }

@@ -1,25 +1,24 @@
 //! Ends a node after an unrecoverable error, without ending its process.
 //!
-//! A node that sends heartbeats but cannot persist is worse than a dead one, and it cannot be
-//! trusted to clean up. So a panic, or any error on the durability path, halts the node:
+//! A node that sends heartbeats but cannot persist is worse than a dead one, and its actors cannot
+//! be trusted to finish their work. So a panic, or any error on the durability path, halts the node:
 //!
 //! 1. The failing thread marks the node's [`Fate`]. Every task checks that mark before it runs
-//!    (`tasks.rs`), and its thread then parks for ever. No actor is dropped, because
-//!    dropping one runs its code.
-//! 2. Once the threads that serve connections have parked, the listeners close, so that waiting
-//!    connections cannot use up the process's descriptors.
-//! 3. The node's owner hears the reason.
+//!    (`tasks.rs`), and none runs again.
+//! 2. Once the threads that serve connections have seen the mark, the listeners close.
+//! 3. The node's owner hears the reason. The binary exits here.
+//! 4. The failing call unwinds, and the owner ends the threads with [`Fate::join_threads`]. That
+//!    frees the node's memory, sockets and files. No actor handles another message meanwhile.
 //!
 //! Panics are caught around each task instead of in a panic hook. The hook belongs to the program,
-//! which may replace it at any time. A thread that parked inside the hook would also hold the
-//! hook's lock for ever (`std::panicking`), and so block the next `set_hook`.
+//! which may replace it at any time. The unwinding in step 4 does not call that hook.
 
 use std::any::Any;
 use std::cell::OnceCell;
 use std::fmt::Display;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
@@ -41,9 +40,9 @@ pub mod exit {
     pub const DISK: i32 = 74;
 }
 
-/// How long a report waits for the workers to park. A worker may instead be blocked on a lock
-/// that a parked thread holds, which silences it too.
-const PARK_WAIT: Duration = Duration::from_secs(1);
+/// How long a report waits for the workers to see the halt. A worker may instead be blocked on a
+/// lock that the failing thread holds.
+const SILENCE_WAIT: Duration = Duration::from_secs(1);
 
 thread_local! {
     static CURRENT: OnceCell<Fate> = const { OnceCell::new() };
@@ -65,15 +64,15 @@ pub struct Fate(Arc<Inner>);
 struct Inner {
     has_halted: AtomicBool,
     report: Box<dyn Fn(Halted) + Send + Sync>,
+    reported: OnceLock<()>,
     serving: Mutex<Serving>,
-    worker_parked: Condvar,
     threads: Threads,
 }
 
 #[derive(Default)]
 struct Serving {
     servers: Vec<ServerHandle>,
-    /// The threads that serve connections, unless they have parked.
+    /// The threads that serve connections.
     workers: Vec<(ThreadId, ArbiterHandle)>,
 }
 
@@ -85,8 +84,8 @@ impl Fate {
         let fate = Self(Arc::new(Inner {
             has_halted: AtomicBool::new(false),
             report: Box::new(report),
+            reported: OnceLock::new(),
             serving: Mutex::default(),
-            worker_parked: Condvar::new(),
             threads: Threads::default(),
         }));
         fate.adopt_thread();
@@ -134,49 +133,59 @@ impl Fate {
         &self.0.threads
     }
 
-    /// Ends the other threads of a node that has stopped, and waits for them. That includes the
-    /// rest of a checkpoint that is being written.
+    /// Ends the other threads of a node that has stopped or halted, and waits for them. That
+    /// includes the rest of a checkpoint that is being written.
     pub fn join_threads(&self) {
         self.stop_workers();
         self.0.threads.join();
-        self.park_if_halted();
     }
 
-    fn park_if_halted(&self) {
-        if self.0.has_halted.load(Ordering::Acquire) {
-            self.park();
+    /// If the node has halted, waits until its owner has heard why.
+    pub fn await_report(&self) {
+        if self.has_halted() {
+            self.0.reported.wait();
         }
     }
 
-    fn halt(&self, halted: Halted) -> ! {
+    fn has_halted(&self) -> bool {
+        self.0.has_halted.load(Ordering::Acquire)
+    }
+
+    /// Only the first call has an effect.
+    fn halt(&self, halted: Halted) {
         if self.0.has_halted.swap(true, Ordering::AcqRel) {
-            self.park();
+            return;
         }
         // The logger is the program's. If it panics, the owner must still hear of the end.
         drop(catch_unwind(|| log::error!("{}", halted.why)));
-        // A worker that still ran would obey the server's stop, and drop its connections and actors.
-        self.await_parked_workers();
+        self.await_silent_workers();
         for server in &self.serving().servers {
             // The command is sent at once; the future only waits for it to be carried out.
             drop(server.stop(false));
         }
         (self.0.report)(halted);
-        self.park()
+        self.0.reported.get_or_init(|| ());
     }
 
-    fn await_parked_workers(&self) {
-        let mut serving = self.serving();
-        serving.workers.retain(|(id, worker)| {
-            let fate = self.clone();
-            *id != thread::current().id() && worker.spawn_fn(move || fate.park())
-        });
-        let runs = |serving: &mut Serving| !serving.workers.is_empty();
-        drop(self.0.worker_parked.wait_timeout_while(serving, PARK_WAIT, runs));
+    /// Waits until each worker has finished the task that it was running.
+    fn await_silent_workers(&self) {
+        let (running, silent) = mpsc::channel::<()>();
+        let own = thread::current().id();
+        for (_, worker) in self.serving().workers.iter().filter(|(id, _)| *id != own) {
+            let running = running.clone();
+            worker.spawn_fn(move || drop(running));
+        }
+        drop(running);
+        let _ = silent.recv_timeout(SILENCE_WAIT);
     }
 
-    fn park(&self) -> ! {
-        self.serving().workers.retain(|(id, _)| *id != thread::current().id());
-        self.0.worker_parked.notify_all();
+    /// Abandons what the calling thread is doing for a node that has halted.
+    fn unwind(&self) -> ! {
+        self.await_report();
+        if cfg!(panic = "unwind") && !thread::panicking() {
+            resume_unwind(Box::new("the node has halted"));
+        }
+        // Unwinding would abort the program.
         loop {
             thread::park();
         }
@@ -185,7 +194,9 @@ impl Fate {
 
 /// Halts the calling thread's node.
 pub(crate) fn fatal(code: i32, why: impl Display) -> ! {
-    Fate::current().halt(Halted { code, why: why.to_string() })
+    let fate = Fate::current();
+    fate.halt(Halted { code, why: why.to_string() });
+    fate.unwind()
 }
 
 /// Halts the calling thread's node, because its checkpoint or its values cannot be read or written.
@@ -199,18 +210,35 @@ pub fn disk_failed(error: &StoreError) -> ! {
     )
 }
 
-/// Parks the calling thread for ever if its node has halted.
-pub fn park_if_halted() {
-    CURRENT.with(|fate| fate.get().map(Fate::park_if_halted));
+/// Whether the calling thread's node has halted.
+pub(crate) fn has_halted() -> bool {
+    // Tasks may be dropped after their thread's locals.
+    CURRENT.try_with(|fate| fate.get().is_some_and(Fate::has_halted)).unwrap_or(false)
 }
 
-/// Runs `work` unless the calling thread's node has halted. A panic in `work` halts the node.
+/// Never returns if the calling thread's node has halted.
+pub(crate) fn unwind_if_halted() {
+    if has_halted() {
+        Fate::current().unwind();
+    }
+}
+
+/// Runs `work`. A panic in it halts the calling thread's node. Returns `None` if the node had
+/// halted before, or `work` did not finish.
+pub fn attempt<T>(work: impl FnOnce() -> T) -> Option<T> {
+    if has_halted() {
+        return None;
+    }
+    let halt = |panic: Box<dyn Any + Send>| {
+        let why = format!("this node stops: a rule was broken inside it: {}", message(&*panic));
+        Fate::current().halt(Halted { code: exit::INTERNAL, why });
+    };
+    catch_unwind(AssertUnwindSafe(work)).map_err(halt).ok()
+}
+
+/// Like [`attempt`], but unwinds instead of returning `None`.
 pub fn guard<T>(work: impl FnOnce() -> T) -> T {
-    park_if_halted();
-    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
-        let text = message(&*panic);
-        fatal(exit::INTERNAL, format_args!("this node stops: a rule was broken inside it: {text}"))
-    })
+    attempt(work).unwrap_or_else(|| Fate::current().unwind())
 }
 
 fn message(panic: &(dyn Any + Send)) -> &str {

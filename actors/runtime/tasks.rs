@@ -1,25 +1,28 @@
-//! Starts a node's tasks, actors and threads. Each runs under [`guard`], so a panic in any of them
+//! Starts a node's tasks, actors and threads. Each runs under [`attempt`], so a panic in any of them
 //! halts the whole node; tokio and actix would let just that one die. Nothing else in a node spawns.
 
 use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use actix::dev::ContextFut;
 use actix::dev::channel::channel;
 use actix::prelude::*;
 use actix_rt::ArbiterHandle;
 use tokio::task::JoinHandle;
 
-use super::fatal::{Fate, exit, fatal, guard, park_if_halted};
+use super::fatal::{Fate, attempt, exit, fatal, guard, has_halted, unwind_if_halted};
 use super::threads::{Thread, name_thread};
 
 /// actix's default (`actix:src/mailbox.rs`). `do_send` ignores it.
 const MAILBOX: usize = 16;
 
-/// Polls `future` under [`guard`].
+/// Polls `future` under [`attempt`]. Once the node has halted, it is never polled again.
 pub fn guarded<F: Future>(future: F) -> impl Future<Output = F::Output> {
     let mut future = Box::pin(future);
-    poll_fn(move |context| guard(|| future.as_mut().poll(context)))
+    poll_fn(move |context| attempt(|| future.as_mut().poll(context)).unwrap_or(Poll::Pending))
 }
 
 /// Starts a task on the calling thread.
@@ -62,7 +65,28 @@ pub fn start<A: Actor<Context = Context<A>>>(actor: A) -> Addr<A> {
 
 /// Starts an actor on the calling thread, in a context whose address others already have.
 pub(crate) fn run<A: Actor<Context = Context<A>>>(context: Context<A>, actor: A) {
-    spawn(context.into_future(actor));
+    spawn(Running(context.into_future(actor)));
+}
+
+/// An actor and its mailbox.
+struct Running<A: Actor<Context = Context<A>>>(ContextFut<A, Context<A>>);
+
+impl<A: Actor<Context = Context<A>>> Future for Running<A> {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut std::task::Context<'_>) -> Poll<()> {
+        Pin::new(&mut self.0).poll(context)
+    }
+}
+
+/// A dropped actor handles the rest of its mailbox unless it was terminated
+/// (`actix:src/context_impl.rs`). After a failed sync, that could record lost entries as durable.
+impl<A: Actor<Context = Context<A>>> Drop for Running<A> {
+    fn drop(&mut self) {
+        if has_halted() {
+            self.0.ctx().terminate();
+        }
+    }
 }
 
 /// A thread for one actor of the calling thread's node.
@@ -118,7 +142,7 @@ pub(crate) fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) {
     let own = fate.clone();
     let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
         own.adopt_thread();
-        guard(work);
+        attempt(work);
     });
     let handle = spawned.unwrap_or_else(|error| {
         fatal(exit::INTERNAL, format_args!("cannot start the {name} thread: {error}"))
@@ -128,7 +152,7 @@ pub(crate) fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) {
 
 /// Whether the calling thread's node still needs it. Never returns if the node has halted.
 pub(crate) fn goes_on() -> bool {
-    park_if_halted();
+    unwind_if_halted();
     !Fate::current().threads().are_ending()
 }
 

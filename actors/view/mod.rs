@@ -26,6 +26,7 @@ pub mod events;
 pub mod findings;
 pub mod first_start;
 pub mod former;
+pub mod leadership;
 pub mod levels;
 pub mod links;
 mod members;
@@ -80,6 +81,8 @@ pub struct View {
     pub stopping: AtomicBool,
     /// Whether a node without data takes part yet.
     pub first_start: Gate,
+    /// The changes of leader.
+    pub leadership: leadership::Leadership,
     /// The feature levels that the other nodes support.
     pub levels: Levels,
     pub(crate) state: SharedState,
@@ -141,6 +144,7 @@ impl View {
             stopping: AtomicBool::new(false),
             access: tokens::AppliedAccess::default(),
             first_start: Gate::default(),
+            leadership: leadership::Leadership::default(),
             levels: Levels::default(),
             state: SharedState::default(),
             quota: Quota::new(settings.id, &settings.room),
@@ -170,6 +174,7 @@ impl View {
 
     /// Publishes a new Raft status.
     pub fn update(&self, status: Status) {
+        self.leadership.publish(&status);
         let mut raft = self.lock();
         let leads = |status: &Status| status.role == RoleKind::Leader;
         let same = raft.membership_committed == status.membership_committed

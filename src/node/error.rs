@@ -44,8 +44,7 @@ pub enum ErrorKind {
     Internal,
 }
 
-/// Why a node ended. After anything but `Stopped`, its data directory stays locked until the
-/// program exits.
+/// Why a node ended. It can be started again in the same process, once the cause is gone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Ended {
@@ -120,7 +119,17 @@ impl From<DataDirError> for Error {
             DataDirError::Damaged { .. } => ErrorKind::Damaged,
             DataDirError::Io { .. } => ErrorKind::Disk,
         };
-        Self::new(kind, "data_directory", error.to_string())
+        let text = match &error {
+            DataDirError::InUse { path, holder } if *holder == std::process::id().to_string() => {
+                format!(
+                    "data directory {path} is in use by process {holder}, which is this process's own \
+                     id: a node is still running on it, in this program or in another container. \
+                     Stop that node, or give this one a `data_dir` of its own"
+                )
+            }
+            _ => error.to_string(),
+        };
+        Self::new(kind, "data_directory", text)
     }
 }
 

@@ -1,19 +1,17 @@
 //! The program's handle to a node.
 
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::thread::JoinHandle;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_actors::runtime::fatal::{Fate, guard};
-use quorate_client::{Builder, Client};
+use quorate_client::{Builder, Client, NodeId, Status};
 use tempfile::TempDir;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::life::{self, AskReady, Owner, Started};
-use crate::{Config, Ended, Error, ErrorKind};
-
-/// How long dropping a node waits for it. A disk that hangs must not hang the program.
-const DROP_WAIT: Duration = Duration::from_secs(10);
+use crate::end::End;
+use crate::leadership::Observer;
+use crate::life::{Owner, Started};
+use crate::questions::Question;
+use crate::{Config, Ended, Error, Health, Leadership, LeadershipChanges};
 
 /// A running node. It has threads of its own, and its futures work with any executor.
 ///
@@ -21,7 +19,8 @@ const DROP_WAIT: Duration = Duration::from_secs(10);
 /// most 10 s.
 pub struct Node {
     started: Started,
-    asks_ready: mpsc::UnboundedSender<AskReady>,
+    observer: Observer,
+    questions: mpsc::UnboundedSender<Question>,
     thread: Thread,
 }
 
@@ -31,15 +30,6 @@ struct Thread {
     end: Arc<End>,
     /// Dropped after the node has stopped.
     _temporary: Option<Arc<TempDir>>,
-}
-
-/// How the node ended, for callers that await it and for those that block.
-#[derive(Default)]
-struct End {
-    ended: watch::Sender<Option<Ended>>,
-    /// The thread, until it is joined. A node that has halted is never joined.
-    thread: Mutex<Option<JoinHandle<()>>>,
-    changed: Condvar,
 }
 
 impl Node {
@@ -54,18 +44,19 @@ impl Node {
     /// damaged or another node's. [`Error::kind`] says which.
     pub async fn start(mut config: Config) -> Result<Self, Error> {
         let (report, mut reported) = mpsc::unbounded_channel();
-        let (asks_ready, questions) = mpsc::unbounded_channel();
+        let (questions, asked) = mpsc::unbounded_channel();
         let (asks_to_stop, stop) = watch::channel(false);
-        let owner = Owner { started: report, asks_ready: questions, asks_to_stop: stop };
-        // The thread must not keep the directory, since a node that halts never lets go.
+        let owner = Owner { started: report, questions: asked, asks_to_stop: stop };
+        // The thread must not keep the directory, since a node that is stuck never lets go.
         let _temporary = config.temporary.take();
-        let thread = Thread { asks_to_stop, end: spawn(config, owner)?, _temporary };
-        let started = tokio::select! {
+        let thread = Thread { asks_to_stop, end: End::of_new_node(config, owner)?, _temporary };
+        let (started, leaders) = tokio::select! {
             biased;
             Some(started) = reported.recv() => started?,
             ended = thread.end.wait() => return Err(ended.start_error()),
         };
-        Ok(Self { started, asks_ready, thread })
+        let observer = Observer { id: started.id, leaders, ended: thread.end.reason.subscribe() };
+        Ok(Self { started, observer, questions, thread })
     }
 
     /// Waits until the node knows a leader and has caught up with it. That takes as long as a
@@ -80,22 +71,81 @@ impl Node {
     /// Like [`ready`](Self::ready), with a time limit. A limit of zero asks how the node is now.
     ///
     /// # Errors
-    /// [`ErrorKind::NotReady`] with what the node is waiting for, or [`ErrorKind::Ended`].
+    /// [`NotReady`](crate::ErrorKind::NotReady) with what the node is waiting for, or
+    /// [`Ended`](crate::ErrorKind::Ended).
     pub async fn ready_within(&self, limit: Duration) -> Result<(), Error> {
         self.ready_by(Instant::now().checked_add(limit)).await
     }
 
     async fn ready_by(&self, deadline: Option<Instant>) -> Result<(), Error> {
+        self.ask(|answer| Question::Ready(deadline, answer)).await?
+    }
+
+    async fn ask<T>(
+        &self,
+        question: impl FnOnce(oneshot::Sender<T>) -> Question,
+    ) -> Result<T, Error> {
         let (answer, answered) = oneshot::channel();
-        // A node that has halted would never take the question.
-        if self.thread.end.ended.borrow().is_none() {
-            drop(self.asks_ready.send(AskReady { deadline, answer }));
+        // A node that is stuck would never take the question.
+        if self.thread.end.reason.borrow().is_none() {
+            drop(self.questions.send(question(answer)));
         }
         tokio::select! {
             biased;
-            ended = self.ended() => Err(ended.error()),
-            Ok(ready) = answered => ready,
+            ended = self.thread.end.await_reason() => Err(ended.error()),
+            Ok(answer) = answered => Ok(answer),
         }
+    }
+
+    /// The node's id.
+    #[must_use]
+    pub fn id(&self) -> NodeId {
+        self.observer.id
+    }
+
+    /// Whether this node leads Raft, as far as it knows. That is not mutual exclusion: see
+    /// [`Leadership`].
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.leadership().is_leader
+    }
+
+    /// Who leads Raft now, as far as this node knows.
+    #[must_use]
+    pub fn leadership(&self) -> Leadership {
+        self.observer.now().unwrap_or_default()
+    }
+
+    /// Returns a stream of the current [`leadership`](Self::leadership) and its changes.
+    pub fn leadership_changes(&self) -> LeadershipChanges {
+        self.observer.clone().changes()
+    }
+
+    /// This node's own status, with the names of its alarms. It needs no quorum and no token.
+    /// [`Client::status`] describes whichever node the client has moved to.
+    ///
+    /// # Errors
+    /// If the node has ended.
+    pub async fn status(&self) -> Result<Status, Error> {
+        self.ask(Question::Status).await
+    }
+
+    /// Asks all members for their status, and judges the cluster. It needs no quorum and no token,
+    /// and waits up to 2 s for a member that is silent.
+    ///
+    /// # Errors
+    /// If the node has ended.
+    pub async fn health(&self) -> Result<Health, Error> {
+        self.ask(Question::Health).await
+    }
+
+    /// What `GET /metrics` returns, in Prometheus's text format 0.0.4. It needs no token, and works
+    /// even if `metrics.enabled` is false.
+    ///
+    /// # Errors
+    /// If the node has ended.
+    pub async fn metrics(&self) -> Result<String, Error> {
+        self.ask(Question::Metrics).await
     }
 
     /// Returns a new client that begins with this node. It connects over a socket like any other
@@ -124,8 +174,9 @@ impl Node {
         &self.started.address
     }
 
-    /// Waits until the node has ended, and returns why. From then on it sends and acknowledges
-    /// nothing.
+    /// Waits until the node has ended, and returns why. Its threads, ports and files are free
+    /// then, so it can be started again. A failed node that has not let go after 10 s, because its
+    /// disk hangs, is reported nevertheless.
     pub async fn ended(&self) -> Ended {
         self.thread.end.wait().await
     }
@@ -142,66 +193,18 @@ impl Node {
 
 impl std::fmt::Debug for Node {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let ended = self.thread.end.ended.borrow().clone();
-        out.debug_struct("Node").field("address", &self.address()).field("ended", &ended).finish()
-    }
-}
-
-fn spawn(config: Config, mut owner: Owner) -> Result<Arc<End>, Error> {
-    let end = Arc::new(End::default());
-    let own = Arc::clone(&end);
-    let live = move || {
-        let on_halt = Arc::clone(&own);
-        let fate = Fate::begin(move |halted| on_halt.set(Ended::of(&halted)));
-        let lived = guard(|| life::live(&config, &mut owner, &fate));
-        if let Err(error) = &lived {
-            drop(owner.started.send(Err(error.clone())));
-        }
-        own.set(life::outcome(&lived));
-    };
-    let thread = std::thread::Builder::new().name("quorate-node".to_owned()).spawn(live);
-    let thread = thread.map_err(|error| {
-        Error::new(ErrorKind::Internal, "server", format!("cannot start a thread: {error}"))
-    })?;
-    *end.thread.lock().unwrap_or_else(PoisonError::into_inner) = Some(thread);
-    Ok(end)
-}
-
-impl End {
-    fn set(&self, ended: Ended) {
-        // Held so that a blocked caller cannot miss the change.
-        let _thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
-        self.ended.send_replace(Some(ended));
-        self.changed.notify_all();
-    }
-
-    async fn wait(&self) -> Ended {
-        let mut changes = self.ended.subscribe();
-        let ended = changes.wait_for(Option::is_some).await.ok().and_then(|ended| ended.clone());
-        self.join();
-        ended.expect("the sender is in `self`")
-    }
-
-    /// Takes only a moment, because reporting `Stopped` is the last thing that the thread does.
-    fn join(&self) {
-        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
-        if *self.ended.borrow() == Some(Ended::Stopped)
-            && let Some(thread) = thread.take()
-        {
-            drop(thread.join());
-        }
+        let ended = self.thread.end.reason.borrow().clone();
+        let mut node = out.debug_struct("Node");
+        node.field("id", &self.id().0).field("address", &self.address());
+        node.field("ended", &ended).finish()
     }
 }
 
 impl Drop for Thread {
     fn drop(&mut self) {
         self.asks_to_stop.send_replace(true);
-        let End { ended, thread, changed } = &*self.end;
-        let thread = thread.lock().unwrap_or_else(PoisonError::into_inner);
-        drop(changed.wait_timeout_while(thread, DROP_WAIT, |_| ended.borrow().is_none()));
-        if ended.borrow().is_none() {
-            log::warn!("node: it has not stopped after {DROP_WAIT:?}, and goes on stopping");
+        if !self.end.block() {
+            log::warn!("node: it has not let go of its files yet, and goes on stopping");
         }
-        self.end.join();
     }
 }

@@ -2,11 +2,15 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod config;
+mod end;
 mod error;
 mod handle;
+mod health;
+mod leadership;
 mod life;
 mod loopback;
 mod memory;
+mod questions;
 
 // The steps of a start that the `quorate` binary shares. They may change in any version.
 #[doc(hidden)]
@@ -31,4 +35,7 @@ pub mod tls;
 pub use config::Config;
 pub use error::{Ended, Error, ErrorKind};
 pub use handle::Node;
+pub use health::Health;
+pub use leadership::{Leadership, LeadershipChanges};
 pub use quorate_client as client;
+pub use quorate_core::health::{Condition, MemberHealth, Verdict};

@@ -5,23 +5,24 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_actors::lifecycle::Start;
-use quorate_actors::runtime::fatal::Fate;
+use quorate_actors::runtime::fatal::{Fate, attempt};
 use quorate_actors::view::first_start::FirstStart;
-use quorate_client::{Builder, Client, Security};
+use quorate_actors::view::leadership::KnownLeader;
+use quorate_client::{Builder, Client, NodeId, Security};
 use quorate_config::this_machine;
 use quorate_core::types::ClusterId;
 use quorate_server::run::{self, Listeners, Probe};
 use quorate_store::data_dir::DataDir;
 use quorate_store::locks;
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinSet;
+use tokio::sync::{mpsc, watch};
 
 use crate::config::{Layout, Resolved};
 use crate::loopback::{self, Addresses};
 use crate::open_files::Share;
+use crate::questions::{Question, answer_all, await_ready};
 use crate::{Config, Ended, Error, ErrorKind, boot, exposure, founding, join, tls};
 
-/// How often to look whether the node is ready, or its locks are free.
+/// How often to look whether the node's locks are free.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// How long to wait for the locks of a node that has stopped. Another node may have taken them.
 const UNLOCK_WAIT: Duration = Duration::from_secs(2);
@@ -29,25 +30,22 @@ const UNLOCK_WAIT: Duration = Duration::from_secs(2);
 /// drops the node often blocks the very thread that its clients run on.
 const SHORT_CLOSE_WAIT: Duration = Duration::from_millis(20);
 
+type Leaders = watch::Receiver<KnownLeader>;
+
 /// The thread's ends of the channels to the node's owner.
 pub(crate) struct Owner {
     /// Gets one message, when the node listens or has failed to start.
-    pub(crate) started: mpsc::UnboundedSender<Result<Started, Error>>,
-    pub(crate) asks_ready: mpsc::UnboundedReceiver<AskReady>,
+    pub(crate) started: mpsc::UnboundedSender<Result<(Started, Leaders), Error>>,
+    pub(crate) questions: mpsc::UnboundedReceiver<Question>,
     pub(crate) asks_to_stop: watch::Receiver<bool>,
 }
 
 /// What the owner learns about a node that has started.
 #[derive(Clone, Debug)]
 pub(crate) struct Started {
+    pub(crate) id: NodeId,
     pub(crate) address: String,
     pub(crate) client: Builder,
-}
-
-/// Asks for an answer when the node is ready, or the deadline has passed.
-pub(crate) struct AskReady {
-    pub(crate) deadline: Option<Instant>,
-    pub(crate) answer: oneshot::Sender<Result<(), Error>>,
 }
 
 /// A node that has everything it needs to run.
@@ -58,17 +56,18 @@ struct Prepared {
     started: Started,
 }
 
-/// Runs a node until it is asked to stop. Nothing of the node is left when this returns.
+/// Runs a node until it is asked to stop, or halts. Nothing of the node is left when this returns.
 pub(crate) fn live(config: &Config, owner: &mut Owner, fate: &Fate) -> Result<(), Error> {
     let mut resolved = config.resolve()?;
     let system = actix_rt::System::new();
-    let lived = system.block_on(async {
+    let living = async {
         let prepared = tokio::select! {
             prepared = prepare(&mut resolved) => prepared?,
             _ = owner.asks_to_stop.wait_for(|asks| *asks) => return Ok(()),
         };
         run(prepared, resolved.layout, owner).await
-    });
+    };
+    let lived = attempt(|| system.block_on(living)).unwrap_or(Ok(()));
     fate.join_threads();
     drop(system);
     if !lived.as_ref().is_err_and(|error| error.kind() == ErrorKind::DataInUse) {
@@ -108,7 +107,8 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     let others = others.map(|other| &other.client_advertise);
     let client = Client::builder().security(security).cluster(&config.cluster.name);
     let client = client.endpoint(&address).endpoints(others);
-    Ok(Prepared { start, first_start, listeners, started: Started { address, client } })
+    let started = Started { id: node.id, address, client };
+    Ok(Prepared { start, first_start, listeners, started })
 }
 
 /// The id of the cluster that the node joins, if it is new and does not found one.
@@ -146,13 +146,14 @@ fn from_this_machine(mut address: SocketAddr) -> SocketAddr {
 async fn run(prepared: Prepared, layout: Layout, owner: &mut Owner) -> Result<(), Error> {
     let Prepared { start, first_start, listeners, started } = prepared;
     let probe = Probe::default();
-    let Owner { started: report, asks_ready, asks_to_stop } = owner;
+    let Owner { started: report, questions, asks_to_stop } = owner;
     let serving = async {
         if layout == Layout::Alone {
             record_addresses(&probe).await;
         }
-        drop(report.send(Ok(started)));
-        answer_all(&probe, asks_ready).await;
+        let leaders = probe.leaders().expect("the actors start before this is polled");
+        drop(report.send(Ok((started, leaders))));
+        answer_all(&probe, questions).await;
     };
     let until_stop = async {
         tokio::select! {
@@ -175,37 +176,6 @@ async fn record_addresses(probe: &Probe) {
     }
 }
 
-async fn answer_all(probe: &Probe, questions: &mut mpsc::UnboundedReceiver<AskReady>) {
-    let mut waiting = JoinSet::new();
-    while let Some(AskReady { deadline, mut answer }) = questions.recv().await {
-        while waiting.try_join_next().is_some() {}
-        let probe = probe.clone();
-        waiting.spawn_local(async move {
-            tokio::select! {
-                ready = await_ready(&probe, deadline) => drop(answer.send(ready)),
-                () = answer.closed() => {}
-            }
-        });
-    }
-}
-
-async fn await_ready(probe: &Probe, deadline: Option<Instant>) -> Result<(), Error> {
-    let mut pause = POLL_INTERVAL;
-    loop {
-        let why = match tokio::time::timeout(Duration::from_secs(1), probe.check()).await {
-            Ok(Some(alive)) => alive.not_ready,
-            Ok(None) | Err(_) => Some("its Raft loop does not answer".to_owned()),
-        };
-        let Some(why) = why else { return Ok(()) };
-        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            let text = format!("the node is not ready: {why}");
-            return Err(Error::new(ErrorKind::NotReady, "not_ready", text));
-        }
-        tokio::time::sleep(pause).await;
-        pause = (pause + POLL_INTERVAL).min(10 * POLL_INTERVAL);
-    }
-}
-
 fn await_unlocked(data_dir: &Path) {
     let deadline = Instant::now() + UNLOCK_WAIT;
     while locks::is_locked(data_dir) && Instant::now() < deadline {
@@ -213,7 +183,9 @@ fn await_unlocked(data_dir: &Path) {
     }
 }
 
-/// How a node ended that did not halt.
-pub(crate) fn outcome(lived: &Result<(), Error>) -> Ended {
-    lived.as_ref().map_or_else(|error| Ended::Broken(error.to_string()), |()| Ended::Stopped)
+/// How a node ended that did not halt. A start that is still waiting gets the error.
+pub(crate) fn outcome(lived: &Result<(), Error>, owner: &Owner) -> Ended {
+    let Err(error) = lived else { return Ended::Stopped };
+    drop(owner.started.send(Err(error.clone())));
+    Ended::Broken(error.to_string())
 }

@@ -58,10 +58,10 @@ pub(crate) fn servers(
     Listeners { clients, peers }: Listeners,
     probes: Option<TcpListener>,
     settings: &Settings,
+    connections: &Connections,
     raft_thread: &Worker,
     client_thread: &Worker,
 ) -> io::Result<Vec<Server>> {
-    let connections = Connections::new(peers.local_addr()?, &settings.queues);
     let (most_peers, most_clients) = connections.most(settings.queues.sockets);
     let listeners = [
         Some((Address::Peers, peers, 1, most_peers)),

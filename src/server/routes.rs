@@ -15,7 +15,7 @@ use quorate_actors::sockets::guard::Arriving;
 use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 
-use crate::accept::OnConnection;
+use crate::accept::{Connections, OnConnection};
 use crate::browsers;
 use crate::browsers::origin::{self, client_addresses};
 use crate::etcd::{self, Api, json};
@@ -37,12 +37,14 @@ pub(crate) struct Parts {
     pub collector: Collector,
     /// The connections of clients.
     pub clients: Clients,
+    /// The node's TCP connections.
+    pub connections: Connections,
     /// What the calls of etcd's API share.
     pub etcd: Arc<etcd::Shared>,
 }
 
 impl Parts {
-    pub(crate) fn of(actors: Actors) -> Self {
+    pub(crate) fn of(actors: Actors, connections: Connections) -> Self {
         let Actors { gateway, dialler, raft, snapshots, .. } = actors.clone();
         let settings = Arc::clone(&dialler.settings);
         let reporter = Reporter { gateway: gateway.clone(), process: settings.process };
@@ -62,6 +64,7 @@ impl Parts {
             etcd: Arc::new(etcd::Shared::new(arriving, &settings)),
             settings,
             actors,
+            connections,
         }
     }
 

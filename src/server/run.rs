@@ -10,13 +10,14 @@ use std::time::Duration;
 use actix_web::dev::{Server, ServerHandle};
 use futures_util::future::{join_all, try_join_all};
 use quorate_actors::lifecycle::{self, Start};
-use quorate_actors::runtime::fatal::{Fate, guard, park_if_halted};
+use quorate_actors::runtime::fatal::{Fate, guard};
 use quorate_actors::view::first_start::FirstStart;
-use quorate_core::wire::client::Failure;
 use socket2::{Domain, Socket, Type};
 use tokio::time::{sleep, timeout};
 
+use crate::accept::Connections;
 use crate::listen::{self, Worker};
+pub use crate::probe::{Alive, Probe};
 use crate::routes::Parts;
 
 /// The reason that a node failed to start or to keep serving.
@@ -43,7 +44,7 @@ pub enum NodeError {
 /// ask the others before it takes part. `probe` must be new.
 ///
 /// # Errors
-/// If the server fails. After a disk error or a panic in an actor, it never returns.
+/// If the server fails. If the node halts, this returns after the [`Fate`] has reported why.
 ///
 /// # Panics
 /// If the thread has no [`Fate`].
@@ -57,17 +58,21 @@ pub async fn run(
     let settings = Arc::new(start.settings.clone());
     let probes = Some(&settings.web.probe_address).filter(|address| !address.is_empty());
     let probes = probes.map(|address| listen("metrics.address", address)).transpose()?;
+    let peer_address = listeners.peers.local_addr().map_err(NodeError::Server)?;
+    let connections = Connections::new(peer_address, &settings.queues);
     let starting = Mutex::new(Some((start, first_start, lifecycle::state_thread())));
     let running = Arc::clone(&probe.0);
     let fate = Fate::current();
     let raft_thread = {
         let running = Arc::clone(&running);
         let fate = fate.clone();
+        let connections = connections.clone();
         move || {
             fate.adopt_worker("raft");
             let start = starting.lock().unwrap_or_else(PoisonError::into_inner).take();
             let (start, first_start, thread) = start.expect("the one worker starts once");
-            let start_actors = || Parts::of(lifecycle::start(start, first_start, thread));
+            let start_actors =
+                || Parts::of(lifecycle::start(start, first_start, thread), connections.clone());
             running.get_or_init(|| guard(start_actors)).clone()
         }
     };
@@ -82,7 +87,7 @@ pub async fn run(
     let servers = {
         let raft_thread: Worker = Arc::new(raft_thread);
         let client_thread: Worker = Arc::new(client_thread);
-        listen::servers(listeners, probes, &settings, &raft_thread, &client_thread)
+        listen::servers(listeners, probes, &settings, &connections, &raft_thread, &client_thread)
     };
     let servers = servers.map_err(NodeError::Server)?;
     let handles: Vec<_> = servers.iter().map(Server::handle).collect();
@@ -104,7 +109,7 @@ pub async fn run(
         ended = try_join_all(servers) => ended.map(drop).map_err(NodeError::Server),
         () = stopping => Ok(()),
     };
-    park_if_halted();
+    fate.await_report();
     log::info!("node: stopped");
     ended
 }
@@ -166,42 +171,4 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.bind(&address.into())?;
     socket.listen(1_024)?;
     Ok(socket.into())
-}
-
-/// A handle to the node that [`run`] starts.
-#[derive(Clone, Default)]
-pub struct Probe(Arc<OnceLock<Parts>>);
-
-/// The state of a node whose Raft loop has just answered.
-#[derive(Debug)]
-pub struct Alive {
-    /// Why the node is not ready, as `/readyz` reports it.
-    pub not_ready: Option<String>,
-    /// Whether the node leads.
-    pub leads: bool,
-    /// Whether the node knows a leader.
-    pub has_leader: bool,
-}
-
-impl Probe {
-    /// Waits for an answer from the Raft loop, so it never returns while that loop is stuck.
-    /// Returns `None` if the actors are not running.
-    pub async fn check(&self) -> Option<Alive> {
-        let actors = &self.0.get()?.actors;
-        let view = &actors.gateway.view;
-        actors.gateway.is_running().await.then(|| Alive {
-            not_ready: view.not_ready(),
-            leads: view.leads(),
-            has_leader: view.leader().is_some(),
-        })
-    }
-
-    /// Gives the cluster this node's addresses, if it has others on record.
-    ///
-    /// # Errors
-    /// If the cluster refuses the change, or cannot commit it.
-    pub async fn record_addresses(&self) -> Result<(), Failure> {
-        let Some(parts) = self.0.get() else { return Ok(()) };
-        parts.actors.record_addresses().await
-    }
 }

@@ -1,4 +1,4 @@
-//! A fatal error ends the node, and the program goes on.
+//! A fatal error ends the node. The program goes on, and can start the node again.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use quorate_client::Store;
+use quorate_client::{Admin, NodeId, Op, Put, Safety, Store};
 use quorate_harness::disk::{Disk, Shim};
-use quorate_harness::{Setup, wait_until};
-use quorate_node::{Config, Ended, ErrorKind, Node};
+use quorate_harness::{Setup, wait_for, wait_until};
+use quorate_node::{Config, Ended, ErrorKind, Leadership, Node};
 use tempfile::TempDir;
 
-use crate::process::{own_process, passes};
+use crate::process::{held, own_process, passes, wait_for_at_most};
 use crate::{PATIENCE, quorate, refusal, start_all};
 
 /// Runs `scenario` in a process whose disk it can break. Then checks in this process that the data
@@ -62,27 +62,36 @@ fn open_connection(node: &Node) -> TcpStream {
 }
 
 /// Checks what holds after every fatal error.
-async fn assert_halted(node: &Node, config: Config, mut connection: TcpStream) {
-    connection.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
-    connection.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
+async fn assert_halted(node: &Node, mut connection: TcpStream) {
+    drop(connection.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"));
+    connection.set_read_timeout(Some(PATIENCE)).unwrap();
     let answer = connection.read(&mut [0; 4096]).map_err(|error| error.kind());
-    assert_eq!(answer, Err(std::io::ErrorKind::WouldBlock), "the node is not silent");
+    let is_closed = matches!(answer, Ok(0) | Err(std::io::ErrorKind::ConnectionReset));
+    assert!(is_closed, "the node has answered, or kept the connection: {answer:?}");
     wait_until("closed port", || TcpStream::connect(node.address()).is_err());
+    assert_eq!(node.leadership(), Leadership::default());
+    assert_eq!(node.health().await.unwrap_err().kind(), ErrorKind::Ended);
     assert_eq!(node.ready().await.unwrap_err().kind(), ErrorKind::Ended);
     assert_eq!(node.stop().await, node.ended().await);
-    assert_eq!(refusal(config).await.0, ErrorKind::DataInUse);
     let other = Node::start(Config::temporary().unwrap()).await.unwrap();
     other.client().await.unwrap().put("the program", "goes on").await.unwrap();
 }
 
 /// Runs a lone node into a fault, and returns why it ended and how many increments it acknowledged.
 async fn halt(config: Config, fault: impl FnOnce()) -> (Ended, i64) {
-    let node = Node::start(config.clone()).await.unwrap();
+    let node = Node::start(config).await.unwrap();
     let store = node.client().await.unwrap().store();
     let connection = open_connection(&node);
     let count = write_until_the_end(&node, &store, fault).await;
-    assert_halted(&node, config, connection).await;
+    assert_halted(&node, connection).await;
     (node.ended().await, count)
+}
+
+/// Starts a node that has failed again, and checks that it has what it had acknowledged.
+async fn assert_restarts(config: Config, acknowledged: i64) {
+    let node = Node::start(config).await.unwrap();
+    let stored = node.client().await.unwrap().store().increment("count", 0).await.unwrap();
+    assert!([acknowledged, acknowledged + 1].contains(&stored), "{acknowledged}, {stored}");
 }
 
 #[tokio::test]
@@ -91,6 +100,10 @@ async fn a_failing_sync_ends_the_node_and_is_not_acknowledged() {
         let (ended, count) = halt(Config::alone(dir), || disk.fail_syncs(i64::MAX)).await;
         assert!(matches!(&ended, Ended::Disk(why) if why.contains("Input/output")), "{ended:?}");
         assert_eq!(count, 1);
+        let (kind, text) = refusal(Config::alone(dir)).await;
+        assert!(kind == ErrorKind::Disk && text.contains("Input/output"), "{text}");
+        disk.heal();
+        assert_restarts(Config::alone(dir), count).await;
         count
     })
     .await;
@@ -101,6 +114,70 @@ async fn a_full_disk_ends_the_node_and_loses_nothing() {
     with_failing_disk(async |disk, dir| {
         let (ended, count) = halt(Config::alone(dir), || disk.space(Some(1 << 20))).await;
         assert!(matches!(&ended, Ended::Disk(why) if why.contains("No space left")), "{ended:?}");
+        disk.heal();
+        assert_restarts(Config::alone(dir), count).await;
+        count
+    })
+    .await;
+}
+
+fn log_has(dir: &Path, text: &str) -> bool {
+    let files = std::fs::read_dir(dir.join("log")).unwrap().flatten();
+    let mut contents = files.map(|file| std::fs::read(file.path()).unwrap());
+    contents.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
+}
+
+/// The sync after a failed one may succeed although the data is lost, so there must be none.
+#[tokio::test]
+async fn a_node_that_has_failed_writes_nothing_of_what_was_waiting() {
+    with_failing_disk(async |disk, dir| {
+        let node = Node::start(Config::alone(dir)).await.unwrap();
+        let client = node.client().await.unwrap();
+        client.increment("count", 1).await.unwrap();
+        let put = |key: &'static str| {
+            drop(client.submit(Op::Put(Put { key: key.into(), ..Put::default() }), None));
+        };
+        disk.stall(true);
+        put("in the sync");
+        wait_for("write", PATIENCE, async || log_has(dir, "in the sync").then_some(())).await;
+        put("waiting");
+        let uncommitted = async || {
+            let status = node.status().await.unwrap();
+            (status.last_index >= status.commit_index + 2).then_some(())
+        };
+        wait_for("second entry", PATIENCE, uncommitted).await;
+        disk.fail_syncs(i64::MAX);
+        disk.stall(false);
+        assert!(matches!(node.ended().await, Ended::Disk(_)));
+        assert!(!log_has(dir, "waiting"));
+        1
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn failures_and_restarts_leave_no_thread_or_descriptor() {
+    with_failing_disk(async |disk, dir| {
+        let fail_and_heal = async |round: u32| {
+            let fault = || match round % 3 {
+                0 => disk.fail_syncs(1),
+                1 => disk.fail_writes(i64::MAX),
+                _ => disk.space(Some(1 << 20)),
+            };
+            let node = Node::start(Config::alone(dir)).await.unwrap();
+            // A client with a session would send its last write to the next node again.
+            let store = node.client_builder().sessionless(true).start().unwrap().store();
+            let count = write_until_the_end(&node, &store, fault).await;
+            disk.heal();
+            count
+        };
+        let before = held();
+        let mut count = 0;
+        for round in 0..12 {
+            let earlier = std::mem::replace(&mut count, fail_and_heal(round).await);
+            assert!(count > earlier, "an acknowledged increment is lost");
+        }
+        wait_for_at_most(&before).await;
         count
     })
     .await;
@@ -138,8 +215,9 @@ async fn panics_at(words: &'static str, config: Config) {
     if let Some(command) = own_process() {
         return drop(passes(command));
     }
-    let (ended, _) = halt(config, || TRAP.set(words)).await;
+    let (ended, count) = halt(config.clone(), || TRAP.set(words)).await;
     assert!(matches!(&ended, Ended::Broken(why) if why.contains("the trap")), "{ended:?}");
+    assert_restarts(config, count).await;
     // This would wait for ever if a thread had stopped inside the hook.
     std::panic::set_hook(std::panic::take_hook());
 }
@@ -161,6 +239,43 @@ async fn a_panic_on_the_checkpoint_thread_ends_the_node() {
 }
 
 #[tokio::test]
+async fn a_failed_node_whose_disk_hangs_is_reported_and_keeps_its_directory_until_it_answers() {
+    with_failing_disk(async |disk, dir| {
+        let node = Node::start(Config::alone(dir)).await.unwrap();
+        let client = node.client_builder().sessionless(true).start().unwrap();
+        client.increment("count", 1).await.unwrap();
+        let connection = open_connection(&node);
+        disk.stall(true);
+        drop(client.submit(Op::Put(Put { key: "held up".into(), ..Put::default() }), None));
+        wait_for("write", PATIENCE, async || log_has(dir, "held up").then_some(())).await;
+        TRAP.set("node: stopping");
+        let ended = tokio::time::timeout(PATIENCE, node.stop()).await.unwrap();
+        assert!(matches!(ended, Ended::Broken(_)), "{ended:?}");
+        assert_eq!(refusal(Config::alone(dir)).await.0, ErrorKind::DataInUse);
+        disk.heal();
+        assert_halted(&node, connection).await;
+        wait_until("free directory", || !quorate_store::locks::is_locked(dir));
+        assert_restarts(Config::alone(dir), 1).await;
+        1
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_removed_node_lets_go_although_a_checkpoint_waits_for_space() {
+    let mut configs = Config::temporary_cluster(3).unwrap();
+    configs[2] = configs[2].clone().set("storage.min_free_bytes", 1_u64 << 40);
+    let nodes = start_all(&configs).await;
+    let own = nodes[2].client_builder().pinned(true).connect().await.unwrap();
+    own.call(Op::Admin(Admin::Snapshot), Some(Duration::from_secs(1))).await.unwrap_err();
+    let client = nodes[0].client().await.unwrap().with_deadline(PATIENCE);
+    client.remove_member(NodeId(3), Safety::Forced).await.unwrap();
+    assert_eq!(tokio::time::timeout(PATIENCE, nodes[2].ended()).await.unwrap(), Ended::Removed);
+    let refused = Node::start(configs[2].clone()).await.err().map(|error| error.kind());
+    assert_ne!(refused, Some(ErrorKind::DataInUse));
+}
+
+#[tokio::test]
 async fn a_panic_during_the_start_is_an_error() {
     if let Some(command) = own_process() {
         return drop(passes(command));
@@ -178,14 +293,18 @@ async fn the_client_of_a_leader_that_fails_goes_on_with_the_other_members() {
         let nodes = start_all(&[1, 2, 3].map(|id| config.clone().node(id))).await;
         let client = nodes[0].client().await.unwrap();
         let leads = async || (client.status().await.ok()?.leader?.id.0 == 1).then_some(());
-        quorate_harness::wait_for("lead of node 1", PATIENCE, leads).await;
+        wait_for("lead of node 1", PATIENCE, leads).await;
         for count in 1..=100 {
             if count == 50 {
                 disk.fail_syncs(i64::MAX);
             }
             assert_eq!(client.store().increment("count", 1).await.unwrap(), count);
         }
-        return assert!(matches!(nodes[0].ended().await, Ended::Disk(_)));
+        assert!(matches!(nodes[0].ended().await, Ended::Disk(_)));
+        disk.heal();
+        let again = start_all(&[config.node(1)]).await;
+        let own = again[0].client_builder().pinned(true).start().unwrap();
+        return assert_eq!(own.get_stale("count").await.unwrap().entry.unwrap().value, "100");
     };
     let cluster = Setup::new(quorate(), 3).prepare();
     cluster.edit_config("id = 1\n", "id = 1\npriority = 1\n");

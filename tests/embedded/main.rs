@@ -1,5 +1,6 @@
 //! Nodes inside a program (`quorate-node`): starting and stopping them, their clients, and their
-//! errors. The modules cover fatal errors, and what the program keeps for itself.
+//! errors. The modules cover fatal errors, observing and managing a cluster, work for one copy
+//! only, and what the program keeps for itself.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -9,12 +10,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use pollster::block_on;
-use quorate_client::{Client, Error};
-use quorate_harness::{Cluster, Setup, free_addresses, run};
-use quorate_node::{Config, Ended, ErrorKind, Node};
+use quorate_client::{Client, Error, Grant, Role};
+use quorate_harness::{Cluster, Setup, free_addresses, run, wait_for};
+use quorate_node::{Config, Ended, ErrorKind, Node, Verdict};
 use tempfile::TempDir;
 
 mod failures;
+mod managing;
+mod observing;
+mod one_copy;
 mod process;
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -32,6 +36,16 @@ async fn start_all(configs: &[Config]) -> Vec<Node> {
         node.ready_within(PATIENCE).await.unwrap();
     }
     nodes
+}
+
+/// Waits until all nodes name the same leader, and returns its place among them.
+async fn leader_among(nodes: &[Node]) -> usize {
+    let agreed = async || {
+        let place = nodes.iter().position(Node::is_leader)?;
+        let leader = Some(nodes[place].id());
+        nodes.iter().all(|node| node.leadership().leader == leader).then_some(place)
+    };
+    wait_for("leader", PATIENCE, agreed).await
 }
 
 async fn refusal(config: Config) -> (ErrorKind, String) {
@@ -173,7 +187,8 @@ async fn a_failed_start_names_its_cause_and_frees_everything() {
     assert_eq!(refusal(config.clone()).await.0, ErrorKind::AddressInUse);
     drop(taken);
     let node = Node::start(config.clone()).await.unwrap();
-    assert_eq!(refusal(config.clone()).await.0, ErrorKind::DataInUse);
+    let (kind, text) = refusal(config.clone()).await;
+    assert!(kind == ErrorKind::DataInUse && text.contains("in this program"), "{text}");
     let store = node.client().await.unwrap().store();
     for _ in 0..100 {
         store.put("key", [7; 100]).await.unwrap();
@@ -246,7 +261,17 @@ async fn the_client_uses_the_tls_of_its_node_and_the_token_of_the_program() {
     command(&["auth", "init", "--out", token.to_str().unwrap()]);
     let refused = node.client().await.unwrap().put("key", "anonymous").await;
     assert!(matches!(refused, Err(Error::NotExecuted { .. })), "{refused:?}");
+    let backup = cluster.dir.path().join("all.backup");
+    let refused = node.client().await.unwrap().save_backup(&backup).await.unwrap_err();
+    assert!(refused.to_string().contains("unauthenticated"), "{refused}");
     let client = node.client_builder().token_file(token).connect().await.unwrap();
+    let writer = client.create_token("app", Grant::of(Role::Writer), None).await.unwrap();
+    let writer = node.client_builder().token(writer).connect().await.unwrap();
+    let refused = writer.save_backup(&backup).await.unwrap_err();
+    assert!(refused.to_string().contains("permission_denied") && !backup.exists(), "{refused}");
+    assert_eq!(client.save_backup(&backup).await.unwrap().keys, 1);
+    assert_eq!(node.health().await.unwrap().verdict, Verdict::Healthy);
+    assert!(node.metrics().await.unwrap().contains("quorate_"));
     assert_eq!(client.store().get("key").await.unwrap().unwrap().value, "open");
     assert_eq!(node.stop().await, Ended::Stopped);
 }

@@ -4,12 +4,12 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pollster::block_on;
-use quorate_harness::{Finished, run, wait_until};
+use quorate_harness::{Finished, run, wait_for, wait_until};
 use quorate_node::{Config, Node};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 
-use crate::{start_all, use_a_node};
+use crate::{PATIENCE, start_all, use_a_node};
 
 const IS_OWN_PROCESS: &str = "QUORATE_TEST_OWN_PROCESS";
 
@@ -31,12 +31,18 @@ pub(crate) fn passes(command: Command) -> Finished {
 }
 
 /// The names of this process's threads without sled's pool, and its number of descriptors.
-fn held() -> (Vec<String>, usize) {
+pub(crate) fn held() -> (Vec<String>, usize) {
     let tasks = std::fs::read_dir("/proc/self/task").unwrap().flatten();
     let names = tasks.filter_map(|task| std::fs::read_to_string(task.path().join("comm")).ok());
     let mut names: Vec<String> = names.filter(|name| !name.starts_with("sled-io")).collect();
     names.sort();
     (names, std::fs::read_dir("/proc/self/fd").unwrap().count())
+}
+
+/// Waits until this process holds no more than `before`. Tasks of clients may still have to end.
+pub(crate) async fn wait_for_at_most(before: &(Vec<String>, usize)) {
+    let is_back = async || (held().0.len() <= before.0.len() && held().1 <= before.1).then_some(());
+    wait_for("end of the last threads", PATIENCE, is_back).await;
 }
 
 fn resident_mib() -> u64 {

@@ -29,7 +29,7 @@ fn wants_open_metrics(request: &HttpRequest) -> bool {
 
 /// Converts OpenMetrics to Prometheus text 0.0.4, in which a counter's name always ends in
 /// `_total`. The formats otherwise differ only in comment lines.
-fn plain(text: &str) -> String {
+pub(crate) fn plain(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + text.len() / 32);
     let mut lines = text.lines().peekable();
     while let Some(line) = lines.next() {

@@ -13,6 +13,7 @@ use quorate_core::wire::client::{ErrorCode, Failure, Op};
 
 use super::body::nothing;
 use super::{Web, exposition, respond};
+use crate::accept::Connections;
 use crate::etcd::Api;
 
 pub(super) async fn serve(
@@ -22,35 +23,45 @@ pub(super) async fn serve(
     body: web::Payload,
     is_open: bool,
 ) -> HttpResponse {
-    let Gateway { metrics, view, settings, .. } = &*web.gateway;
     let answer = async {
         nothing(&request, body).await?;
-        if !settings.metrics {
+        if !web.gateway.settings.metrics {
             return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));
         }
         if !is_open {
             web.scraper(request.head()).await?.may(&Op::Status).await?;
         }
-        let status = web.gateway.figures();
-        let mut registry = Registry::default();
-        register_limits(&mut registry, &web, &api);
-        if settings.web.etcd {
-            api.register_series(&mut registry, &status);
-        }
-        let text = metrics.text(&status, view, (settings.process)(), registry);
+        let text = text(&web.gateway, &web.connections, &api);
         let (kind, text) = exposition::negotiated(&request, text);
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, kind)).body(text))
     };
     respond(&request, answer.await)
 }
 
-fn register_limits(registry: &mut Registry, web: &Web, api: &Api) {
-    let Gateway { metrics, settings, .. } = &*web.gateway;
+/// All metrics, as OpenMetrics.
+pub(crate) fn text(gateway: &Gateway, connections: &Connections, api: &Api) -> String {
+    let Gateway { metrics, view, settings, .. } = gateway;
+    let status = gateway.figures();
+    let mut registry = Registry::default();
+    register_limits(&mut registry, gateway, connections, api);
+    if settings.web.etcd {
+        api.register_series(&mut registry, &status);
+    }
+    metrics.text(&status, view, (settings.process)(), registry)
+}
+
+fn register_limits(
+    registry: &mut Registry,
+    gateway: &Gateway,
+    connections: &Connections,
+    api: &Api,
+) {
+    let Gateway { metrics, settings, .. } = gateway;
     // The limit on watches is also that on etcd's streams.
     let watches = (metrics.watches.get() as f64).max(api.open_streams() as f64);
     let used = Family::<[(&str, &str); 1], Gauge<f64, AtomicU64>>::default();
     for (limit, ratio) in [
-        ("limits.connections", web.connections.used()),
+        ("limits.connections", connections.used()),
         ("limits.watches", watches / settings.queues.watches.watches as f64),
     ] {
         used.get_or_create(&[("limit", limit)]).set(ratio);

@@ -1,11 +1,11 @@
-//! Asks all nodes about their clients, or one node to close a connection. Each question takes a
-//! connection of its own on the lane for reports, so nothing runs while nobody asks.
+//! Asks all nodes about their clients or their status, or one node to close a connection. Each
+//! question takes a connection of its own on the lane for reports, so nothing runs while nobody asks.
 
 use futures_util::future::join_all;
 use quorate_actors::census::{Question, Scope, Top};
 use quorate_actors::peer::link::connect;
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_core::wire::client::{ErrorCode, Failure, Status};
 use serde::{Deserialize, Serialize};
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
@@ -46,9 +46,7 @@ impl Collector {
     pub(crate) async fn top(&self, question: Question) -> Result<ClusterTop, Failure> {
         let _turn = self.take_turn().await?;
         let view = &self.0.dialler.view;
-        let mut ids: Vec<NodeId> = view.members().iter().map(|member| member.id).collect();
-        // A node that is joining, or was removed, has clients too.
-        ids.extend(Some(view.node()).filter(|own| !ids.contains(own)));
+        let ids = self.all_nodes();
         let request = ReportRequest { top: Some(question), ..ReportRequest::default() };
         let reports = join_all(ids.iter().map(|id| self.ask_node(*id, request.clone()))).await;
         let mut nodes = Vec::new();
@@ -64,6 +62,28 @@ impl Collector {
             nodes,
             top: Top::of_nodes(tops, question.order),
         })
+    }
+
+    /// The status of each node that answers in time.
+    pub(crate) async fn statuses(&self) -> Vec<Status> {
+        let _turn = self.0.surveys.acquire().await;
+        let ask = |id| self.ask_node(id, ReportRequest::default());
+        let reports = join_all(self.all_nodes().into_iter().map(ask)).await;
+        let answers = reports.into_iter().flatten().map(|report| report.status);
+        let mut statuses: Vec<Status> = answers.filter(|status| status.node != 0).collect();
+        // Older versions do not report the members.
+        for status in statuses.iter_mut().filter(|status| status.members.is_empty()) {
+            status.members = self.0.dialler.view.members();
+        }
+        statuses
+    }
+
+    /// The members, and this node even if it is still joining or was removed.
+    fn all_nodes(&self) -> Vec<NodeId> {
+        let view = &self.0.dialler.view;
+        let mut ids: Vec<NodeId> = view.members().iter().map(|member| member.id).collect();
+        ids.extend(Some(view.node()).filter(|own| !ids.contains(own)));
+        ids
     }
 
     /// Closes a member's connection from an address. The caller has checked the rights.

@@ -1,0 +1,115 @@
+//! A node's first thread, and how its end reaches callers that await it or block.
+//!
+//! A node that fails has a reason at once, but is gone only when it has let go of its files.
+
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use quorate_actors::runtime::fatal::{Fate, attempt};
+use tokio::sync::watch;
+
+use crate::life::{self, Owner};
+use crate::{Config, Ended, Error, ErrorKind};
+
+/// How long to wait for a node that is dropped or has failed. A disk that hangs must not hang the
+/// program.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(crate) struct End {
+    /// Why the node ended. It sends and acknowledges nothing once this is set.
+    pub(crate) reason: watch::Sender<Option<Ended>>,
+    stage: watch::Sender<Stage>,
+    /// The thread, until it is joined.
+    thread: Mutex<Option<JoinHandle<()>>>,
+    changed: Condvar,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    #[default]
+    Present,
+    /// The node has failed and not let go in time, so nobody waits for it any longer.
+    Stuck,
+    Gone,
+}
+
+impl End {
+    /// Starts the node's first thread.
+    pub(crate) fn of_new_node(config: Config, mut owner: Owner) -> Result<Arc<Self>, Error> {
+        let end = Arc::new(Self::default());
+        let own = Arc::clone(&end);
+        let live = move || {
+            let on_halt = Arc::clone(&own);
+            let fate = Fate::begin(move |halted| on_halt.fail(Ended::of(&halted)));
+            let lived = attempt(|| life::live(&config, &mut owner, &fate)).unwrap_or(Ok(()));
+            fate.await_report();
+            if own.reason.borrow().is_none() {
+                own.reason.send_replace(Some(life::outcome(&lived, &owner)));
+            }
+            own.advance(Stage::Gone);
+        };
+        let thread = std::thread::Builder::new().name("quorate-node".to_owned()).spawn(live);
+        let thread = thread.map_err(|error| {
+            Error::new(ErrorKind::Internal, "server", format!("cannot start a thread: {error}"))
+        })?;
+        *end.thread() = Some(thread);
+        Ok(end)
+    }
+
+    fn thread(&self) -> MutexGuard<'_, Option<JoinHandle<()>>> {
+        self.thread.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the reason, and limits the wait for the node's threads. Any of them may hang.
+    fn fail(self: &Arc<Self>, reason: Ended) {
+        self.reason.send_replace(Some(reason));
+        let end = Arc::clone(self);
+        let limit = move || {
+            end.block();
+            end.advance(Stage::Stuck);
+        };
+        let timer = std::thread::Builder::new().name("quorate-end".to_owned());
+        // Without unwinding, the failing thread never lets go.
+        if cfg!(panic = "abort") || timer.spawn(limit).is_err() {
+            self.advance(Stage::Stuck);
+        }
+    }
+
+    fn advance(&self, to: Stage) {
+        // Held so that a blocked caller cannot miss the change.
+        let _thread = self.thread();
+        self.stage.send_modify(|stage| *stage = to.max(*stage));
+        self.changed.notify_all();
+    }
+
+    /// Waits until the node has ended, even if it still has its files.
+    pub(crate) async fn await_reason(&self) -> Ended {
+        let mut changes = self.reason.subscribe();
+        let ended = changes.wait_for(Option::is_some).await.ok().and_then(|ended| ended.clone());
+        ended.expect("the sender is in `self`")
+    }
+
+    /// Waits until the node is gone or stuck.
+    pub(crate) async fn wait(&self) -> Ended {
+        drop(self.stage.subscribe().wait_for(|stage| *stage != Stage::Present).await);
+        self.join();
+        self.await_reason().await
+    }
+
+    /// Blocks until the node is gone or stuck, for at most [`PATIENCE`]. Returns whether it is gone.
+    pub(crate) fn block(&self) -> bool {
+        let is_present = |_: &mut _| *self.stage.borrow() == Stage::Present;
+        drop(self.changed.wait_timeout_while(self.thread(), PATIENCE, is_present));
+        self.join()
+    }
+
+    /// Takes only a moment, because reporting `Gone` is the last thing that the thread does.
+    fn join(&self) -> bool {
+        let mut thread = self.thread();
+        let is_gone = *self.stage.borrow() == Stage::Gone;
+        drop(thread.take_if(|_| is_gone).map(JoinHandle::join));
+        is_gone
+    }
+}

@@ -1,0 +1,75 @@
+//! Answers the program that runs a node, without a socket or a token.
+
+use std::sync::{Arc, OnceLock};
+
+use quorate_actors::view::leadership::KnownLeader;
+use quorate_core::wire::client::{Failure, Status};
+use tokio::sync::watch;
+
+use crate::etcd::Api;
+use crate::http::{exposition, metrics};
+use crate::routes::Parts;
+
+/// A handle to the node that [`run`](crate::run::run) starts. It keeps the node's files open. Its
+/// methods return `None` until the actors have started.
+#[derive(Clone, Default)]
+pub struct Probe(pub(crate) Arc<OnceLock<Parts>>);
+
+/// The state of a node whose Raft loop has just answered.
+#[derive(Debug)]
+pub struct Alive {
+    /// Why the node is not ready, as `/readyz` reports it.
+    pub not_ready: Option<String>,
+    /// Whether the node leads.
+    pub leads: bool,
+    /// Whether the node knows a leader.
+    pub has_leader: bool,
+}
+
+impl Probe {
+    /// Waits for an answer from the Raft loop, so it never returns while that loop is stuck.
+    /// Returns `None` if the actors are not running.
+    pub async fn check(&self) -> Option<Alive> {
+        let actors = &self.0.get()?.actors;
+        let view = &actors.gateway.view;
+        actors.gateway.is_running().await.then(|| Alive {
+            not_ready: view.not_ready(),
+            leads: view.leads(),
+            has_leader: view.leader().is_some(),
+        })
+    }
+
+    /// Gives the cluster this node's addresses, if it has others on record.
+    ///
+    /// # Errors
+    /// If the cluster refuses the change, or cannot commit it.
+    pub async fn record_addresses(&self) -> Result<(), Failure> {
+        let Some(parts) = self.0.get() else { return Ok(()) };
+        parts.actors.record_addresses().await
+    }
+
+    /// The leader that this node knows, now and later.
+    #[must_use]
+    pub fn leaders(&self) -> Option<watch::Receiver<KnownLeader>> {
+        Some(self.0.get()?.actors.gateway.view.leadership.subscribe())
+    }
+
+    /// This node's status.
+    #[must_use]
+    pub fn status(&self) -> Option<Status> {
+        Some(self.0.get()?.actors.gateway.figures())
+    }
+
+    /// The status of this node and of each other member that answers in time.
+    pub async fn statuses(&self) -> Option<Vec<Status>> {
+        Some(self.0.get()?.collector.statuses().await)
+    }
+
+    /// The metrics, in Prometheus's text format.
+    #[must_use]
+    pub fn metrics(&self) -> Option<String> {
+        let Parts { actors, etcd, connections, .. } = self.0.get()?;
+        let api = Api::new(Arc::clone(&actors.gateway), Arc::clone(etcd));
+        Some(exposition::plain(&metrics::text(&actors.gateway, connections, &api)))
+    }
+}
