@@ -47,7 +47,8 @@ export class Client extends Store {
     this.#session = opened.session;
     this.#security = opened.security;
     this.#isSessionless = opened.sessionless;
-    this.#watches = new WatchPool(opened.route, opened.dialNode, this.#closed.signal, opened.log);
+    const { route, session, dialNode, log } = opened;
+    this.#watches = new WatchPool(route, session.scout, dialNode, this.#closed.signal, log);
   }
 
   /** @deprecated Keep the token yourself. It is left out when a client is printed or copied. */
@@ -246,7 +247,7 @@ Object.defineProperty(Client.prototype, Symbol.for("nodejs.util.inspect.custom")
 });
 
 /**
- * Connects to a cluster. The addresses of some of its nodes are enough.
+ * Connects to a cluster. The client learns the addresses of the nodes that are not listed.
  *
  *     const db = await connect("127.0.0.1:7101,127.0.0.1:7102");
  *     await db.put("config/limit", "10");

@@ -7,7 +7,10 @@ import { encode } from "./encode.js";
 import { withoutCredentials } from "./route.js";
 import { link, waitAtMost } from "./waiting.js";
 
-/** @import { Dial, Result, Socket } from "./socket.js" */
+/**
+ * @import { AddressBook } from "./address-book.js"
+ * @import { Dial, Result, Socket } from "./socket.js"
+ */
 /** @typedef {{cluster?: string, code?: string}} Answer A node's cluster, and its refusal. */
 
 /** The longest wait for the names of other nodes. */
@@ -23,6 +26,7 @@ export class OtherCluster extends Error {}
 export class Home {
   #name;
   #listed;
+  #book;
   #mostPatienceMs;
   #warn;
   /** @type {Map<string, string>} The name that each address gave last. */
@@ -36,16 +40,17 @@ export class Home {
 
   /**
    * @param {string | undefined} name
-   * @param {string[]} addresses
+   * @param {AddressBook} book
    * @param {number} deadline of a call, in milliseconds
    * @param {(message: string) => void} warn
    */
-  constructor(name, addresses, deadline, warn) {
+  constructor(name, book, deadline, warn) {
     if (name !== undefined && !(typeof name === "string" && /^[a-z0-9-]{1,64}$/.test(name))) {
       throw new TypeError("a cluster's name has 1 to 64 characters from a-z, 0-9 and -");
     }
     this.#name = name;
-    this.#listed = [...new Set(addresses)];
+    this.#listed = [...new Set(book.listed)];
+    this.#book = book;
     this.#mostPatienceMs = deadline / 2;
     this.#warn = warn;
   }
@@ -75,6 +80,7 @@ export class Home {
     const others = await this.#askAll(inQuestion, dial, signal);
     if (!this.#name && !this.#disagreement) this.#settle(cluster);
     const objection = this.#objection(socket.address, cluster, code, others);
+    if (!objection && !code) this.#book.update(socket, result.ok.members);
     if (!objection) return result;
     // Otherwise a client that keeps trying would fill the other cluster with sessions.
     if (isNewSession && !code) socket.send([{ id: 1, op: encode({ bye: {} }) }]);

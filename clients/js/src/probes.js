@@ -5,6 +5,7 @@ import { encode } from "./encode.js";
 import { sleep } from "./waiting.js";
 
 /**
+ * @import { Scout } from "./scout.js"
  * @import { Selector } from "./selector.js"
  * @import { Dial, Socket } from "./socket.js"
  */
@@ -19,6 +20,7 @@ const MAX_RETURN_MS = 30_000;
 export class Probes {
   #current;
   #selector;
+  #scout;
   #dial;
   #signal;
   #turn = 0;
@@ -27,29 +29,34 @@ export class Probes {
   /**
    * @param {Socket} current
    * @param {Selector} selector
+   * @param {Scout} scout
    * @param {Dial} dial
    * @param {AbortSignal} signal aborted when the connection ends
    */
-  constructor(current, selector, dial, signal) {
+  constructor(current, selector, scout, dial, signal) {
     this.#current = current;
     this.#selector = selector;
+    this.#scout = scout;
     this.#dial = dial;
     this.#signal = signal;
   }
 
   /** The address of a node that knows a new leader. Asks only if the last question has ended. */
   async findNewLeader() {
+    if (performance.now() < this.#nextQuestionAt) return undefined;
+    this.#nextQuestionAt = Infinity;
     const current = this.#current;
     const others = this.#selector.route.others(current.address);
-    if (others.length === 0 || performance.now() < this.#nextQuestionAt) return undefined;
-    this.#nextQuestionAt = Infinity;
-    this.#turn = (this.#turn + 1) % others.length;
+    let hasAnswered = false;
+    this.#turn = (this.#turn + 1) % Math.max(others.length, 1);
     const addresses = [...others.slice(this.#turn), ...others.slice(0, this.#turn)];
     const address = await this.#probe(addresses, async (socket) => {
       await socket.hello(0);
+      hasAnswered = true;
       const isKnown = [undefined, current.node, current.leader?.id].includes(socket.leader?.id);
       return !isKnown && socket.hasStore(current.store);
     });
+    if (!hasAnswered && !this.#signal.aborted) await this.#scout.search();
     this.#nextQuestionAt = performance.now() + PROBE_MS;
     return address;
   }
@@ -101,6 +108,7 @@ export class Probes {
    * @param {(socket: Socket) => Promise<boolean>} test
    */
   async #probe(addresses, test) {
+    if (addresses.length === 0) return undefined;
     const socket = await dialNearest(this.#dial, addresses, this.#signal);
     if (!socket) return undefined;
     const hasPassed = await test(socket).catch(() => false);

@@ -1,8 +1,9 @@
 // Which node to connect to next, and when.
 
+/** @import { AddressBook } from "./address-book.js" */
+
 const MIN_PAUSE_MS = 20;
 const MAX_PAUSE_MS = 500;
-const MAX_ADDRESSES = 64;
 /** An optional scheme, a host, a port, and the path below which a proxy may serve the node. */
 const ADDRESS = /^(?:(?:http|ws)s?:\/\/)?([^/\s]+):(\d{1,5})((?:\/[^/\s]+)*)\/?$/;
 
@@ -86,12 +87,17 @@ export class Route {
   #isForeign;
 
   /**
-   * @param {string[]} endpoints
+   * @param {AddressBook} book
    * @param {(address: string) => boolean} [isForeign] whether it leads to another cluster
    */
-  constructor(endpoints, isForeign = () => false) {
+  constructor(book, isForeign = () => false) {
     this.#isForeign = isForeign;
-    this.endpoints = [...endpoints];
+    this.book = book;
+  }
+
+  /** The addresses that may be dialed now. */
+  get endpoints() {
+    return this.book.usable();
   }
 
   /** Forgets earlier failures. */
@@ -103,19 +109,20 @@ export class Route {
   }
 
   /**
+   * Makes an address that a node has named the next one to try, and remembers it.
+   * @param {string} address
+   */
+  hint(address) {
+    this.book.addLeader(address);
+    this.prefer(address);
+  }
+
+  /**
    * Makes an address the next one to try.
    * @param {string | undefined} address
    */
-  hint(address) {
-    if (!address) return;
-    this.learn(address);
-    this.#hint = address;
-  }
-
-  /** @param {string} address */
-  learn(address) {
-    const isNew = !this.endpoints.includes(address);
-    if (isNew && this.endpoints.length < MAX_ADDRESSES) this.endpoints.push(address);
+  prefer(address) {
+    this.#hint = address ?? this.#hint;
   }
 
   /**

@@ -59,8 +59,13 @@ export class Selector {
     return socket;
   }
 
+  /** Whether this round has no address left. */
+  get haveAllFailed() {
+    return this.route.endpoints.every((address) => this.#avoided.has(address));
+  }
+
   #candidates() {
-    if (this.route.endpoints.every((address) => this.#avoided.has(address))) this.#avoided.clear();
+    if (this.haveAllFailed) this.#avoided.clear();
     const preferred = this.route.next();
     if (this.#redirectedBy) return [preferred];
     const addresses = [preferred, ...this.route.others(preferred)];
@@ -88,9 +93,10 @@ export class Selector {
 
   /** @param {Socket} socket */
   onWelcome(socket) {
+    this.route.book.inUse = socket.address;
     const leader = socket.isFollower ? socket.leader : undefined;
     // A leader's own address is not learned: from this side of a proxy it may lead elsewhere.
-    if (leader && socket.relay) this.route.learn(leader.address);
+    if (leader && socket.relay) this.route.book.addLeader(leader.address);
     this.unreachable = leader?.id === this.unreachable?.id ? leader : undefined;
   }
 

@@ -12,8 +12,10 @@ import { CHECK_MS, Monitor, Silence } from "./monitor.js";
 import { Probes } from "./probes.js";
 import { Refusal } from "./refusal.js";
 import { withoutCredentials } from "./route.js";
+import { Scout } from "./scout.js";
 import { Selector } from "./selector.js";
 import { StaleReads } from "./stale.js";
+import { Trouble } from "./trouble.js";
 import { onAbort, sleep } from "./waiting.js";
 
 /**
@@ -53,10 +55,7 @@ export class Session {
   #socket;
   /** @type {string | undefined} The code of a temporary refusal that stops new requests. */
   #refusal;
-  /** The reason given to a call that reaches its deadline. */
-  #lastProblem = "no node has answered yet";
-  /** @type {string | undefined} Why a node refused to connect. Followers' replies would hide it. */
-  #turnedAway;
+  #trouble = new Trouble();
   #isFlushScheduled = false;
 
   /**
@@ -73,6 +72,7 @@ export class Session {
     this.#route = route;
     this.#selector = new Selector(route, relay);
     this.#dialer = dialer;
+    this.scout = new Scout(route.book, dialer, this.#closed.signal);
     const main = () => (this.#takesCalls && !this.#monitor.isOverdue ? this.#socket : undefined);
     this.#stale = new StaleReads(this.#calls, this.#selector, dialer, main, this.#closed.signal);
     this.#onState = onState;
@@ -106,8 +106,8 @@ export class Session {
     this.#scheduleFlush();
     if (!this.#latestDeadline?.accepts(deadline)) {
       this.#latestDeadline = new SharedDeadline(deadline, (late) => {
-        const reasons = new Set([this.#turnedAway ?? this.#lastProblem, this.#lastProblem]);
-        this.#calls.abandon(late, `no answer within ${deadline} ms: ${[...reasons].join("; ")}`);
+        const reasons = this.#trouble.summary(this.scout.refusal);
+        this.#calls.abandon(late, `no answer within ${deadline} ms: ${reasons}`);
       });
     }
     this.#latestDeadline.add(call);
@@ -161,6 +161,7 @@ export class Session {
       }
       const wasUnreachable = !this.#socket;
       this.#disconnect();
+      if (this.#selector.haveAllFailed) await this.scout.search();
       await sleep(this.#route.pause(wasUnreachable), signal);
     }
   }
@@ -188,18 +189,12 @@ export class Session {
    * @param {unknown} error nothing if the node has given its own reason
    */
   #report(address, error) {
-    const message = error instanceof Error ? error.message : error;
-    if (error) this.#lastProblem = withoutCredentials(`${address}: ${message}`);
-    if (error instanceof Refusal) {
-      this.#turnedAway = this.#lastProblem;
-      this.#selector.onTurnedAway();
-    }
+    this.#trouble.note(address, error);
+    if (error instanceof Refusal) this.#selector.onTurnedAway();
     if (error instanceof SetupError) {
       this.#calls.refuseAll({ code: "bad_request", message: error.message });
     }
-    const node = withoutCredentials(address);
-    const reason = this.#lastProblem.replace(`${node}: `, "");
-    if (!this.#isClosing) this.#log(`reconnecting: ${node}: ${this.#refusal ?? reason}`);
+    if (!this.#isClosing) this.#log(`reconnecting: ${this.#trouble.at(address, this.#refusal)}`);
   }
 
   /**
@@ -214,11 +209,11 @@ export class Session {
       this.#calls.window = socket.limits.window ?? this.#calls.window;
       this.#selector.onWelcome(socket);
       this.#stale.onWelcome(socket);
-      this.#lastProblem = SLOW;
-      this.#turnedAway = undefined;
+      this.#trouble.latest = SLOW;
+      this.#trouble.turnedAway = undefined;
       return true;
     }
-    this.#lastProblem = `${error.code}: ${error.message}`;
+    this.#trouble.latest = `${error.code}: ${error.message}`;
     if (error.code === "session_expired") this.#calls.expire();
     if (FINAL_CODES.includes(error.code)) this.#calls.refuseAll(error);
     this.#selector.onLeaderNamed(error.leader);
@@ -235,8 +230,10 @@ export class Session {
     this.#monitor.onConnected();
     this.#setState("connected");
     this.#resend();
-    const probes = new Probes(socket, this.#selector, dial, this.connection.signal);
-    this.#moveToBetterNode(probes, this.connection.signal);
+    const { signal } = this.connection;
+    const probes = new Probes(socket, this.#selector, this.scout, dial, signal);
+    this.#moveToBetterNode(probes, signal);
+    this.scout.refresh(socket, async () => this.call("members", {}, Infinity, signal), signal);
     while (this.state !== "closed") {
       const replies = await socket.replies(CHECK_MS);
       if (replies.length > 0) this.#monitor.onReplies();
@@ -342,7 +339,7 @@ export class Session {
     } else if (call && ok) {
       this.#calls.remove(call);
       this.#route.succeeded();
-      this.#lastProblem = SLOW;
+      this.#trouble.latest = SLOW;
       this.#stale.noteRevision(ok);
       if (call.stale && this.#socket?.isFollower && this.#stale.delayIfOld(call, ok)) return;
       call.succeed(ok);
@@ -355,14 +352,14 @@ export class Session {
    */
   #receiveFailure(call, failure) {
     this.#calls.inFlight.delete(call);
-    this.#lastProblem = `${failure.code}: ${failure.message}`;
+    this.#trouble.latest = `${failure.code}: ${failure.message}`;
     // The next connection presents the current token, which may be a new one.
     const needsNewToken = failure.code === "unauthenticated" && !call.wasUnauthenticated;
     call.wasUnauthenticated ||= needsNewToken;
     const meaning = needsNewToken ? "again" : outcome(failure.code);
     call.inDoubt ||= call.isWrite && (meaning === "again in doubt" || meaning === "unknown");
     if (meaning === "not executed" || meaning === "unknown") {
-      if (call.inDoubt) this.#calls.abandon(call, this.#lastProblem);
+      if (call.inDoubt) this.#calls.abandon(call, this.#trouble.latest);
       else this.#calls.fail(call, errorFrom(failure));
       return;
     }
@@ -370,12 +367,13 @@ export class Session {
     if ([undefined, MOVING, "overloaded"].includes(this.#refusal)) this.#refusal = failure.code;
     this.#selector.onLeaderNamed(failure.leader);
     // Without a session, a retry could execute the write twice.
-    if (this.#calls.isSessionless && call.inDoubt) this.#calls.abandon(call, this.#lastProblem);
+    if (this.#calls.isSessionless && call.inDoubt) this.#calls.abandon(call, this.#trouble.latest);
   }
 
   #disconnect() {
     this.#socket?.close();
     this.#socket = undefined;
+    this.#route.book.inUse = undefined;
     this.connection.abort();
     this.connection = new AbortController();
     this.#calls.onDisconnect();

@@ -17,6 +17,7 @@ import { addresses, withoutSecrets } from "./route.js";
  * @property {number} [deadline] how long each call may take, in milliseconds; 10,000 by default
  * @property {boolean} [sessionless] use any node; a write whose answer is lost is `Unknown`
  * @property {boolean} [relay] use a follower always or never; by default, when that is faster
+ * @property {boolean} [learnMembers] turn to the other members if all addresses fail; on by default
  * @property {(state: State) => void} [onState] called when `Client.state` changes
  * @property {(message: string) => void} [log] called with warnings, and for each reconnect
  */
@@ -25,7 +26,8 @@ import { addresses, withoutSecrets } from "./route.js";
 const LOCAL_CLUSTER = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";
 const FILES = /** @type {const} */ (["tokenFile", "ca", "cert", "certKey"]);
 const NAMES = [
-  ...FILES, "cluster", "token", "tls", "deadline", "sessionless", "relay", "onState", "log",
+  ...FILES, "cluster", "token", "tls", "deadline", "sessionless", "relay", "learnMembers",
+  "onState", "log",
 ];
 
 /**
@@ -47,6 +49,7 @@ export function configure(endpoints, given) {
     deadline: settings.deadline ?? 10_000,
     sessionless: settings.sessionless ?? false,
     relay: settings.relay ?? undefined,
+    learnMembers: settings.learnMembers ?? true,
     onState: guarded("onState", settings.onState),
     log,
     warn: settings.log ? log : (/** @type {string} */ text) => console.warn(`quorate: ${text}`),

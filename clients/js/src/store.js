@@ -1,5 +1,6 @@
 // Reads, writes and transactions. The nodes' web page loads only this part of the client.
 
+import { AddressBook } from "./address-book.js";
 import { CALL_OPTIONS, expectation, onlyIf } from "./arguments.js";
 import { Unknown, checkOptions, errorFrom } from "./errors.js";
 import { Home } from "./home.js";
@@ -39,8 +40,9 @@ const PUT_OPTIONS = [...CALL_OPTIONS, "lease", "ttl"];
  */
 export function openSession(endpoints, settings) {
   const checked = configure(endpoints, settings);
-  const home = new Home(checked.cluster, checked.found, checked.deadline, checked.warn);
-  const route = new Route(checked.found, (address) => home.isForeign(address));
+  const book = new AddressBook(checked.found, checked.learnMembers);
+  const home = new Home(checked.cluster, book, checked.deadline, checked.warn);
+  const route = new Route(book, (address) => home.isForeign(address));
   const prepare = (/** @type {AbortSignal} */ signal) => dialer(checked.security, home, signal);
   /** @type {Dial} */
   const dialNode = async (address, signal) => (await prepare(signal))(address, signal);

@@ -11,6 +11,7 @@ import { PATIENCE_MS } from "./socket.js";
 import { onAbort, sleep, unlessAborted } from "./waiting.js";
 
 /**
+ * @import { Scout } from "./scout.js"
  * @import { Dial, Result, Socket } from "./socket.js"
  * @import { Arguments } from "./wire.js"
  */
@@ -34,11 +35,13 @@ export class WatchPool {
 
   /**
    * @param {Route} sessionRoute
+   * @param {Scout} scout
    * @param {Dial} dial
    * @param {AbortSignal} closed aborted when the client is closed
    * @param {(message: string) => void} log
    */
-  constructor(sessionRoute, dial, closed, log) {
+  constructor(sessionRoute, scout, dial, closed, log) {
+    this.scout = scout;
     this.log = log;
     this.#sessionRoute = sessionRoute;
     this.#dial = dial;
@@ -47,8 +50,8 @@ export class WatchPool {
 
   /** The nodes that a watch tries. The leader is first, as followers can lag by a heartbeat. */
   route() {
-    const route = new Route(this.#sessionRoute.endpoints);
-    route.hint(this.#sessionRoute.current);
+    const route = new Route(this.#sessionRoute.book);
+    route.prefer(this.#sessionRoute.current);
     return route;
   }
 

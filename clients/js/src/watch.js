@@ -153,12 +153,21 @@ export class Watch {
       const error = await this.#subscribe(address).catch((reason) => reason);
       if (this.#subscription.signal.aborted) {
         if (!signal.aborted && this.#bufferedBytes > BUFFER_BYTES / 2) await this.#drained.wait();
-        this.#route.hint(address);
+        this.#route.prefer(address);
       } else {
         this.#handleFailure(address, error);
+        if (!signal.aborted) await this.#considerLearnedMembers();
         await sleep(this.#route.pause(true), signal);
       }
     }
+  }
+
+  /** A confirmation would run out while the watch dials one silent address after the other. */
+  async #considerLearnedMembers() {
+    const isRoundOver = this.#failures.size === 0;
+    if (isRoundOver) await this.#pool.scout.search();
+    const confirmed = this.#route.book.confirmed();
+    this.#route.prefer(confirmed.find((address) => !this.#failures.has(address)));
   }
 
   /** @param {string} address */

@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { outcome } from "../src/errors.js";
+import { AddressBook } from "../src/address-book.js";
 import { decode } from "../src/decode.js";
 import { encode } from "../src/encode.js";
 import { Route, addresses } from "../src/route.js";
@@ -53,7 +54,7 @@ test("a URL without a port means the port of its scheme", () => {
 });
 
 test("each address is tried before there is a pause, and each leader that is named", () => {
-  const route = new Route(addresses(" a:1, ws://b:2/,").found);
+  const route = new Route(new AddressBook(addresses(" a:1, ws://b:2/,").found));
   assert.deepEqual([route.next(), route.pause(true), route.next()], ["a:1", 0, "b:2"]);
   assert.ok(route.pause(true) > 0);
   route.hint("c:3");
