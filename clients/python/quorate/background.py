@@ -1,6 +1,7 @@
 """The thread of the blocking client. No caller may wait for it after it is gone.
 
-It is gone after `close`, in a forked child, and while the interpreter shuts down.
+It is gone after `close`, after an error has ended it, in a forked child, and while the interpreter
+shuts down. A callback may also block it, so a caller with a deadline keeps the time itself.
 """
 
 from __future__ import annotations
@@ -8,8 +9,8 @@ from __future__ import annotations
 import asyncio
 import atexit
 import contextlib
+import math
 import os
-import selectors
 import sys
 import threading
 from collections import deque
@@ -17,14 +18,18 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from .client import Client
-from .errors import NotExecuted, Unknown, closed
+from .errors import CLOSED, NotExecuted, Unknown, closed
 from .tasks import CLEANUP_SECONDS, cancel, ignore_outcome
+from .threads import Loop, Signal, new_signal, original, start_thread
 from .transport import log
 
 T = TypeVar("T")
 Undo: TypeAlias = Callable[[T], Coroutine[Any, Any, object]]
 
 WAITS_FOR_ITSELF = "`on_state` must not call the client: it would wait for itself"
+STUCK = "the client's thread does not respond: does `on_state` or the token function block?"
+STUCK_SECONDS = 1.0
+"""How long after a deadline a caller still waits for the thread to report the outcome."""
 
 _running: set[Background] = set()
 """A forked child keeps its parent's entries: freeing them could write to the parent's sockets."""
@@ -69,28 +74,23 @@ class Job(Generic[T]):
         self.unknown: Unknown | None = None
         """The write that was under way when the job was cancelled."""
         self.is_abandoned = False
+        self.ended = new_signal()
         self._work = work
         self._undo = undo
         self._task: asyncio.Task[T] | None = None
-        self._unfinished = threading.Lock()
-        self._unfinished.acquire()
 
     def start(self) -> None:
         """Start the work. This runs on the background thread."""
         self._task = asyncio.create_task(self._run())
         self._task.add_done_callback(self._on_done)
 
-    def wait(self, seconds: float = -1) -> None:
-        """Block until the work has ended."""
-        self._unfinished.acquire(timeout=seconds)
-
-    def result(self) -> T:
+    def result(self, gone: Callable[[], NotExecuted]) -> T:
         """Return the result of the work, or raise its error."""
         if self.is_abandoned:
             # Only a daemon thread at the program's exit gets here. This ends it quietly.
             raise SystemExit
-        if self._task is None or self._task.cancelled():
-            raise self.unknown or closed()
+        if self._task is None or not self._task.done() or self._task.cancelled():
+            raise self.unknown or gone()
         return self._task.result()
 
     async def abandon(self) -> None:
@@ -114,38 +114,39 @@ class Job(Generic[T]):
     def _on_done(self, task: asyncio.Task[T]) -> None:
         ignore_outcome(task)
         self._work.close()
-        self._unfinished.release()
+        self.ended.set()
 
 
 class Background:
     """An asyncio client with its own event loop and thread."""
 
-    def __init__(self, make_client: Callable[[], Client]) -> None:
+    def __init__(self, make_client: Callable[[], Client], deadline: float) -> None:
+        self.failure = ""
+        """Why the thread has ended, if not by `close`."""
         self._process = os.getpid()
         self._is_stopped = False
+        self._has_ended = False
         # Reentrant, because a signal handler or a finalizer may use the client.
-        self._mutex = threading.RLock()
-        self._inbox: deque[Callable[[], None]] = deque()
+        self._mutex: threading.RLock = original("_thread", "RLock")()
+        self._inbox: deque[Callable[[], object]] = deque()
         self._round = 0
         """How often the thread has begun to empty the inbox."""
         self._woken_in_round = -1
         self._acquiring: set[Job[Any]] = set()
-        # Not epoll, whose registrations a forked child shares with its parent.
-        selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
-        self._loop = asyncio.SelectorEventLoop(selector())
-        self._thread = threading.Thread(target=self._serve, name="quorate", daemon=True)
-        self._thread.start()
-        _running.add(self)
+        self._waiting: set[Signal] = set()
+        self._loop: Loop | None = None
+        self._thread_id = 0
+        self._thread = start_thread(self._serve, "quorate")
         try:
-            self.client = self.evaluate(make_client)
+            self.client = self.evaluate(make_client, deadline)
         except BaseException:
-            self._stop()
+            self._stop(0)
             raise
 
     @property
     def is_current(self) -> bool:
         """Whether the caller runs on the background thread."""
-        return threading.current_thread() is self._thread
+        return threading.get_native_id() == self._thread_id
 
     @property
     def is_inherited(self) -> bool:
@@ -156,18 +157,24 @@ class Background:
         """Return the error for work that could not be posted."""
         if self.is_inherited:
             return closed("this object was made before a fork: make it again in this process")
-        return closed()
+        return closed(self.failure or CLOSED)
 
-    def evaluate(self, function: Callable[[], T]) -> T:
+    def evaluate(self, function: Callable[[], T], limit: float) -> T:
         """Call a function on the background thread, and return its result."""
 
         async def work() -> T:
             return function()
 
-        return self.run(work())
+        return self.run(work(), limit=limit)
 
-    def run(self, work: Coroutine[Any, Any, T], undo: Undo[T] | None = None) -> T:
-        """Wait for a coroutine. `undo` releases its result if the caller is interrupted."""
+    def run(
+        self, work: Coroutine[Any, Any, T], undo: Undo[T] | None = None, limit: float = math.inf
+    ) -> T:
+        """Wait for a coroutine. After `limit` seconds, give up if the thread does not respond.
+
+        `undo` releases the result if the caller gives up or is interrupted. Work without it,
+        such as a release, is still done once a blocked thread goes on.
+        """
         if self.is_current:
             work.close()
             raise RuntimeError(WAITS_FOR_ITSELF)
@@ -176,8 +183,7 @@ class Background:
             if undo:
                 self._acquiring.add(job)
             was_started = self.post(job.start)
-            if was_started:
-                job.wait()
+            is_stuck = was_started and not self._wait_while_responsive(job.ended, limit)
         except BaseException as interrupt:  # Ctrl-C, or whatever a signal handler raises.
             self.clean_up(job.abandon(), CLEANUP_SECONDS)
             interrupt.__cause__ = interrupt.__cause__ or job.unknown
@@ -187,7 +193,30 @@ class Background:
         if not was_started:
             work.close()
             raise self.gone()
-        return job.result()
+        if is_stuck:
+            if undo:
+                self.clean_up(job.abandon(), 0)
+            raise NotExecuted("timeout", STUCK)
+        return job.result(self.gone)
+
+    def wait(self, signal: Signal, seconds: float) -> bool:
+        """Wait for a signal from the thread. Return false if it has neither come nor ended."""
+        try:
+            self._waiting.add(signal)
+            return self._has_ended or signal.wait(seconds)
+        finally:
+            self._waiting.discard(signal)
+
+    def _wait_while_responsive(self, signal: Signal, limit: float) -> bool:
+        if self.wait(signal, limit):
+            return True
+        while True:
+            seen = self._round
+            self.post(lambda: None)
+            if self.wait(signal, STUCK_SECONDS):
+                return True
+            if self._round == seen:
+                return False
 
     def iterate(self, items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
         """Turn an asynchronous generator into a blocking one."""
@@ -207,11 +236,21 @@ class Background:
             # The garbage collector may run this on any thread, so it must not wait.
             self.clean_up(finish(), 0)
 
-    def close(self) -> None:
-        """Close the client and end the thread."""
-        with contextlib.suppress(NotExecuted):
-            self.run(self.client.close())
-        self._stop()
+    def close(self, limit: float) -> None:
+        """Close the client and end the thread. A blocked thread does both when it goes on."""
+
+        async def close_and_stop() -> None:
+            try:
+                await self.client.close()
+            finally:
+                self._stop(0)
+
+        try:
+            self.run(close_and_stop(), limit=limit)
+        except NotExecuted as error:
+            if error.code == "timeout":
+                return
+        self._stop(CLEANUP_SECONDS)
 
     def leave_lines(self) -> None:
         """End every wait for a lock or an item. The client stays usable for other exit handlers."""
@@ -226,11 +265,11 @@ class Background:
         """Run a coroutine if the thread still exists, and ignore its outcome."""
         job = Job(work, None)
         if self.post(job.start):
-            job.wait(wait_seconds)
+            self.wait(job.ended, wait_seconds)
         else:
             work.close()
 
-    def post(self, callback: Callable[[], None]) -> bool:
+    def post(self, callback: Callable[[], object]) -> bool:
         """Have the thread call a function. Return false if the thread is gone."""
         if sys.is_finalizing() or self._process != os.getpid():
             return False
@@ -240,7 +279,7 @@ class Background:
             self._inbox.append(callback)
         # One wake-up serves many threads. It is noted last, so that Ctrl-C cannot lose it.
         current = self._round
-        if self._woken_in_round != current:
+        if self._woken_in_round != current and self._loop:
             # If the loop has closed meanwhile, it ran this callback before its stop.
             with contextlib.suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._empty_inbox)
@@ -255,21 +294,53 @@ class Background:
             except Exception:  # Other threads wait for the rest of the inbox.
                 log.exception("the background thread could not start a call")
 
-    def _stop(self) -> None:
+    def _stop(self, wait_seconds: float) -> None:
         if sys.is_finalizing():
             return
         with self._mutex:
-            self.post(self._loop.stop)
+            self.post(lambda: asyncio.get_running_loop().stop())
             self._is_stopped = True
-        self._thread.join(CLEANUP_SECONDS)
+        if self._thread and wait_seconds:
+            self._thread.join(wait_seconds)
+        else:
+            self.wait(new_signal(), wait_seconds)
 
     def _serve(self) -> None:
-        self._loop.run_forever()
-        # Every job was posted before the stop. Ending its task wakes the thread that waits.
-        self._loop.run_until_complete(cancel(*asyncio.all_tasks(self._loop)))
-        self._loop.run_until_complete(self._loop.shutdown_asyncgens())
-        self._loop.close()
+        self._thread_id = threading.get_native_id()
+        _running.add(self)
+        try:
+            self._loop = Loop()
+            self._loop.call_soon(self._empty_inbox)
+            self._loop.run_forever()
+        except BaseException as error:  # Also `sys.exit` in a callback.
+            self.failure = f"the client's thread has ended with {type(error).__name__}"
+            self._release_callers()
+            log.exception("%s", self.failure)
+        # What cannot be cleaned up after a failure ends by itself: sessions and leases expire.
+        with contextlib.suppress(BaseException):
+            if self._loop:
+                _end_tasks(self._loop)
+        self._release_callers()
+        self._thread_id = 0
         _running.discard(self)
+
+    def _release_callers(self) -> None:
+        with self._mutex:
+            self._is_stopped = True
+        self._has_ended = True
+        for signal in self._waiting.copy():
+            signal.set()
+
+
+def _end_tasks(loop: Loop) -> None:
+    """Run the callbacks that were posted before the end, then end all tasks."""
+    with contextlib.closing(loop):
+        loop.run_until_complete(asyncio.sleep(0))
+        while tasks := asyncio.all_tasks(loop):
+            # A callback that has ended the thread may do the same again.
+            with contextlib.suppress(SystemExit, KeyboardInterrupt):
+                loop.run_until_complete(cancel(*tasks))
+        loop.run_until_complete(loop.shutdown_asyncgens())
 
 
 @atexit.register

@@ -10,8 +10,9 @@ import asyncio
 import copy
 from abc import abstractmethod
 from collections import OrderedDict
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeAlias
 
 from .errors import NotExecuted, Unknown, failed, outcome
 from .wire import Arguments, Result, key_in, pack, request
@@ -43,8 +44,11 @@ LEAVING = "leaving"
 """Holds back new calls like a refusal, until the connection has answered all of its own."""
 MAX_UNKNOWN = 4_096
 """The most writes with an unknown outcome that a client remembers."""
-HOUSEKEEPING = frozenset({"bye", "lease_grant", "lease_revoke"})
+HOUSEKEEPING = frozenset({"bye", "lease_grant", "lease_revoke", "lease_end_when_empty"})
 """Writes that need no resolving, because sessions and leases expire."""
+
+Then: TypeAlias = Callable[[], Awaitable[None]]
+"""Runs right after a call is queued. If it is interrupted, so is that call."""
 
 
 class Answer(Protocol):
@@ -269,8 +273,10 @@ class Calls:
             if call.answer.done():
                 continue
             self._last_id += 1
-            call.id = self._last_id
             call.session = self.number or 0
+            call.id = self._last_id
+            if call.answer.done():  # A blocking caller has just given up, and has seen no id.
+                continue
             self._sent[call.id] = call
             if call.is_write:
                 self._sent_writes[call.id] = None

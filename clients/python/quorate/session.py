@@ -15,7 +15,7 @@ from typing import Any, Literal, TypeAlias
 
 from websockets.exceptions import InvalidStatus
 
-from .calls import LEAVING, Call, Calls, Staleness, new_call
+from .calls import LEAVING, Call, Calls, Staleness, Then, new_call
 from .clock import now
 from .dialing import dial_nearest
 from .errors import CLOSED, NotExecuted, QuorateError, Unknown, closed, failed
@@ -105,13 +105,18 @@ class Session(Calls):
         if self.state == "closed":
             raise closed()
 
-    async def call(self, name: str, arguments: Arguments, deadline: float) -> Result:
+    async def call(
+        self, name: str, arguments: Arguments, deadline: float, then: Then | None = None
+    ) -> Result:
         """Send a request, and wait at most `deadline` seconds for its answer."""
         self.check_usable()
         answer: asyncio.Future[Result] = self._loop.create_future()
         call = new_call(name, arguments, answer, deadline)
         self.submit(call)
         try:
+            if then:
+                answer.add_done_callback(ignore_outcome)
+                await then()
             return await answer
         except asyncio.CancelledError as cancelled:
             cancelled.__cause__ = self.abandon(call)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Coroutine, Generator, Iterable
 from types import TracebackType
 from typing import Any, TypeVar
 
 from .. import client as asynchronous
-from ..background import Background, PerProcess
+from ..background import Background, PerProcess, Undo
 from ..client import Consistency
 from ..errors import Unknown
 from ..session import State
@@ -27,6 +28,7 @@ class Client:
 
     def __init__(self, backgrounds: PerProcess[Background], deadline: float) -> None:
         self._backgrounds = backgrounds
+        self._deadline = deadline
         self._views = PerProcess(lambda: backgrounds.get().client.within(deadline))
         self._directs = PerProcess(lambda: DirectClient(backgrounds.get(), deadline))
 
@@ -42,15 +44,22 @@ class Client:
     def _client(self) -> asynchronous.Client:
         return self._views.get()
 
-    def _run(self, work: Coroutine[Any, Any, T]) -> T:
-        return self._background.run(work)
+    def _run(self, work: Coroutine[Any, Any, T], undo: Undo[T] | None = None) -> T:
+        """Wait for work to which the deadline applies."""
+        return self._background.run(work, undo, self._deadline)
+
+    def _take(self, work: Coroutine[Any, Any, T], undo: Undo[T], wait: float | None) -> T:
+        """Wait for a lock or an item. With `wait=0` the deadline applies."""
+        return self._background.run(
+            work, undo, math.inf if wait is None else wait or self._deadline
+        )
 
     @property
     def state(self) -> State:
         """`connecting`, `connected` or `closed`."""
         if self._backgrounds.is_inherited:
             return "closed" if self._backgrounds.is_closed else "connecting"
-        return self._client.state
+        return "closed" if self._background.failure else self._client.state
 
     def call(
         self, name: str, arguments: dict[str, Any], deadline: float | None = None
@@ -110,7 +119,7 @@ class Client:
         """Return the last 4,096 writes that timed out or were interrupted, and await `resolve`."""
         if self.state == "closed":
             return self._client.unresolved()
-        return self._background.evaluate(self._client.unresolved)
+        return self._background.evaluate(self._client.unresolved, self._deadline)
 
     def resolve(self, unknown: Unknown) -> dict[str, Any] | None:
         """Find out whether a write was executed. See `quorate.Client.resolve`."""
@@ -201,7 +210,7 @@ class Client:
         """End the session and its thread. A forked child leaves its parent's session alone."""
         self._backgrounds.is_closed = True
         if not self._backgrounds.is_inherited:
-            self._background.close()
+            self._background.close(self._deadline)
 
     def __enter__(self) -> Client:
         return self
@@ -242,10 +251,10 @@ def connect(
         learn_members=learn_members,
         on_state=on_state,
     )
-    client = Client(PerProcess(lambda: Background(connecting._make)), deadline)
+    client = Client(PerProcess(lambda: Background(connecting._make, deadline)), deadline)
     try:
         client.call("ping", {})
     except BaseException:
-        client.close()
+        client.within(0).close()
         raise
     return client

@@ -6,17 +6,18 @@ and need no task. The session itself stays on its own thread, where Ctrl-C canno
 
 from __future__ import annotations
 
-import threading
 from collections.abc import AsyncGenerator, Awaitable, Generator
 from functools import partial
 from typing import Any, TypeVar
 
-from ..background import WAITS_FOR_ITSELF, Background
-from ..calls import Call, new_call
+from ..background import STUCK, STUCK_SECONDS, WAITS_FOR_ITSELF, Background
+from ..calls import Call, Then, new_call
 from ..client import Client
-from ..errors import Unknown
+from ..clock import now
+from ..errors import NotExecuted, QuorateError, Unknown
 from ..tasks import CLEANUP_SECONDS
-from ..wire import Arguments, Result
+from ..threads import new_signal
+from ..wire import Arguments, Result, key_in
 
 T = TypeVar("T")
 
@@ -24,34 +25,58 @@ T = TypeVar("T")
 class BlockingAnswer:
     """The outcome of a call, for the one thread that waits for it."""
 
-    __slots__ = ("_outcome", "_pending")
+    __slots__ = ("_background", "_signal", "_until", "call", "is_given_up", "outcome")
 
-    def __init__(self) -> None:
-        self._outcome: Result | BaseException | None = None
-        self._pending = threading.Lock()
-        self._pending.acquire()
+    def __init__(self, background: Background, name: str, arguments: Arguments, deadline: float):
+        if background.is_current:
+            raise RuntimeError(WAITS_FOR_ITSELF)
+        self.outcome: Result | BaseException | None = None
+        self.is_given_up = False
+        self.call = new_call(name, arguments, self, deadline)
+        self._background = background
+        self._signal = new_signal()
+        self._until = now() + deadline + STUCK_SECONDS
 
     def done(self) -> bool:
-        """Return whether the outcome has arrived."""
-        return self._outcome is not None
+        """Return whether the outcome has arrived, or is no longer awaited."""
+        return self.outcome is not None or self.is_given_up
 
     def set_result(self, result: Result, /) -> None:
         """Deliver a result."""
-        self._outcome = result
-        self._pending.release()
+        self.outcome = result
+        self._signal.set()
 
     def set_exception(self, error: BaseException, /) -> None:
         """Deliver an error."""
-        self._outcome = error
-        self._pending.release()
+        self.outcome = error
+        self._signal.set()
 
     def wait(self) -> Result:
         """Block until the outcome has arrived, and return or raise it."""
-        while self._outcome is None:
-            self._pending.acquire()
-        if isinstance(self._outcome, BaseException):
-            raise self._outcome
-        return self._outcome
+        if self.outcome is None:
+            self._background.wait(self._signal, self._until - now())
+        outcome = self.outcome
+        if outcome is None:
+            raise self._give_up()
+        if isinstance(outcome, BaseException):
+            raise outcome
+        return outcome
+
+    def _give_up(self) -> QuorateError:
+        """Decide without the thread, which has ended or is blocked."""
+        # From here on the call gets no id, and without one it is never sent.
+        self.is_given_up = True
+        call = self.call
+        number = call.id
+        background = self._background
+        is_alive = background.post(partial(background.client._session.abandon, call))
+        error = NotExecuted("timeout", STUCK) if is_alive else background.gone()
+        if not (call.is_write and number):
+            return error
+        unknown = Unknown(call.session, number, error.message)
+        unknown.operation = call.name
+        unknown.key = key_in(call.encoded)
+        return unknown
 
     def __await__(self) -> Generator[Any, None, Result]:
         yield from ()
@@ -68,16 +93,22 @@ class DirectClient(Client):
 
     async def call(self, name: str, arguments: Arguments, deadline: float | None = None) -> Result:
         """Send a request, and block until it has ended."""
-        if self._background.is_current:
-            raise RuntimeError(WAITS_FOR_ITSELF)
-        answer = BlockingAnswer()
-        call = new_call(name, arguments, answer, self._deadline if deadline is None else deadline)
+        limit = self._deadline if deadline is None else deadline
+        return self._call(BlockingAnswer(self._background, name, arguments, limit))
+
+    async def _call_then(self, name: str, arguments: Arguments, then: Then) -> Result:
+        return self._call(BlockingAnswer(self._background, name, arguments, self._deadline), then)
+
+    def _call(self, answer: BlockingAnswer, then: Then | None = None) -> Result:
         try:
-            self._submit(call)
+            self._submit(answer.call)
+            if then:
+                complete(then())
             return answer.wait()
         except BaseException as error:
-            if error is not answer._outcome:  # Ctrl-C, or whatever a signal handler raises.
-                self._background.clean_up(self._abandon(call, error), CLEANUP_SECONDS)
+            # Ctrl-C, or whatever a signal handler raises.
+            if error is not answer.outcome and not answer.is_given_up:
+                self._background.clean_up(self._abandon(answer.call, error), CLEANUP_SECONDS)
             raise
 
     async def _abandon(self, call: Call, interrupt: BaseException) -> None:
@@ -89,8 +120,8 @@ class DirectClient(Client):
             call.answer.set_exception(self._background.gone())
 
     def _post(self, name: str, arguments: Arguments) -> Awaitable[Result]:
-        answer = BlockingAnswer()
-        self._submit(new_call(name, arguments, answer, self._deadline))
+        answer = BlockingAnswer(self._background, name, arguments, self._deadline)
+        self._submit(answer.call)
         return answer
 
     def _forget(self, unknown: Unknown) -> None:

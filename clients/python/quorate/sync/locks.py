@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Coroutine, Generator
 from types import TracebackType
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from ..background import PerProcess
+from ..background import STUCK_SECONDS, PerProcess
 from ..election import Candidate
 from ..election import Election as AsyncElection
 from ..errors import Lost, NotExecuted
@@ -46,13 +46,11 @@ class Lease:
     @property
     def is_lost(self) -> bool:
         """Whether it has ended, or may end at any moment. This sends no request."""
-        return self._leases.is_inherited or self._leases.get().is_lost
+        return self._leases.is_inherited or _has_failed(self._client) or self._leases.get().is_lost
 
     def lost(self) -> None:
         """Wait until it is lost or released."""
-        if not self.is_lost:
-            with contextlib.suppress(NotExecuted):
-                self._client._run(self._leases.get().lost())
+        _wait_for_loss(self, lambda: self._leases.get().lost())
 
     def put(self, key: Data, value: Data) -> int:
         """Set a key that is removed when the lease ends. Return the revision."""
@@ -83,7 +81,7 @@ class Lease:
                 self._client._run(self._leases.get().release())
 
     def __enter__(self) -> Lease:
-        self._client._background.run(self._leases.get().__aenter__(), undo=AsyncLease.release)
+        self._client._run(self._leases.get().__aenter__(), AsyncLease.release)
         return self
 
     def __exit__(
@@ -119,7 +117,7 @@ class Lock:
     @property
     def is_lost(self) -> bool:
         """Whether it is no longer held, or may be lost at any moment. This sends no request."""
-        return self._locks.is_inherited or self._hold.place.is_lost
+        return self._locks.is_inherited or _has_failed(self._client) or self._hold.place.is_lost
 
     def transaction(self, txn: Txn) -> Committed:
         """Execute a transaction only if the lock is held when it arrives. Else raise `Lost`."""
@@ -156,9 +154,7 @@ class Lock:
 
     def lost(self) -> None:
         """Wait until the lock is lost or released."""
-        if not self.is_lost:
-            with contextlib.suppress(NotExecuted):
-                self._client._run(self._hold.lost())
+        _wait_for_loss(self, lambda: self._hold.lost())
 
     def release(self) -> None:
         """Pass the lock on. A forked child leaves its parent's lock alone."""
@@ -170,7 +166,7 @@ class Lock:
     def _take(self, has_block: bool, only_if_free: bool = False) -> bool:
         lock = self._lock
         taking = lock._take(threading.current_thread(), None, has_block, only_if_free)
-        return self._client._background.run(taking, undo=lock._undo) is not None
+        return self._client._take(taking, lock._undo, 0 if only_if_free else lock._wait) is not None
 
     def __enter__(self) -> Lock:
         self._take(has_block=True)
@@ -211,3 +207,19 @@ class Election:
     def leaders(self) -> Generator[Candidate | None, None, None]:
         """Yield the current leader, then each new one. Short-lived leaders may be skipped."""
         return self._client._background.iterate(self._elections.get().leaders())
+
+
+def _has_failed(client: Client) -> bool:
+    """Return whether an error has ended the thread that renews the client's leases."""
+    return bool(client._background.failure)
+
+
+def _wait_for_loss(held: Lease | Lock, lost: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    """A blocked thread renews nothing and reports nothing, so the clock is asked as well."""
+    while not held.is_lost:
+        try:
+            held._client._background.run(lost(), limit=STUCK_SECONDS)
+            return
+        except NotExecuted as error:
+            if not error.may_retry:
+                return

@@ -25,11 +25,12 @@ class Stream(Generator[Change, None, None]):
     def __init__(self, background: Background, stream: streams.Stream) -> None:
         self._background = background
         self._stream = stream
+        self._deadline = stream._client._deadline
         self._is_closed = False
 
     def ready(self) -> None:
         """Wait until it has begun: it will yield every later change, by any client."""
-        self._background.run(self._stream.ready())
+        self._background.run(self._stream.ready(), limit=self._deadline)
 
     def send(self, value: None, /) -> Change:
         """Wait for the next change, like `next`."""
@@ -55,7 +56,7 @@ class Stream(Generator[Change, None, None]):
         self._background.clean_up(self._stream.aclose(), 0)
 
     def __enter__(self: S) -> S:
-        self._background.run(self._stream.__aenter__())
+        self._background.run(self._stream.__aenter__(), limit=self._deadline)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -86,7 +87,9 @@ class Follow(Stream):
 
     def existing(self) -> list[Change]:
         """Take all existing keys at once, even if there are none. Only changes are left."""
-        return self._background.run(self._follow.existing())
+        follow = self._follow
+        # Without the keys that a caller has given up, going on would hide a gap.
+        return self._background.run(follow.existing(), lambda _: follow.aclose(), self._deadline)
 
 
 class View:
@@ -125,11 +128,11 @@ class View:
 
     def ready(self) -> None:
         """Start the view, and wait until the keys have been read, even through an outage."""
-        self._client._run(self._views.get().ready())
+        self._client._background.run(self._views.get().ready())
 
     def changed(self) -> None:
         """Wait until the entries have changed since this last returned, or since the first read."""
-        self._client._run(self._views.get().changed())
+        self._client._background.run(self._views.get().changed())
 
     def close(self) -> None:
         """Stop updating it. A forked child leaves its parent's view alone."""
@@ -138,7 +141,7 @@ class View:
             self._client._background.clean_up(self._views.get().close(), CLEANUP_SECONDS)
 
     def __enter__(self) -> View:
-        self._client._run(self._views.get().__aenter__())
+        self._client._background.run(self._views.get().__aenter__())
         return self
 
     def __exit__(self, *_: object) -> None:

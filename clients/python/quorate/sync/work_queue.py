@@ -92,11 +92,11 @@ class Queue:
     def take(self, *, wait: float | None = None) -> Item:
         """Wait for the first free item. `wait` limits the seconds until `TimeoutError`."""
         taking = self._queues.get().take(wait=wait)
-        return Item(self._client, self._client._background.run(taking, undo=_give_back))
+        return Item(self._client, self._client._take(taking, _give_back, wait))
 
     def try_take(self) -> Item | None:
         """Take the first free item, if there is one."""
-        item = self._client._background.run(self._queues.get().try_take(), undo=_give_back)
+        item = self._client._run(self._queues.get().try_take(), _give_back)
         return Item(self._client, item) if item else None
 
     def count(self) -> tuple[int, int]:
