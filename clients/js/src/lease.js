@@ -161,7 +161,7 @@ export function checkTtl(ttl) {
 }
 
 /**
- * Makes a write with a new lease that is never renewed. The client chooses the lease's number, so
+ * Makes a write with a new lease that ends with its key. The client chooses the lease's number, so
  * the write need not wait for the grant, and keeps its place among the client's other writes.
  * @template T
  * @param {Store} client
@@ -176,10 +176,17 @@ export async function writeWithTtl(client, { ttl, lease: given, ...options }, wr
   const lease = 2 ** 52 + (high >>> 12) * 2 ** 32 + low;
   const granting = client.call("lease_grant", { lease, ttl_ms: ttl }, options);
   const grantError = granting.then(() => undefined, (error) => error);
-  // If this fails, the unused lease expires by itself.
-  const revoke = () => granting.then(() => client.call("lease_revoke", { lease })).catch(() => {});
+  const writing = write({ ...options, lease });
+  // Nodes up to 0.3.0 refuse this. The lease then lasts for its whole time to live.
+  const marking = client.call("lease_end_when_empty", { lease }, options);
+  const [, { status }] = await Promise.allSettled([writing, marking]);
+  const revoke = () => {
+    if (status === "fulfilled") return;
+    // If this fails, the unused lease expires by itself.
+    granting.then(() => client.call("lease_revoke", { lease })).catch(() => {});
+  };
   try {
-    const result = await write({ ...options, lease });
+    const result = await writing;
     if (result === false) revoke();
     return result;
   } catch (error) {

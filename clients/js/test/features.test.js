@@ -142,3 +142,32 @@ test("values that share a buffer stay intact, also after one was refused", () =>
   const expected = texts.map((text) => [text, new TextEncoder().encode(text)]);
   assert.deepEqual(encoded.flatMap(decode), expected);
 });
+
+test("a key with a ttl has one lease, however often it is written", async (t) => {
+  const { db } = await setUp(t);
+  const leases = async () => (await db.call("leases", {})).leases.map(({ lease }) => lease);
+  const ttl = 600_000;
+  for (const write of [
+    () => db.put("beat", "x", { ttl }),
+    () => db.putIf("beat", "x", "x", { ttl }),
+    () => db.putIf("beat", "x", null, { ttl }),
+  ]) {
+    await together(100, write);
+    assert.deepEqual(await leases(), [(await db.get("beat")).lease]);
+  }
+  await db.delete("beat");
+  assert.deepEqual(await leases(), []);
+});
+
+test("a ttl works at a node that cannot end empty leases", async (t) => {
+  let revoked = 0;
+  const db = await connect(await mockNode(t, (op) => {
+    if (op.lease_revoke) revoked += 1;
+    if (op.lease_end_when_empty) return { error: { code: "unsupported", message: "" } };
+    return op.hello ? undefined : { ok: { revision: 5, succeeded: false } };
+  }));
+  t.after(() => db.close());
+  assert.equal(await db.put("a", "1", { ttl: 600_000 }), 5);
+  assert.equal(await db.putIf("a", "1", null, { ttl: 600_000 }), false);
+  await eventually(() => revoked === 1);
+});

@@ -14,8 +14,9 @@ from types import TracebackType
 from typing import Any, Literal, NoReturn, TypeAlias
 
 from . import listing
+from .calls import Then
 from .election import Election
-from .errors import NotExecuted, Unknown, failed
+from .errors import NotExecuted, QuorateError, Unknown, failed
 from .home import Home
 from .lease import Lease, checked_ttl_ms
 from .line import Line
@@ -81,6 +82,9 @@ class Client:
         return await self._session.call(
             name, arguments, self._deadline if deadline is None else deadline
         )
+
+    async def _call_then(self, name: str, arguments: Arguments, then: Then) -> Result:
+        return await self._session.call(name, arguments, self._deadline, then)
 
     def _post(self, name: str, arguments: Arguments) -> Awaitable[Result]:
         """Queue a request at once. Its answer need not be awaited."""
@@ -149,27 +153,36 @@ class Client:
     async def _call_with_ttl(
         self, name: str, arguments: Arguments, put: Arguments, ttl: float
     ) -> Result:
-        """Attach `put`, a part of `arguments`, to a new lease that is never renewed."""
+        """Attach `put`, a part of `arguments`, to a new lease that ends with its key."""
         if "lease" in put:
             raise TypeError("`ttl` makes its own lease: pass either `ttl` or `lease`")
         # Choosing the number here lets the write follow at once, and keep its place in the order.
         lease = 1 << 52 | secrets.randbits(52)
         put["lease"] = lease
         grant = self._post("lease_grant", {"lease": lease, "ttl_ms": checked_ttl_ms(ttl)})
+        ends_when_empty = False
+
+        async def end_when_empty() -> None:
+            nonlocal ends_when_empty
+            # Nodes up to 0.3.0 refuse this. The lease then lasts for its whole time to live.
+            with contextlib.suppress(QuorateError):
+                await self._post("lease_end_when_empty", {"lease": lease})
+                ends_when_empty = True
+
+        def revoke_unused() -> None:
+            if not ends_when_empty and self.state != "closed":
+                self._post("lease_revoke", {"lease": lease})
+
         try:
-            result = await self.call(name, arguments)
+            result = await self._call_then(name, arguments, end_when_empty)
         except NotExecuted as error:
-            self._revoke_unused(lease)
+            revoke_unused()
             if error.code == "not_found":
                 await _explain_missing_lease(grant)
             raise
         if not result.get("succeeded", True):
-            self._revoke_unused(lease)
+            revoke_unused()
         return result
-
-    def _revoke_unused(self, lease: int) -> None:
-        if self.state != "closed":
-            self._post("lease_revoke", {"lease": lease})
 
     async def append(self, key: Data, value: Data) -> int:
         """Add bytes at the end of a value. Return its new length."""

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support import SMALL_FILES
+from support import SMALL_FILES, error, fake_node
 
 import quorate
 from quorate import sync, testing
@@ -74,3 +74,43 @@ def test_text_comes_back_as_it_was_or_is_refused(endpoints):
         assert db.get(text).text == text
         with pytest.raises(UnicodeEncodeError):
             db.put("\ud83d", "")
+
+
+def leases(db):
+    return {row["lease"] for row in db.call("leases", {})["leases"]}
+
+
+def test_a_key_with_a_ttl_has_one_lease_however_often_it_is_written(endpoints):
+    async def write_together():
+        async with quorate.connect(endpoints) as db:
+            await asyncio.gather(*[db.put("beat", "x", ttl=600) for _ in range(100)])
+
+    with sync.connect(endpoints) as db:
+        before = leases(db)
+        for write in (
+            lambda: asyncio.run(write_together()),
+            lambda: [db.put("beat", "x", ttl=600) for _ in range(100)],
+            lambda: [db.put_if("beat", "x", "x", ttl=600) for _ in range(100)],
+            lambda: [db.put_if("beat", "x", None, ttl=600) for _ in range(100)],
+        ):
+            write()
+            assert leases(db) - before == {db.get("beat").lease}
+        db.delete("beat")
+        assert leases(db) <= before
+
+
+async def test_a_ttl_works_at_a_node_that_cannot_end_empty_leases():
+    asked = []
+
+    def answer(name, _):
+        asked.append(name)
+        if name == "lease_end_when_empty":
+            return error("unsupported")
+        return {"ok": {"revision": 5, "succeeded": name == "put"}} if name != "hello" else None
+
+    async with fake_node(answer) as address, quorate.connect(address) as db:
+        assert await db.put("a", "1", ttl=600) == 5
+        assert not await db.put_if("a", "1", None, ttl=600)
+        await db.call("ping", {})
+        assert asked.count("lease_revoke") == 1
+        assert db.unresolved() == []
