@@ -53,7 +53,8 @@ use bytes::Bytes;
 use crate::types::Moment;
 use crate::wire::client::{ErrorCode, Failure, Limits, Op, Relay, Success, Welcome};
 use book::Book;
-use link::{Link, Route};
+use link::Link;
+use route::Route;
 
 pub use dialing::{Dial, Learning};
 pub use home::{Home, Verdict};
@@ -67,6 +68,7 @@ mod patience;
 mod probing;
 mod replies;
 mod room;
+mod route;
 mod stores;
 #[cfg(test)]
 mod tests;

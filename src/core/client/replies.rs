@@ -65,7 +65,7 @@ impl Session {
         match decode_success(&Op::Hello(Hello::default()), &ok) {
             Ok(Success::Hello(welcome)) => {
                 if self.config.learns(Learning::Always) {
-                    Introduction::members_in(&ok).iter().for_each(|it| self.route.learn(it));
+                    self.route.learn_members(Introduction::members_in(&ok).iter());
                 }
                 self.welcomed(welcome);
             }
@@ -181,12 +181,8 @@ impl Session {
     }
 
     fn learn(&mut self, success: &Success) {
-        if let Success::Members(members) = success
-            && self.config.learns(Learning::WhenAsked)
-        {
-            for member in members {
-                self.route.learn(&member.client);
-            }
+        if let Success::Members(members) = success {
+            self.route.learn_members(members.iter().map(|member| &member.client));
         }
     }
 

@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::link::Route;
-use super::{Config, Learning};
+use super::Config;
+use super::route::Route;
 use crate::types::Moment;
 use crate::wire::client::{
     Begin, ErrorCode, Events, Failure, Hello, Op, RawReply, Replies, Success, WatchOp,
@@ -384,8 +384,8 @@ impl Watcher {
         let Ok(ok) = result else { return };
         let op = if matches!(asked, Asked::Members) { Op::Members } else { Op::Status };
         match decode_success(&op, &ok) {
-            Ok(Success::Members(members)) if self.config.learns(Learning::WhenAsked) => {
-                members.iter().for_each(|member| self.route.learn(&member.client));
+            Ok(Success::Members(members)) => {
+                self.route.learn_members(members.iter().map(|member| &member.client));
             }
             Ok(Success::Status(status)) if !status.is_kept_up() => {
                 self.blind.get_or_insert(self.now);
