@@ -85,18 +85,17 @@ async fn a_native_write_under_a_used_id_is_refused() {
 }
 
 #[test]
-fn each_attempt_at_a_put_with_a_time_to_live_has_its_own_lease_and_a_refused_one_none() {
+fn a_refused_or_repeated_put_with_a_time_to_live_leaves_no_lease() {
     let cluster = start(1, "");
     let gateway = Gateway::at(cluster.endpoint(1));
     let keyed = gateway.with("Idempotency-Key", &format!("{}/1", open_session(&gateway)));
     let put = |gateway: &Gateway, value| gateway.send("PUT", "/v1/kv/k?ttl_ms=600000", value);
     let leases = || gateway.ok("/lease/leases", &json!({}))["leases"].take();
     assert_eq!(put(&keyed.with("Content-Range", "bytes 0-1/9"), "v").unwrap().0, 400);
-    let unused = leases();
+    assert!(leases().is_null(), "{}", leases());
     assert_eq!(put(&keyed, "v").unwrap().0, 200);
     let used = gateway.ok("/kv/range", &json!({"key": b64("k")}))["kvs"][0]["lease"].take();
-    assert_ne!(used, unused[0]["ID"], "part of that lease's time is over");
-    let count = leases().as_array().unwrap().len();
+    assert_eq!(put(&keyed, "v").unwrap().0, 200);
     assert_eq!(put(&keyed, "other").unwrap().0, 400);
-    assert_eq!(leases().as_array().unwrap().len(), count);
+    assert_eq!(leases(), json!([{"ID": used}]));
 }

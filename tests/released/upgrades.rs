@@ -256,6 +256,19 @@ async fn old_versions_refuse_a_restored_directory_and_leave_it_intact() {
     assert!(cluster.client().await.get("kept").await.unwrap().entry.is_some());
 }
 
+#[tokio::test]
+#[ignore = "needs the binaries that tests/released/build makes"]
+async fn version_0_3_0_verifies_a_backup_of_a_key_with_a_time_to_live() {
+    let cluster = Cluster::start(&binary(TODAY), 1, "");
+    cluster.leader().await;
+    cluster.quorate(&["put", "brief", "x", "--ttl", "1h"]).success();
+    let backup = cluster.dir.path().join("all.backup");
+    cluster.quorate(&["backup", "save", path(&backup)]).success();
+    let mut verify = std::process::Command::new(binary(WITH_ETCD));
+    verify.args(["backup", "verify", path(&backup)]);
+    quorate_harness::run(verify).success();
+}
+
 /// No format tells 0.1.0 from 0.2.0, so 0.1.0 opens the directory and stops at the entry.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binaries that tests/released/build makes"]

@@ -26,7 +26,6 @@ mod kind {
     pub(super) const HISTORY: u64 = 7;
     pub(super) const OWNER: u64 = 8;
     pub(super) const COPY: u64 = 9;
-    pub(super) const LEASE_ENDING_WHEN_EMPTY: u64 = 10;
     pub(super) const EMPTY: u64 = 16;
     pub(super) const PUT: u64 = 17;
     pub(super) const APPEND: u64 = 18;
@@ -94,11 +93,10 @@ pub(super) fn owner(session: u64, token: u64) -> u64 {
     if token == 0 { 0 } else { row([kind::OWNER, session, token]) }
 }
 
-/// The hash of a lease: its number, time to live and deadline, and whether it ends with its keys.
-pub(super) fn lease(numbers: [u64; 3], ends_when_empty: bool) -> u64 {
+/// The hash of a lease: its number, time to live and deadline.
+pub(super) fn lease(numbers: [u64; 3]) -> u64 {
     let [number, ttl_ms, deadline_ms] = numbers;
-    let kind = if ends_when_empty { kind::LEASE_ENDING_WHEN_EMPTY } else { kind::LEASE };
-    row([kind, number, ttl_ms, deadline_ms])
+    row([kind::LEASE, number, ttl_ms, deadline_ms])
 }
 
 /// The hash of a store's number. Without one it is 0, to match version 0.1.0, unless the

@@ -208,9 +208,19 @@ pub(super) struct LeaseRecord {
     pub(super) ttl_ms: u64,
     /// The expiry time on the cluster clock, or 0 if the next clock advance will set it.
     pub(super) deadline_ms: u64,
-    /// Whether the lease ends with its last key. Stored only if set, for older versions.
+    /// Whether the lease ends with its last key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) ends_when_empty: bool,
+}
+
+impl LeaseRecord {
+    /// Older versions refuse a longer array, but skip a field of a map that they do not know.
+    pub(super) fn encode(&self) -> Bytes {
+        if !self.ends_when_empty {
+            return encode(self);
+        }
+        rmp_serde::to_vec_named(self).expect("a lease is numbers and a flag").into()
+    }
 }
 
 /// The stored form of a key's value, revisions and lease.

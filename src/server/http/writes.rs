@@ -257,9 +257,13 @@ async fn grant(
 /// Lets the lease of a put with `ttl_ms` end with its key, or now if the put was not executed. If
 /// that fails, the lease expires.
 async fn give_up(client: &Client, lease: u64, failure: Option<&Failure>) {
-    let op = match failure {
-        None => WriteOp::EndLeaseWhenEmpty { lease },
-        Some(failure) if is_reused_id(failure) => WriteOp::RevokeLease { lease },
+    use ErrorCode::{BadRequest, SessionExpired, StaleRequest, TooLarge};
+    let op = match failure.map(|failure| failure.code) {
+        Some(_) if failure.is_some_and(is_reused_id) => WriteOp::RevokeLease { lease },
+        None | Some(BadRequest | SessionExpired | StaleRequest | TooLarge) => {
+            WriteOp::EndLeaseWhenEmpty { lease }
+        }
+        // The put may still be executed, or the cluster would refuse this write too.
         Some(_) => return,
     };
     drop(client.write(op, WriteId::default()).await);

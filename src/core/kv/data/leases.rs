@@ -70,7 +70,7 @@ struct LeaseState {
     /// The lease's time in the expiry queue, or [`NOT_QUEUED`].
     queued_ms: u64,
     keys: u64,
-    /// See [`Leases::end_when_empty`].
+    /// See [`Leases::end_when_empty`]. It is not hashed, so that 0.3.0 can verify a backup.
     ends_when_empty: bool,
     /// The period of the lease's last change; see [`Changes`].
     period: u64,
@@ -80,7 +80,7 @@ struct LeaseState {
 
 impl LeaseState {
     fn tally(&self, number: u64) -> Tally {
-        let hash = digest::lease([number, self.ttl_ms, self.deadline_ms], self.ends_when_empty);
+        let hash = digest::lease([number, self.ttl_ms, self.deadline_ms]);
         Tally { hash, bytes: OVERHEAD_BYTES }
     }
 
@@ -93,7 +93,7 @@ impl LeaseState {
 
     fn encode(&self) -> Bytes {
         let Self { ttl_ms, deadline_ms, ends_when_empty, .. } = *self;
-        record::encode(&LeaseRecord { ttl_ms, deadline_ms, ends_when_empty })
+        LeaseRecord { ttl_ms, deadline_ms, ends_when_empty }.encode()
     }
 }
 
@@ -179,7 +179,7 @@ impl Leases {
     }
 
     /// Gives every lease its full time to live again. A restore needs this, because it resets the
-    /// clock.
+    /// clock. No lease ends when empty any more, because 0.3.0 may run the restored store.
     pub(in crate::kv) fn restart_all(&mut self) {
         let numbers: Vec<u64> = self.map.keys().copied().collect();
         self.queue.clear();
@@ -188,6 +188,7 @@ impl Leases {
             let Some(lease) = self.map.get_mut(&number) else { continue };
             lease.set_deadline(number, DEADLINE_PENDING, &mut self.tally);
             lease.queued_ms = NOT_QUEUED;
+            lease.ends_when_empty = false;
         }
     }
 
@@ -270,9 +271,7 @@ impl Leases {
         changes: &mut Changes,
     ) -> Result<Lease, Failure> {
         let lease = self.map.get_mut(&number).ok_or_else(|| no_lease(number))?;
-        self.tally.remove(lease.tally(number));
         lease.ends_when_empty = true;
-        self.tally.add(lease.tally(number));
         lease.period = changes.lease(number, lease.period);
         self.emptied.push(number);
         Ok(Lease { lease: number, ttl_ms: lease.ttl_ms, ..Lease::default() })
