@@ -33,9 +33,7 @@ def start_thread(run: Callable[[], None], name: str) -> threading.Thread | None:
         try:
             run()
         finally:
-            # gevent's sockets make a hub in each thread, whose files would stay open.
-            if (hubs := sys.modules.get("gevent.hub")) and (hub := hubs._get_hub()):
-                hub.destroy(destroy_loop=True)
+            _close_hub()
 
     if "gevent.monkey" in sys.modules:
         # Two threads that make their first hubs at once can deadlock in gevent's imports.
@@ -46,6 +44,16 @@ def start_thread(run: Callable[[], None], name: str) -> threading.Thread | None:
     thread = threading.Thread(target=run_and_clean_up, name=name, daemon=True)
     thread.start()
     return thread
+
+
+def _close_hub() -> None:
+    """Close the files of the hub that gevent's sockets make in each thread."""
+    hubs = sys.modules.get("gevent.hub")
+    hub = hubs._get_hub() if hubs else None
+    if hub:  # It runs only if a callback of the program has waited for something.
+        hub.destroy(destroy_loop=True)
+    elif hub is not None:
+        hub.loop.destroy()
 
 
 class Signal:
@@ -119,12 +127,24 @@ def _has_greenlets() -> bool:
     return monkey is not None and monkey.is_module_patched("threading")
 
 
+def _new_selector() -> selectors.BaseSelector:
+    """Not epoll, whose registrations a forked child shares with its parent."""
+    if not hasattr(selectors, "PollSelector"):
+        return selectors.SelectSelector()
+
+    class Selector(selectors.PollSelector):
+        # gevent's `poll` waits in another greenlet. If the program's exit ends the thread there,
+        # the interpreter crashes.
+        _selector_cls = original("select", "poll")
+
+    return Selector()
+
+
 class Loop(asyncio.SelectorEventLoop):
     """The event loop of a blocking client. It must be made on the thread that runs it."""
 
     def __init__(self) -> None:
-        # Not epoll, whose registrations a forked child shares with its parent.
-        super().__init__(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+        super().__init__(_new_selector())
 
     async def getaddrinfo(self, host: Any, port: Any, **options: int) -> Any:
         """Resolve a name without asyncio's pool, for whose threads the program's exit waits."""

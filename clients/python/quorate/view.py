@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import threading
 from collections.abc import Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING
@@ -13,6 +12,7 @@ from .errors import Compacted, NotExecuted, closed
 from .listing import Listing, list_and_merge
 from .route import Backoff
 from .tasks import cancel
+from .threads import original
 from .transport import log
 from .watch import Change, Watcher
 from .wire import Data, Entry, as_bytes
@@ -32,7 +32,7 @@ class View:
         self._keys = {"prefix": prefix}
         self._listing = Listing({}, 0)
         self._snapshot: Mapping[bytes, Entry] | None = None
-        self._mutex = threading.RLock()
+        self._mutex = original("_thread", "RLock")()
         """Keeps other threads from reading in the middle of a revision."""
         self._confirmed_at: float | None = None
         self._updates = 0
