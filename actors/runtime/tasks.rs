@@ -79,8 +79,8 @@ impl<A: Actor<Context = Context<A>>> Future for Running<A> {
     }
 }
 
-/// A dropped actor handles the rest of its mailbox unless it was terminated
-/// (`actix:src/context_impl.rs`). After a failed sync, that could record lost entries as durable.
+/// actix calls the hooks of a dropped actor, such as `stopped`, unless it was terminated
+/// (`actix:src/context_impl.rs`). An actor that failed halfway through a message must not run again.
 impl<A: Actor<Context = Context<A>>> Drop for Running<A> {
     fn drop(&mut self) {
         if has_halted() {

@@ -17,7 +17,7 @@ const ELECTION_PAUSE: Duration = Duration::from_millis(20);
 pub enum Safety {
     /// It refuses unless a quorum of the new voters is reachable and up to date.
     Checked,
-    /// It makes the change in any case, as with `--force`.
+    /// It makes the change even if voters seem unreachable, as with `--force`.
     Forced,
 }
 

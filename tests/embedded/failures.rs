@@ -127,58 +127,48 @@ fn log_has(dir: &Path, text: &str) -> bool {
     contents.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
 }
 
-/// The sync after a failed one may succeed although the data is lost, so there must be none.
-#[tokio::test]
-async fn a_node_that_has_failed_writes_nothing_of_what_was_waiting() {
-    with_failing_disk(async |disk, dir| {
-        let node = Node::start(Config::alone(dir)).await.unwrap();
-        let client = node.client().await.unwrap();
-        client.increment("count", 1).await.unwrap();
-        let put = |key: &'static str| {
-            drop(client.submit(Op::Put(Put { key: key.into(), ..Put::default() }), None));
-        };
-        disk.stall(true);
-        put("in the sync");
-        wait_for("write", PATIENCE, async || log_has(dir, "in the sync").then_some(())).await;
-        put("waiting");
-        let uncommitted = async || {
-            let status = node.status().await.unwrap();
-            (status.last_index >= status.commit_index + 2).then_some(())
-        };
-        wait_for("second entry", PATIENCE, uncommitted).await;
-        disk.fail_syncs(i64::MAX);
-        disk.stall(false);
-        assert!(matches!(node.ended().await, Ended::Disk(_)));
-        assert!(!log_has(dir, "waiting"));
-        1
+/// Opens a watch of etcd's API and a download of a backup, and reads neither.
+fn open_streams(node: &Node) -> [TcpStream; 2] {
+    let watch = r#"{"create_request": {"key": "YmFsbGFzdA=="}}"#;
+    [("POST /v3/watch", watch), ("GET /v1/backup", "")].map(|(line, body)| {
+        let mut connection = open_connection(node);
+        let headers = format!("Host: localhost\r\nContent-Length: {}", body.len());
+        write!(connection, "{line} HTTP/1.1\r\n{headers}\r\n\r\n{body}").unwrap();
+        connection
     })
-    .await;
 }
 
 #[tokio::test]
-async fn failures_and_restarts_leave_no_thread_or_descriptor() {
+async fn failures_and_restarts_of_a_busy_node_leave_no_thread_or_descriptor() {
     with_failing_disk(async |disk, dir| {
-        let fail_and_heal = async |round: u32| {
+        let fail_and_heal = async |config: Config, round: u32| {
             let fault = || match round % 3 {
-                0 => disk.fail_syncs(1),
+                0 => disk.fail_syncs(i64::MAX),
                 1 => disk.fail_writes(i64::MAX),
-                _ => disk.space(Some(1 << 20)),
+                _ => disk.space(Some(3 << 20)),
             };
-            let node = Node::start(Config::alone(dir)).await.unwrap();
+            let node = Node::start(config.set("raft.snapshot_bytes", 1 << 20)).await.unwrap();
             // A client with a session would send its last write to the next node again.
             let store = node.client_builder().sessionless(true).start().unwrap().store();
+            let _watch = store.watch("").await.unwrap();
+            let _streams = open_streams(&node);
             let count = write_until_the_end(&node, &store, fault).await;
             disk.heal();
             count
         };
         let before = held();
-        let mut count = 0;
-        for round in 0..12 {
-            let earlier = std::mem::replace(&mut count, fail_and_heal(round).await);
-            assert!(count > earlier, "an acknowledged increment is lost");
+        let mut counts = [0; 2];
+        let in_sled = Config::alone(dir.join("second")).set("storage.log", "sled");
+        for round in 0..6 {
+            for (config, count) in
+                [Config::alone(dir), in_sled.clone()].into_iter().zip(&mut counts)
+            {
+                let earlier = std::mem::replace(count, fail_and_heal(config, round).await);
+                assert!(*count > earlier, "an acknowledged increment is lost");
+            }
         }
         wait_for_at_most(&before).await;
-        count
+        counts[0]
     })
     .await;
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_client::{Addresses, BackupError, Error, ErrorCode, NodeId, ReplaceError, Safety};
-use quorate_harness::{Setup, free_addresses};
+use quorate_harness::{Setup, free_addresses, wait_for};
 use quorate_node::{Config, Ended, Node};
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -76,7 +76,9 @@ async fn a_standby_votes_only_after_its_promotion() {
     assert_eq!(client.add_standby(NEW, peer, address).await.unwrap()[1].role, "standby");
     client.promote_member(NEW, Safety::Checked).await.unwrap_err();
     let _standby = start_all(&[config]).await;
-    assert_eq!(client.promote_member(NEW, Safety::Forced).await.unwrap()[1].role, "voter");
+    // The leader learns a moment later that the standby has caught up.
+    let promoted = async || client.promote_member(NEW, Safety::Checked).await.ok();
+    assert_eq!(wait_for("promotion", PATIENCE, promoted).await[1].role, "voter");
 }
 
 #[tokio::test]
