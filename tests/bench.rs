@@ -195,7 +195,7 @@ async fn nodes_without_metrics_are_unknown() {
     let put = bench(&cluster, "put");
     assert_eq!(put["servers"][0]["cpu_seconds"], Value::Null, "{put}");
     let text = cluster.quorate(&split("bench put --seconds 1 --warm-up 0 --fsync-in nowhere")).out;
-    assert!(text.contains("n1 unknown") && text.contains("nothing is known: nowhere"), "{text}");
+    assert!(text.contains("n1 unknown") && text.contains("sync time unknown: nowhere"), "{text}");
 }
 
 #[test]

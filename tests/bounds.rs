@@ -226,7 +226,10 @@ async fn http_requests_that_get_no_turn_in_time_are_answered_503() {
         by_status.insert(status, body);
     }
     assert_eq!(by_status.keys().copied().collect::<Vec<_>>(), [200, 503], "{by_status:?}");
-    assert!(by_status[&503].contains("requests wait (limits.http_requests)"), "{by_status:?}");
+    assert!(
+        by_status[&503].contains("requests are waiting (limits.http_requests)"),
+        "{by_status:?}"
+    );
 }
 
 /// An oversized key, value, request or nesting depth is refused with the limit in the message. The

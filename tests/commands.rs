@@ -279,7 +279,7 @@ async fn verify_finds_what_is_missing_different_or_written_twice() {
     let verify = cluster.quorate(&["verify", file, "--exactly-once"]);
     assert_eq!(verify.code, Some(1));
     let text = verify.err;
-    assert!(text.contains("1 missing, 1 different, 2 not written as often"), "{text}");
+    assert!(text.contains("1 missing, 1 different, 2 written more or less often"), "{text}");
 }
 
 #[tokio::test]

@@ -135,7 +135,7 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     assert_eq!(http(address, "GET /v1/kv/key", b"").unwrap(), (200, "before".to_owned()));
     // The log's file grows 8 MiB ahead of its data. The node counts that as used, so it may have
     // raised the alarm early, and cleared it at the next measurement.
-    let early_alarms = lines_with(&cluster, "writes are taken");
+    let early_alarms = lines_with(&cluster, "writes are accepted");
     for graceful in [false, true] {
         if graceful {
             assert_eq!(cluster.stop(1), Some(0));
@@ -167,8 +167,8 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     small.empty();
     until_writes_are_taken(&client).await;
     assert_eq!(client.get("key").await.unwrap().entry.unwrap().value, "before");
-    assert_eq!(lines_with(&cluster, "writes are taken"), early_alarms + 1);
-    assert_eq!(lines_with(&cluster, "set aside"), 1);
+    assert_eq!(lines_with(&cluster, "writes are accepted"), early_alarms + 1);
+    assert_eq!(lines_with(&cluster, "frees its reserve"), 1);
     assert_eq!(cluster.status(1).await.unwrap().alarms, Vec::<String>::new());
 }
 
@@ -192,7 +192,7 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
     small.fill(12 * MIB);
     write(950, 1_050).await;
     wait_for("a checkpoint that is put off", SOON, async || {
-        (lines_with(&cluster, "checkpoint: put off") == 1).then_some(())
+        (lines_with(&cluster, "checkpoint: postponed") == 1).then_some(())
     })
     .await;
     let status = cluster.status(1).await.unwrap();
@@ -267,7 +267,7 @@ async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
     // The node starts by using its reserved space.
     cluster.start_node(1);
     cluster.settled().await;
-    assert_eq!(lines_with(&cluster, "set aside"), 1);
+    assert_eq!(lines_with(&cluster, "frees its reserve"), 1);
     small.empty();
     client.put("key", "after").await.unwrap();
     cluster.settled().await;

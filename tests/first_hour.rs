@@ -58,7 +58,7 @@ fn a_configuration_is_written_once_and_what_is_printed_can_be_read_again() {
     )
     .unwrap();
     let Finished { code, err: said, .. } = run(command(path, &["config", "init"]));
-    assert!(code == Some(78) && said.contains("there already"), "{said}");
+    assert!(code == Some(78) && said.contains("already exists"), "{said}");
     let printed = run(command(path, &["config", "print"])).out;
     assert!(printed.contains("raft.heartbeat_ms = 70"), "{printed}");
     let other = TempDir::new().unwrap();
@@ -152,7 +152,7 @@ async fn a_cluster_begins_in_an_empty_folder_and_is_found_from_another() {
     let get = run(command(elsewhere.path(), &["--endpoints", &endpoints, "get", "greeting"]));
     assert_eq!((get.code, get.out.as_str()), (Some(0), "hello"));
     let Finished { code, err: said, .. } = run(command(folder.path(), &["cluster"]));
-    assert!(code == Some(73) && said.contains("runs already"), "{said}");
+    assert!(code == Some(73) && said.contains("this cluster is already running"), "{said}");
 }
 
 #[tokio::test]

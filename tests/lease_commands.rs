@@ -236,7 +236,7 @@ fn an_exit_code_never_says_more_than_is_known() {
     let cluster = started();
     let (code, said) =
         run(command(&cluster, &["session", "resolve", "5044031582654955:17"])).code_and_text();
-    assert!(code == Some(64) && said.contains("nobody knows"), "{code:?} {said}");
+    assert!(code == Some(64) && said.contains("no longer known"), "{code:?} {said}");
     assert_eq!(run(command(&cluster, &["put", "a", "x"])).code, Some(0));
     for words in [["get", "a"], ["range", "a"]] {
         let (code, said) =

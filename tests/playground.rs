@@ -33,7 +33,7 @@ fn a_script_breaks_the_cluster_and_nothing_is_lost() {
                   start\r\nISOLATE Leader\r\nwait 1s\r\nheal\r\nwait 500ms\r\n";
     let Finished { code, out: said, err: errors, .. } = play(script);
     assert_eq!(code, Some(0), "{said}{errors}");
-    for part in ["is killed", "has a majority, and leads", "is started", "nothing is cut"] {
+    for part in ["is killed", "has a majority, and leads", "is started", "faults are repaired"] {
         assert!(said.contains(part), "{part}: {said}");
     }
     let last = said.lines().last().unwrap();
@@ -67,7 +67,7 @@ fn the_scripts_of_the_examples_end_well() {
 fn an_unknown_command_is_reported_before_anything_starts() {
     let Finished { code, out: said, err: errors, .. } = play("wait 1s\nkil leader\n");
     assert_eq!((code, said.as_str()), (Some(2), ""));
-    assert!(errors.contains("line 2: \"kil\" is not known"), "{errors}");
+    assert!(errors.contains("line 2: \"kil\" is not a command"), "{errors}");
 }
 
 #[test]
@@ -76,12 +76,12 @@ fn nodes_come_and_go_and_lose_their_disks() {
     for (line, answer) in [
         ("add", "n4 joins"),
         ("wipe n2", "n2 has lost its disk, and joins"),
-        ("remove n3", "n3 is no member any more"),
+        ("remove n3", "n3 is no longer a member"),
         ("kill n3", "there is no n3, only n1, n2, n4"),
-        ("cut n1 n1", "not cut off from itself"),
-        ("pause n1 100ms", "n1 stands still"),
+        ("cut n1 n1", "cannot be cut off from itself"),
+        ("pause n1 100ms", "n1 is paused"),
         ("disk n1 slow", "n1's disk takes 200 ms more"),
-        ("disk n1 well", "well again"),
+        ("disk n1 well", "works normally again"),
         ("load 500", "500 writes a second"),
     ] {
         playground.say(line);
@@ -95,7 +95,7 @@ fn nodes_come_and_go_and_lose_their_disks() {
 fn a_node_whose_disk_fails_ends_itself_and_comes_back() {
     let mut playground = Playground::start(quorate(), &[]);
     playground.say("disk n2 fails");
-    let _ = playground.hear("n2 has ended by itself");
+    let _ = playground.hear("n2 has exited by itself");
     playground.say("heal");
     playground.say("start n2");
     let _ = playground.hear("n2 is started");

@@ -175,7 +175,7 @@ fn private_keys_are_owner_only_and_never_overwritten() {
     for words in [&["certs", "init"][..], &["certs", "node", "2"], &["certs", "client", "ann"]] {
         let (code, text) = cluster.quorate(words).code_and_text();
         assert_eq!(code, Some(1), "{text}");
-        assert!(text.contains("is there already, and nothing was written"), "{text}");
+        assert!(text.contains("already exists, so nothing was written"), "{text}");
     }
     assert_eq!(std::fs::read(certs.join("node-2/peer.key")).unwrap(), before);
     let (code, text) = cluster.quorate(&["certs", "client", "../ann"]).code_and_text();
@@ -244,7 +244,7 @@ async fn a_certificate_that_has_expired_or_is_of_another_name_is_refused() {
     start_all(&mut cluster);
     for (node, wanted) in [
         (1, "has expired: `quorate certs node N --renew`"),
-        (2, "of another name (db.example, not 127.0.0.1): `quorate certs node N --renew --host"),
+        (2, "for another name (db.example, not 127.0.0.1): `quorate certs node N --renew --host"),
     ] {
         let endpoint = cluster.endpoint(node).to_owned();
         let said = || {
@@ -308,14 +308,18 @@ async fn a_ca_and_then_the_leaves_are_replaced_under_load() {
     let config = cluster.config.clone();
     let old = std::fs::read_to_string(ca(&cluster)).unwrap();
     done(&config, &["certs", "init", "--renew"]);
-    until("the new CA everywhere", || logged(&cluster, "new connections go by", 2)).await;
+    until("the new CA everywhere", || logged(&cluster, "new connections use the reloaded", 2))
+        .await;
     load.goes_on().await;
     done(&config, &["certs", "node", "1", "2", "3", "--renew"]);
-    until("the new certificates everywhere", || logged(&cluster, "new connections go by", 4)).await;
+    until("the new certificates everywhere", || {
+        logged(&cluster, "new connections use the reloaded", 4)
+    })
+    .await;
     // Remove the old CA and reopen every connection.
     let both = std::fs::read_to_string(ca(&cluster)).unwrap();
     std::fs::write(ca(&cluster), both.replace(&old, "")).unwrap();
-    until("the old CA gone", || logged(&cluster, "new connections go by", 6)).await;
+    until("the old CA gone", || logged(&cluster, "new connections use the reloaded", 6)).await;
     for id in cluster.ids() {
         assert_eq!(cluster.stop(id), Some(0));
         cluster.start_node(id);
@@ -383,7 +387,7 @@ async fn a_certificate_that_expires_soon_raises_an_alarm_and_a_metric() {
     start_all(&mut cluster);
     cluster.leader().await;
     let text = cluster.quorate(&["doctor"]).text();
-    assert!(text.contains("n2 has a certificate that ends within 30 days"), "{text}");
+    assert!(text.contains("n2 has a certificate that expires within 30 days"), "{text}");
     assert!(!text.contains("n1 has a certificate"), "{text}");
     assert!(text.contains("n1: its peer certificate has under 7 days left"), "{text}");
     let mut page = tls::dial(cluster.endpoint(2), 0, &security(&cluster, false)).await.unwrap();

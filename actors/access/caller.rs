@@ -127,7 +127,7 @@ impl Caller {
             .and_then(|shown| shown.user(&access, view.store()).or_else(|| shown.token(&access)))
         {
             if token.ends_at != 0 && now() >= token.ends_at {
-                return Err(unknown(&format!("token \"{}\" has ended", token.name)));
+                return Err(unknown(&format!("token \"{}\" has expired", token.name)));
             }
             self.token = token.number;
             self.name = token.name.to_owned();

@@ -43,7 +43,10 @@ impl Strangers {
         lately.count += 1;
         if lately.count == 1 {
             let from = from.map_or("?".to_owned(), |from| from.to_string());
-            complain(&self.said, &format!("client: a wrong token, or none, came from {from}"));
+            complain(
+                &self.said,
+                &format!("client: a request from {from} had a wrong token, or none"),
+            );
         }
     }
 

@@ -113,15 +113,16 @@ impl Budget {
     pub fn refusal(&self) -> Failure {
         let setting = self.0.setting;
         if self.0.refusals.lock().unwrap_or_else(PoisonError::into_inner).is_due(setting) {
-            log::warn!("client: a request was refused, because too many wait ({setting})");
+            log::warn!("client: a request was refused, because too many are waiting ({setting})");
         }
         self.overloaded()
     }
 
     pub(crate) fn overloaded(&self) -> Failure {
         let setting = self.0.setting;
-        let text =
-            format!("too many requests wait ({setting}): nothing was done, retry after a pause");
+        let text = format!(
+            "too many requests are waiting ({setting}): nothing was done, retry after a pause"
+        );
         Failure::new(ErrorCode::Overloaded, text)
     }
 

@@ -62,7 +62,8 @@ impl CheckpointActor {
         while !self.is_ending() && !self.has_room_for(needed) {
             if !std::mem::replace(&mut warned, true) {
                 log::warn!(
-                    "checkpoint: put off until there is more space on the disk, it needs about {} MiB",
+                    "checkpoint: postponed until the disk has more free space: it needs about {} \
+                     MiB",
                     needed >> 20
                 );
             }

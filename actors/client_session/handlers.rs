@@ -102,7 +102,7 @@ impl Handler<Noticed> for ClientSessionActor {
 impl Handler<Unbound> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, _: Unbound, ctx: &mut Self::Context) {
-        let reason = "the way to the leader has changed: connect again";
+        let reason = "the route to the leader has changed: connect again";
         self.end_for(WatchEnd::Leader, 1012, reason);
         self.close_when_answered(ctx);
         ctx.run_later(LAST_ANSWERS, |session, ctx| session.close(1012, reason, ctx));
@@ -150,6 +150,6 @@ impl Handler<Close> for ClientSessionActor {
     fn handle(&mut self, _: Close, ctx: &mut Self::Context) {
         self.flush();
         self.watches.iter_mut().for_each(|watches| watches.end = WatchEnd::Stopping);
-        self.close(1001, "the node stops: go to another one", ctx);
+        self.close(1001, "the node is stopping: connect to another one", ctx);
     }
 }

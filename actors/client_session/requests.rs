@@ -42,7 +42,8 @@ impl ClientSessionActor {
                 }
             }
             _ => {
-                let text = "`hello` is the first request on a connection, and comes once";
+                let text =
+                    "`hello` must be the first request on a connection, and may be sent only once";
                 let failure = Failure::new(ErrorCode::BadRequest, text);
                 self.answer(id, Err(self.hello_failure.clone().unwrap_or(failure)), ctx);
             }
@@ -189,7 +190,11 @@ impl ClientSessionActor {
         self.has_unchecked_reads = self.unanswered > 0 && (self.has_unchecked_reads || has_shrunk);
         if has_shrunk && self.watches.is_some() {
             self.drops_events = true;
-            self.end_for(WatchEnd::Rights, 1008, "the token's rights apply now: connect again");
+            self.end_for(
+                WatchEnd::Rights,
+                1008,
+                "the rights of this connection have been reduced: connect again",
+            );
         }
         None
     }

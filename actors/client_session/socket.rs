@@ -111,7 +111,7 @@ pub async fn read(
             Some(Ok(AggregatedMessage::Ping(bytes))) => drop(pongs.try_send(bytes)),
             Some(Ok(AggregatedMessage::Pong(_))) => {}
             Some(Ok(AggregatedMessage::Text(_))) => {
-                let text = "a text message: requests are MessagePack in binary messages";
+                let text = "text messages are not accepted: send MessagePack in binary messages";
                 break SocketClosed::Refused(1003, text.to_owned());
             }
             Some(Ok(AggregatedMessage::Close(reason))) => {

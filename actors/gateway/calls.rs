@@ -71,7 +71,7 @@ impl Client {
             if let Success::Lease(mut found) = found?
                 && !caller.restrict(&mut found)
             {
-                let text = format!("lease {lease} has keys that are not your token's");
+                let text = format!("lease {lease} has keys that your token does not cover");
                 return Err(Failure::new(ErrorCode::PermissionDenied, text));
             }
         }

@@ -269,5 +269,5 @@ fn status_of(outcome: Outcome) -> Result<Status, Failure> {
 /// The error for a result that does not fit its request.
 #[must_use]
 pub fn unexpected() -> Failure {
-    Failure::new(ErrorCode::Internal, "the store returned a result of another kind")
+    Failure::new(ErrorCode::Internal, "the store returned an unexpected kind of result")
 }

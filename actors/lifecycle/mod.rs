@@ -133,7 +133,9 @@ impl Actors {
             }
         };
         if timeout(time, handing).await.is_err() {
-            log::warn!("node: leadership was not taken over in time; the others will elect");
+            log::warn!(
+                "node: no other node took over leadership in time; the others will elect a leader"
+            );
         }
     }
 
@@ -164,7 +166,7 @@ async fn await_answers(what: &str, actors: &[Recipient<CountWaiting>]) {
         }
     };
     if timeout(STOP_TIME, answered).await.is_err() {
-        log::warn!("node: some {what} are not answered in time; their outcome is unknown");
+        log::warn!("node: some {what} were not answered in time; their outcome is unknown");
     }
 }
 

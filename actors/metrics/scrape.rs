@@ -200,7 +200,7 @@ impl Collector for HealthGauges {
         let split = usize::from(health.split.is_some());
         gauge(
             "cluster_split",
-            "1 if a peer is in another cluster, or in another life of this one",
+            "1 if a peer is in another cluster, or only some nodes kept their earlier data",
             split,
         )?;
         gauge("cluster_voters", "Members with a vote", health.voters)?;

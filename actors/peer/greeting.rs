@@ -39,7 +39,7 @@ pub(super) async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<
 /// leader: it is a member, and the refusing peer is out of date.
 fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {
     let Handshake::Refused(refused) = answer else {
-        return NoConnection::unverified("an answer out of turn".to_owned());
+        return NoConnection::unverified("an unexpected answer during the handshake".to_owned());
     };
     if dial.is_empty()
         && let Some(why) = advice_without_data(dial, &refused)

@@ -81,7 +81,7 @@ pub(crate) async fn keep_connected(
                 let ended = tokio::select! {
                     biased;
                     ended = carry(socket, frames, &dial.queued, pings, deliver) => ended,
-                    () = hang_up.notified() => "the entries that wait are outdated".to_owned(),
+                    () = hang_up.notified() => "the queued entries are outdated".to_owned(),
                 };
                 log::info!(
                     "peer: lost the connection to node {}: {}",
@@ -188,7 +188,7 @@ async fn carry(
             biased;
             frame = frames.recv() => {
                 let Some(first) = frame else {
-                    return "too much waits to be sent, or the node stops".to_owned();
+                    return "the send queue is full, or this node is stopping".to_owned();
                 };
                 let packed = pack(first, &mut frames);
                 let bytes = packed.len();

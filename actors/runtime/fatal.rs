@@ -230,7 +230,7 @@ pub fn attempt<T>(work: impl FnOnce() -> T) -> Option<T> {
         return None;
     }
     let halt = |panic: Box<dyn Any + Send>| {
-        let why = format!("this node stops: a rule was broken inside it: {}", message(&*panic));
+        let why = format!("this node stops: internal error: {}", message(&*panic));
         Fate::current().halt(Halted { code: exit::INTERNAL, why });
     };
     catch_unwind(AssertUnwindSafe(work)).map_err(halt).ok()

@@ -77,11 +77,13 @@ impl SnapshotActor {
         }
         let (builder, bytes) = match self.receiving.take() {
             Some(known) if known.position == position && known.from == from => {
-                log::info!("snapshot: {position} from node {from} is resumed");
+                log::info!("snapshot: resuming {position} from node {from}");
                 (known.builder, known.bytes)
             }
             _ => {
-                log::info!("snapshot: {position} with {records} records comes from node {from}");
+                log::info!(
+                    "snapshot: receiving {position} with {records} records from node {from}"
+                );
                 (Builder::of_snapshot(Arc::clone(&self.view.space.values)), 0)
             }
         };
@@ -145,7 +147,7 @@ impl SnapshotActor {
                 self.above.received.do_send(SnapshotReceived { position, membership });
             }
             Err(error) => {
-                log::warn!("snapshot: from node {} is refused: {error}", receiving.from);
+                log::warn!("snapshot: refused the one from node {}: {error}", receiving.from);
                 drop(reply.send(SnapshotMessage::Refused(error.to_string())));
             }
         }

@@ -217,7 +217,7 @@ impl Handler<Install> for SnapshotActor {
     fn handle(&mut self, Install(verdict): Install, _: &mut Self::Context) {
         let raft::Install { position, accept } = verdict;
         let Some(Whole { state: Some(state), .. }) = &self.whole else { return };
-        assert!(state.position() == position, "the verdict is on another snapshot");
+        assert!(state.position() == position, "the verdict is about another snapshot");
         if accept && let Some(below) = &self.below {
             let state = state.point_in_time();
             below.checkpoint.do_send(Save { state, changes: None, install: true });
@@ -225,7 +225,7 @@ impl Handler<Install> for SnapshotActor {
             // Either this node already has these entries, or it is campaigning and needs them
             // later.
             let has = position.index < self.view.raft().snapshot_floor;
-            let why = || SnapshotMessage::Refused("not now: this node campaigns".to_owned());
+            let why = || SnapshotMessage::Refused("not now: this node is campaigning".to_owned());
             drop(whole.reply.send(if has { SnapshotMessage::Done } else { why() }));
         }
     }

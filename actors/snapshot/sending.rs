@@ -69,7 +69,7 @@ pub async fn send(mut dial: Dial, state: Arc<StateMachine>, recipients: Recipien
             Err(Broken { why, progressed }) => {
                 // Log each reason once: during an installation it repeats five times a second.
                 if why != said {
-                    log::info!("snapshot: to node {peer} is interrupted: {why}");
+                    log::info!("snapshot: sending to node {peer} was interrupted: {why}");
                     said = why;
                 }
                 failed = if progressed { 0 } else { failed + 1 };
@@ -140,7 +140,7 @@ async fn transfer(
         match lane.hear().await? {
             SnapshotMessage::Next(_) => {
                 lane.progressed = true;
-                ahead = ahead.checked_sub(1).ok_or("an answer out of turn")?;
+                ahead = ahead.checked_sub(1).ok_or("an unexpected answer")?;
             }
             SnapshotMessage::Done => return Ok(()),
             other => return Err(lane.refused(other)),
@@ -157,7 +157,7 @@ impl Lane {
         match answer {
             SnapshotMessage::Refused(why) => why,
             SnapshotMessage::Installing => "the follower is installing a snapshot".to_owned(),
-            _ => "an answer out of turn".to_owned(),
+            _ => "an unexpected answer".to_owned(),
         }
     }
 

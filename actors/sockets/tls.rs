@@ -76,7 +76,7 @@ pub(crate) fn warn_of_ends(tls: &Tls) {
     for (_, end) in ends(tls).iter().filter(|(_, end)| is_near(end)) {
         let file = end.file.display();
         let day = day(end.at);
-        log::warn!("tls: the certificate in {file} ends on {day}: see `quorate certs --help`");
+        log::warn!("tls: the certificate in {file} expires on {day}: see `quorate certs --help`");
     }
 }
 

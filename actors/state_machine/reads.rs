@@ -77,9 +77,11 @@ fn read(view: &View, state: &StateMachine, op: &ReadOp) -> OpResult {
 fn too_old(view: &View, here: u64, wanted: u64) -> Failure {
     let node = view.node();
     if view.leads() {
-        let text = format!("min_revision is {wanted}, and the store is only at {here}");
+        let text = format!("min_revision is {wanted}, but the store is only at {here}");
         return Failure::new(ErrorCode::BadRequest, text);
     }
-    let message = format!("node {node} is at revision {here}, before {wanted}: ask the leader");
+    let message = format!(
+        "node {node} is at revision {here}, and has not reached {wanted} yet: ask the leader"
+    );
     Failure { code: ErrorCode::NotLeader, message, leader: view.leader(), revision: None }
 }

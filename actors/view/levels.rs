@@ -57,7 +57,7 @@ impl Levels {
         let text = header.and_then(|value| std::str::from_utf8(value).ok());
         let level = text.and_then(|text| text.parse().ok()).unwrap_or(V0_1);
         if self.change(|known| known.learn(node, level)) && level < LEVEL {
-            log::info!("peer: node {node} is of an older version: newer features are held back");
+            log::info!("peer: node {node} runs an older version: newer features are held back");
         }
     }
 
@@ -183,8 +183,8 @@ pub(crate) fn keep_way_back(op: &WriteOp, view: &View) -> Result<(), Failure> {
     if history.has_times || history.retention.is_some() || used >= V0_4 {
         return Ok(());
     }
-    let text =
-        "version 0.3.0 could no longer read the store: set `storage.start_times` to allow that";
+    let text = "after this request, version 0.3.0 could no longer read the store: set \
+                `storage.start_times` to allow that";
     Err(Failure::new(ErrorCode::Unsupported, text))
 }
 

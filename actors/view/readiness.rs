@@ -29,7 +29,7 @@ impl View {
             return Some("the leader has not committed in its term yet".to_owned());
         }
         if raft.role != RoleKind::Leader && raft.leader_contact.is_none() {
-            return Some("the leader has not been heard of yet".to_owned());
+            return Some("this node has not heard from the leader yet".to_owned());
         }
         if self.backup_revision().is_some() {
             return Some("the restored store has no revision of its own yet".to_owned());
@@ -37,6 +37,6 @@ impl View {
         let offered = self.offered.load(Ordering::Relaxed);
         let committed = raft.known_commit.0.max(offered);
         (!raft.caught_up || raft.applied.0 < offered)
-            .then(|| format!("applied {} of {committed} committed", raft.applied))
+            .then(|| format!("applied {} of {committed} committed entries", raft.applied))
     }
 }

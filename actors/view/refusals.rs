@@ -12,7 +12,10 @@ pub(crate) fn failure(refusal: Refusal, view: &View) -> Failure {
     let (code, message) = match refusal {
         Refusal::NotLeader(leader) => (
             ErrorCode::NotLeader,
-            format!("node {own} does not lead, node {leader} does: nothing was done, go there"),
+            format!(
+                "node {own} is not the leader, node {leader} is: nothing was done, send the \
+                 request there"
+            ),
         ),
         Refusal::NoLeader => (
             ErrorCode::NoLeader,
@@ -50,7 +53,9 @@ pub(crate) fn failure(refusal: Refusal, view: &View) -> Failure {
         ),
         Refusal::TransferFailed => (
             ErrorCode::Overloaded,
-            format!("leadership was not taken over in time, node {own} still leads: try again"),
+            format!(
+                "no other node took over leadership in time, so node {own} still leads: try again"
+            ),
         ),
     };
     let leader = view.leader();
@@ -78,8 +83,8 @@ fn change_code(why: ChangeRefusal) -> ErrorCode {
 /// The error for a write that follows a refused write on the same connection.
 pub(crate) fn held_up(id: u64) -> Failure {
     let text = format!(
-        "a write of this connection with a lower id than {id} was refused and has not come again: nothing was \
-         done, send them again in their order"
+        "an earlier write on this connection (id below {id}) was refused and has not been sent \
+         again: nothing was done, resend the writes in order"
     );
     Failure::new(ErrorCode::Overloaded, text)
 }
@@ -106,7 +111,7 @@ pub(crate) fn require_directory(view: &View) -> Result<(), Failure> {
 
 /// The error for a request that arrives while the node is stopping.
 pub fn leaving() -> Failure {
-    Failure::new(ErrorCode::NoLeader, "this node is stopping: nothing was done, go to another one")
+    Failure::new(ErrorCode::NoLeader, "this node is stopping: nothing was done, use another node")
 }
 
 #[cfg(test)]

@@ -110,7 +110,7 @@ impl Space {
         self.free.store(free, Ordering::Relaxed);
         if self.low.load(Ordering::Relaxed) && free >= self.enough() {
             self.low.store(false, Ordering::Relaxed);
-            log::info!("disk: {} free again: writes are taken", mib(free));
+            log::info!("disk: {} free again: writes are accepted", mib(free));
         }
     }
 
@@ -123,8 +123,8 @@ impl Space {
     fn judge(&self, free: u64) -> bool {
         if free < self.least && !self.low.swap(true, Ordering::Relaxed) {
             log::warn!(
-                "disk: {} free, storage.min_free_bytes is {}: while this node leads it refuses writes. Free some \
-                 space; meanwhile a voter that has some takes over",
+                "disk: {} free, storage.min_free_bytes is {}: while this node leads it refuses \
+                 writes. Free some space; meanwhile a voter with enough space takes over",
                 mib(free),
                 mib(self.least)
             );
@@ -138,7 +138,8 @@ impl Space {
         let least = mib(self.least);
         let enough = mib(self.enough());
         format!(
-            "{free} of disk left and keeps {least} free (storage.min_free_bytes; writes resume at {enough})"
+            "{free} of disk left and must keep {least} free (storage.min_free_bytes; writes resume \
+             at {enough})"
         )
     }
 

@@ -126,9 +126,7 @@ fn configured(common: &Common) -> Option<Config> {
 fn own(trust: &Trust) -> Result<Option<Pair>, Failed> {
     match (&trust.cert, &trust.cert_key) {
         (None, None) => Ok(None),
-        (None, Some(_)) => {
-            Err(Failed::usage("--cert-key is the key of a certificate: add --cert FILE"))
-        }
+        (None, Some(_)) => Err(Failed::usage("--cert-key needs its certificate: add --cert FILE")),
         (Some(certificate), key) => {
             let key = key.clone().unwrap_or_else(|| certificate.with_extension("key"));
             Ok(Some(Pair { certificate: certificate.clone(), key }))

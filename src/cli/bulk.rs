@@ -322,7 +322,8 @@ pub async fn verify(common: &Common, args: &VerifyArgs) -> Result<(), Failed> {
         return Ok(());
     }
     let text = format!(
-        "{missing} missing, {different} different, {rewritten} not written as often as in the file"
+        "{missing} missing, {different} different, {rewritten} written more or less often than in \
+         the file"
     );
     Err(Failed::new(exit::NO, "different", text))
 }

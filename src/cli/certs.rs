@@ -260,7 +260,7 @@ fn write(files: &[NewFile], renew: bool, created: &mut CreatedFiles) -> Result<(
         files.iter().find(|(file, ..)| !renew && file.symlink_metadata().is_ok())
     {
         let text = format!(
-            "{} is there already, and nothing was written: --renew replaces it",
+            "{} already exists, so nothing was written: --renew replaces it",
             file.display()
         );
         return Err(Failed::new(exit::NO, "exists", text));
@@ -296,5 +296,5 @@ fn unusable(why: String) -> Failed {
 }
 
 fn failed(error: &rcgen::Error) -> Failed {
-    Failed::new(exit::INTERNAL, "certificates", format!("no certificate could be made: {error}"))
+    Failed::new(exit::INTERNAL, "certificates", format!("cannot create the certificate: {error}"))
 }

@@ -141,7 +141,7 @@ async fn serve(
                 let how = code.map_or("by a signal".to_owned(), |code| format!("with exit code {code}"));
                 if !is_ready || code == Some(exit::IN_USE) {
                     let text = if code == Some(exit::IN_USE) {
-                        format!("this cluster runs already: {} status", own_name())
+                        format!("this cluster is already running: see {} status", own_name())
                     } else {
                         format!("node {id} did not start: it ended {how}")
                     };

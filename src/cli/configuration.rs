@@ -84,7 +84,7 @@ fn init(common: &Common, args: &InitArgs) -> Result<(), Failed> {
         ErrorKind::AlreadyExists => Failed::new(
             exit::CONFIG,
             "config",
-            format!("{name} is there already: nothing was written"),
+            format!("{name} already exists: nothing was written"),
         ),
         _ => Failed::file(&name, &error),
     })?;

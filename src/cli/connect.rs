@@ -249,7 +249,8 @@ fn read_value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
             Some(path) => read_file(path).map_err(|error| {
                 let Failed { message, .. } = Failed::file(path, &error);
                 let text = format!(
-                    "{message}. If \"{text}\" is the literal value: --escaped '\\x40{path}'"
+                    "{message}. If \"{text}\" is meant as the value itself, write --escaped \
+                     '\\x40{path}'"
                 );
                 Failed::new(exit::DISK, "file", text)
             }),

@@ -51,7 +51,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
         Ok(found) => {
             let torn = found.torn.map_or(String::new(), |torn| {
                 format!(
-                    "; a torn tail at byte {} of {}, which the next start cuts",
+                    "; a torn tail at byte {} of {}, which the next start removes",
                     torn.offset, torn.path
                 )
             });
@@ -59,7 +59,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
             boot.base = found.base;
             boot.entries = found.entries;
             findings.note(format_args!(
-                "log         {} entries behind {}, to {}; term {}: ok{torn}",
+                "log         {} entries after {}, up to {}; term {}: ok{torn}",
                 boot.entries.len(),
                 boot.base,
                 boot.last(),
@@ -97,7 +97,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
             true
         }
         Inspection::Skipped(why) => {
-            findings.note(format_args!("checkpoint  not looked at: {why}")).map(|()| false)?
+            findings.note(format_args!("checkpoint  not checked: {why}")).map(|()| false)?
         }
     };
     if known && boot.state.index < boot.base.index {

@@ -109,7 +109,7 @@ pub fn fsync(common: &Common, args: &FsyncArgs) -> Result<(), Failed> {
         if unfit.is_none() {
             let p99 = zeros.millis(0.99);
             let most = SUITABLE.as_millis();
-            print_line(format_args!("suitable: p99 is {p99:.2} ms, and below {most} ms is asked"))?;
+            print_line(format_args!("suitable: p99 is {p99:.2} ms, below the limit of {most} ms"))?;
         }
     }
     unfit.map_or(Ok(()), |why| Err(Failed::new(exit::NO, "not_suitable", why)))
@@ -124,8 +124,8 @@ fn unfit(zeros: &Times, directory: &str, in_memory: bool) -> Option<String> {
     }
     (zeros.at(0.99) >= SUITABLE).then(|| {
         format!(
-            "not suitable: p99 is {:.1} ms, and below {} ms is asked: each write waits for a sync, and \
-             slow syncs delay heartbeats. Give {directory} a faster disk, or one of its own",
+            "not suitable: p99 is {:.1} ms, but must be below {} ms: each write waits for a sync, \
+             and slow syncs delay heartbeats. Give {directory} a faster disk, or one of its own",
             zeros.millis(0.99),
             SUITABLE.as_millis()
         )
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(unfit(&times(&millis), "d", false), None);
         millis.extend([11, 11]);
         let why = unfit(&times(&millis), "d", false).unwrap();
-        assert!(why.starts_with("not suitable: p99 is 11.0 ms, and below 10 ms is asked"), "{why}");
+        assert!(why.starts_with("not suitable: p99 is 11.0 ms, but must be below 10 ms"), "{why}");
     }
 
     #[test]

@@ -40,7 +40,11 @@ impl<'a> Session<'a> {
         let get = Get { key, ..Get::default() };
         match self.call(Op::Get(get)).await {
             Ok(Success::Get { entry: Some(entry), .. }) if entry.value.len() <= 40 => {
-                let message = format!("{}. It is \"{}\"", failed.message, escape(&entry.value));
+                let message = format!(
+                    "{}. The current value is \"{}\"",
+                    failed.message,
+                    escape(&entry.value)
+                );
                 Failed { message, ..failed }
             }
             _ => failed,

@@ -172,7 +172,8 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
     let old = old.ok_or_else(|| {
         let (peer, client) = addresses_of(common, args);
         let text = format!(
-            "node {id} is not a member: quorate members. If its replacement was interrupted, its removal is done: {}",
+            "node {id} is not a member: quorate members. If its replacement was interrupted, it is \
+             already removed, so add it again: {}",
             add_line(id, &peer, &client)
         );
         Failed::new(exit::NO, "not_found", text)

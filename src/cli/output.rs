@@ -155,7 +155,7 @@ impl From<quorate_client::Error> for Failed {
                 // Without a session the cluster does not record the write's outcome.
                 let ask = match session {
                     0 => "read the key before you write again".to_owned(),
-                    _ => format!("`quorate session resolve {session}:{id}` finds out"),
+                    _ => format!("run `quorate session resolve {session}:{id}` to find out"),
                 };
                 let message = format!(
                     "outcome unknown: {reason}. The write may or may not have happened: {ask}"
@@ -398,7 +398,7 @@ mod tests {
             let reason = "no answer".to_owned();
             Failed::from(Error::Unknown { session, id: 17, reason }).message
         };
-        assert!(said(5).ends_with("`quorate session resolve 5:17` finds out"), "{}", said(5));
+        assert!(said(5).ends_with("`quorate session resolve 5:17` to find out"), "{}", said(5));
         assert!(said(0).ends_with("read the key before you write again"), "{}", said(0));
     }
 

@@ -18,7 +18,7 @@ pub fn hide_expected_panics() {
 pub fn abort_on_panic() {
     set_hook(Box::new(|panic| {
         let backtrace = std::backtrace::Backtrace::capture();
-        log::error!("this node stops: a rule was broken inside it: {panic}\n{backtrace}");
+        log::error!("this node stops: internal error: {panic}\n{backtrace}");
         log::logger().flush();
         std::process::abort();
     }));

@@ -185,8 +185,8 @@ pub async fn session(common: &Common, command: &SessionCommand) -> Result<(), Fa
             ("not_executed", None, "it was not executed, and never will be".to_owned())
         }
         Resolved::Forgotten => {
-            let text = "nobody knows any more whether it was executed: its answer was acknowledged, or its \
-                        session is gone. It cannot be executed from now on";
+            let text = "it is no longer known whether it was executed: its answer was \
+                        acknowledged, or its session is gone. It cannot be executed from now on";
             ("forgotten", None, text.to_owned())
         }
     };

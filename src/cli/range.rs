@@ -133,8 +133,8 @@ async fn pages(
 pub(super) fn warn_if_torn(common: &Common, pages: &Pages) {
     if pages.is_torn() && !common.quiet {
         say(format_args!(
-            "quorate: the store was written meanwhile and did not keep revision {}, so later pages are \
-             newer: raise storage.history_bytes, or use `quorate backup save`",
+            "quorate: the store changed during the listing and no longer has revision {}, so later \
+             pages are newer: raise storage.history_bytes, or use `quorate backup save`",
             pages.revision()
         ));
     }

@@ -223,7 +223,7 @@ impl Records {
             // A quoted cell may have several lines.
             let Some(more) = self.next_line()? else {
                 self.line = first;
-                return Err(self.wrong("a quoted cell does not end"));
+                return Err(self.wrong("a quoted cell has no closing quote"));
             };
             line.push(b'\n');
             line.extend(more);
@@ -298,8 +298,8 @@ impl Records {
             return Some("keys that had a lease are left out");
         }
         is_line_key(&record.key).then_some(
-            "the entries of clients in line for locks, elections and queues are left out: without \
-             their owners they would block these for ever",
+            "the keys of clients that hold or wait for locks, elections and queues are left out: \
+             without their owners they would block other clients for ever",
         )
     }
 

@@ -92,9 +92,10 @@ fn check_etcds(
     snapshot.check_fits(state, limits)?;
     if !args.planned_move && !args.after_loss && args.revision_jump.is_none() {
         return Err(Failed::usage(format!(
-            "this file is etcd's, at revision {}. If etcd took no write after that, add --planned-move: \
-             clients then go on where they were. If it did, or you are not sure, add --after-loss: the \
-             revision rises, and clients read everything again. Nothing was written",
+            "this file comes from etcd, at revision {}. If etcd took no write after that, add \
+             --planned-move: clients then continue where they were. If it did, or you are not \
+             sure, add --after-loss: the revision rises, and clients read everything again. \
+             Nothing was written",
             state.summary().revision
         )));
     }

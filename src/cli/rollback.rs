@@ -43,7 +43,8 @@ pub fn rollback(common: &Common, args: &RollbackArgs) -> Result<(), Failed> {
     if batches.len() > 1 && !common.json() {
         let count = batches.len();
         say(format_args!(
-            "this takes {count} transactions, so readers will see it half done. If it is interrupted, {again}"
+            "this takes {count} transactions, so readers may see it half done. If it is \
+             interrupted, {again}"
         ));
     }
     let mut written = 0;

@@ -60,7 +60,8 @@ pub fn admitted(answers: &[Answer]) -> Result<(), Failed> {
     {
         return Ok(());
     }
-    let text = "the nodes run, and ask for a token: --token-file FILE, or QUORATE_TOKEN_FILE";
+    let text =
+        "the nodes are running, but ask for a token: --token-file FILE, or QUORATE_TOKEN_FILE";
     Err(Failed::new(exit::NOT_PERMITTED, ErrorCode::Unauthenticated.as_str(), text))
 }
 

@@ -110,7 +110,8 @@ pub(super) fn revision_at(common: &Common, time: &Zoned) -> Result<u64, Failed> 
     }
     if let Some(earliest) = earliest.filter(|earliest| *earliest < revision) {
         let text = format!(
-            "times are precise to 0.1 s, so the changes after revision {earliest} may be a moment later"
+            "times are precise to 0.1 s, so the changes after revision {earliest} may have \
+             happened just after that time"
         );
         warn(common.json(), &text);
     }

@@ -45,13 +45,13 @@ async fn init(
 ) -> Result<(), Failed> {
     let Tokens { mode, tokens } = client.tokens().await?;
     if mode != Mode::Off {
-        let text = "tokens are asked for already: `quorate token create` creates more";
+        let text = "tokens are already enabled: `quorate token create` creates more";
         return Err(Failed::new(exit::NO, "exists", text));
     }
     if tokens.iter().any(|token| token.name == name) {
         let text = format!(
-            "there is a token \"{name}\" already. If you have it: quorate --token-file FILE auth mode require. If not: \
-             quorate token revoke {name}, then run this command again"
+            "a token \"{name}\" already exists. If you have it: quorate --token-file FILE auth \
+             mode require. If not: quorate token revoke {name}, then run this command again"
         );
         return Err(Failed::new(exit::NO, "exists", text));
     }
@@ -92,8 +92,10 @@ async fn create(common: &Common, client: &Client, args: &CreateArgs) -> Result<(
     let prefixes = prefixes(&args.prefix, &args.escapes)?;
     for prefix in &args.prefix {
         if let Some(doubt) = doubt(prefix) {
-            let text =
-                format!("--prefix {prefix}: {doubt}, so the token is only for keys that have it");
+            let text = format!(
+                "--prefix {prefix}: {doubt}, so the token covers only keys that begin with \
+                 exactly these characters"
+            );
             warn(common.json(), &text);
         }
     }

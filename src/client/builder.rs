@@ -311,7 +311,7 @@ impl Builder {
         let (endpoints, security) = self.checked_endpoints()?;
         let token_file = self.token_file.map(TokenFile::open).transpose()?;
         if self.cluster.as_ref().is_some_and(|name| !is_cluster_name(name)) {
-            let text = "a cluster's name has 1 to 64 characters from a-z, 0-9 and -";
+            let text = "a cluster's name must have 1 to 64 characters from a-z, 0-9 and -";
             return Err(Error::refused(ErrorCode::BadRequest, text));
         }
         let home = Home::new(self.cluster, &endpoints);

@@ -342,7 +342,7 @@ impl Client {
         match self.commands.try_send(Command::Call { op, deadline, reply }) {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(command)) => {
-                let message = "too many calls wait inside the client";
+                let message = "too many calls are waiting inside the client";
                 refused(command, Error::refused(ErrorCode::Overloaded, message))
             }
             Err(mpsc::error::TrySendError::Closed(command)) => refused(command, stopped(false)),

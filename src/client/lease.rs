@@ -360,7 +360,7 @@ async fn renew(client: Client, number: u64, ttl: Duration, validity: Validity, g
             }
             Err(error) if is_gone(&error) => validity.end(),
             Err(error) => {
-                log::info!("lease {number} is not renewed yet: {error}");
+                log::info!("lease {number} has not been renewed yet: {error}");
                 sleep((ttl / 30).min(LONGEST_PAUSE)).await;
             }
         }

@@ -61,12 +61,13 @@ impl TlsOptions {
             Some(_) | None => {}
         }
         let Some(ca) = &self.ca else {
-            let text = "an https:// endpoint needs the file of the CA that its certificate is from: Builder::ca";
+            let text = "an https:// endpoint needs the file of the CA that signed its certificate: \
+                        Builder::ca";
             return if encrypted { Err(refused(text)) } else { Ok(Security::Clear) };
         };
         if clear {
             return Err(refused(
-                "an http:// endpoint is not encrypted, and a CA is named: leave out one of them",
+                "an http:// endpoint is not encrypted, but a CA is given: leave out one of them",
             ));
         }
         let files = Files { ca: ca.clone(), own: self.own.clone() };

@@ -176,7 +176,7 @@ async fn connect(
     if let Security::Tls { keyring, .. } = security
         && let Err(why) = keyring.refresh()
     {
-        log::warn!("certificates have changed and cannot be used, the old ones stay: {why}");
+        log::warn!("the changed certificates cannot be used, so the old ones stay in use: {why}");
     }
     let started = Instant::now();
     let stream = tls::dial(address, turn, security).await.map_err(|error| error.to_string())?;

@@ -183,7 +183,7 @@ impl Watches {
                 let (to, refusal) = oneshot::channel();
                 drop(commands.send(Command::Explain { token, to }));
                 let why = refusal.await.map(|why| format!(": {why}")).unwrap_or_default();
-                let reason = format!("no node has begun the watch before the deadline{why}");
+                let reason = format!("no node started the watch before the deadline{why}");
                 Err(Error::Unreachable { reason })
             }
         }

@@ -174,7 +174,8 @@ impl Check<'_> {
         let Some(Value::Text(name)) = self.read.values.get("cluster.name").map(|set| &set.value)
         else {
             let place = format!("{}:1", self.source.name);
-            let help = "write [cluster] and name = \"...\", so that clusters tell each other apart";
+            let help = "write [cluster] and name = \"...\", so that nodes of different clusters \
+                        refuse each other";
             self.problems.push(Problem::new(place, "cluster.name is missing", Some(help)));
             return;
         };
@@ -229,7 +230,7 @@ impl Check<'_> {
         if nodes.len() > 1 && nodes.len().is_multiple_of(2) {
             let all = nodes.len();
             let spare = (nodes.len() - 1) / 2;
-            let what = format!("{all} voters may lose {spare}, the same as {}", all - 1);
+            let what = format!("{all} voters survive no more failures ({spare}) than {}", all - 1);
             self.warn(self.source.name.to_owned(), &what, "use an odd number of voters");
         }
         nodes
@@ -240,7 +241,7 @@ impl Check<'_> {
             None => {
                 self.at(
                     &raw.span,
-                    "this node has no id that is a number".to_owned(),
+                    "this node has no numeric id".to_owned(),
                     "add id = N, from 1 to 65535",
                 );
                 None
@@ -313,7 +314,7 @@ impl Check<'_> {
             return;
         };
         if !self.folder.join(dir).exists() {
-            let what = format!("data_dir = {dir:?} would be a folder of that very name");
+            let what = format!("data_dir = {dir:?} would create a folder with literally that name");
             self.field(raw, "data_dir", what, help);
         }
     }
@@ -352,7 +353,7 @@ impl Check<'_> {
             let help = "anyone who can reach this machine could read and write. Use a private address, or set insecure_listen = true";
             self.field(raw, field, format!("{listens} without encryption"), help);
         } else if field == "client" && !values.bool("tls.client_certificates") {
-            let what = format!("{listens}, where only tokens keep strangers out");
+            let what = format!("{listens}, so only tokens prevent unauthorized access");
             let help = "run `quorate auth init`, unless tokens are on already";
             self.warn(self.source.name.to_owned(), &what, help);
         }

@@ -208,7 +208,7 @@ impl RawConfig {
         let Some(key) = find(full) else {
             let near = nearest(full, KEYS.iter().map(|key| key.name));
             let near = near.map(|near| format!(": did you mean `{near}`?")).unwrap_or_default();
-            self.problems.push(problem(format!("names no key `{full}`{near}")));
+            self.problems.push(problem(format!("names the unknown key `{full}`{near}")));
             return;
         };
         match parse_word(key, text) {
@@ -295,7 +295,7 @@ fn node_type(key: &str) -> &'static str {
 }
 
 fn later(source: &Source<'_>, span: &Range<usize>, name: &str) -> Problem {
-    let what = format!("`{name}` is not in this version");
+    let what = format!("`{name}` is not supported by this version");
     source.with_excerpt(span, what, "leave it out".to_owned())
 }
 

@@ -120,7 +120,11 @@ impl Source<'_> {
         let has_sections = text.contains('[') || text.contains("cluster");
         (!has_sections && text.parse::<toml::Table>().is_err()).then(|| {
             let help = "is it the right file? `quorate config init` writes one";
-            self.with_help(&(0..0), "not TOML, and without [cluster]".to_owned(), help.to_owned())
+            self.with_help(
+                &(0..0),
+                "not TOML, and has no [cluster] section".to_owned(),
+                help.to_owned(),
+            )
         })
     }
 }

@@ -220,7 +220,7 @@ fn impossible_values_are_refused_with_both_ways_out() {
         ("[raft]\nheartbeat_ms = 1.5\n", "is a float"),
         ("[log]\nlevel = \"loud\"\n", "is not an allowed value"),
         ("[cluster]\nname = \"x\"\n", "not TOML"),
-        ("[storage]\nquota_warn_percent = 5\n", "not in this version"),
+        ("[storage]\nquota_warn_percent = 5\n", "not supported by this version"),
     ] {
         let report = report(more);
         assert!(report.contains(expected), "{more}: {report}");
@@ -261,7 +261,7 @@ fn warnings_do_not_stop() {
     let (_, warnings) = parse(&format!("{GOOD}{second}")).unwrap();
     let texts: Vec<String> = warnings.iter().map(ToString::to_string).collect();
     assert!(
-        texts.iter().any(|text| text.contains("2 voters may lose 0, the same as 1")),
+        texts.iter().any(|text| text.contains("2 voters survive no more failures (0) than 1")),
         "{texts:?}"
     );
 }

@@ -74,8 +74,8 @@ impl Floor {
 #[must_use]
 pub fn below_floor(node: NodeId) -> Failure {
     let text = format!(
-        "node {node} has restarted, and has not caught up with what it had served before: ask \
-         another node, or retry after a pause"
+        "node {node} has restarted, and has not caught up with the data that it served before the \
+         restart: ask another node, or retry after a pause"
     );
     Failure::new(ErrorCode::NoLeader, text)
 }

@@ -148,11 +148,11 @@ impl Levels {
         let version =
             if self.level_of(node) == V0_1 { "version 0.1.0" } else { "an older version" };
         let text = if self.reported.contains_key(&node) {
-            format!("node {node} is of {version}, which cannot do that: upgrade it first")
+            format!("node {node} runs {version}, which cannot do that: upgrade it first")
         } else {
             format!(
-                "node {node} does not answer and may still be of {version}, which cannot \
-                 do that: start it with the new version, or remove it"
+                "node {node} does not answer and may still run {version}, which cannot do that: \
+                 start it with the new version, or remove it"
             )
         };
         Some(Failure::new(ErrorCode::Unsupported, text))
@@ -184,8 +184,8 @@ impl Levels {
     }
 
     fn postponed_at(&self, level: u64, members: &Membership) -> Option<Failure> {
-        let text = "the leader does not know yet whether all members can read that: nothing was \
-                    done, retry after a pause";
+        let text = "the leader does not know yet whether all members support this request: nothing \
+                    was done, retry after a pause";
         let is_readable = level <= self.store || self.reach(level, members);
         // A current state shows that no entry of this level was ever executed, so the refusal can be
         // final. The follower that forwarded the request may not know that.

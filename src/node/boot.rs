@@ -210,8 +210,8 @@ pub(crate) fn check_engine(config: &Config, node: &Node) -> Result<(), Error> {
     let there = logs::kept_in(&node.data_dir).unwrap_or(wanted);
     if there != wanted {
         let text = format!(
-            "node {} keeps its log in {there}, and storage.log says {wanted}: set it back to \"{there}\". A log is not \
-             moved from one to the other; replace the node to change it",
+            "node {} keeps its log in {there}, and storage.log says {wanted}: set it back to \
+             \"{there}\". A log cannot be converted; replace the node to change its storage",
             node.id
         );
         return Err(Error::config(text));

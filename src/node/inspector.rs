@@ -56,7 +56,10 @@ impl Inspector for Files {
                 && settings.secrets.own().is_some()
                 && members.members.len() > 1
             {
-                return Err("cluster.secret_file was removed, but running nodes go on asking for the secret".to_owned());
+                return Err(
+                    "cluster.secret_file was removed, but running nodes still require the secret"
+                        .to_owned(),
+                );
             }
             if next.tls != self.config.tls {
                 return tls::judge_files(next, node);

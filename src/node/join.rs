@@ -46,7 +46,7 @@ pub async fn cluster_id(
             return Err(Error::new(ErrorKind::Unreachable, "unreachable", text));
         }
         if !std::mem::replace(&mut warned, true) {
-            log::warn!("node: {text}; it goes on asking for {} s", JOIN_TIME.as_secs());
+            log::warn!("node: {text}; retrying for up to {} s", JOIN_TIME.as_secs());
         }
         tokio::time::sleep(JOIN_PAUSE).await;
     }

@@ -106,11 +106,11 @@ pub fn refresh(
 pub(crate) fn reload(config: &Config, node: &Node, tls: &Keyrings) -> Result<bool, String> {
     let all = refresh(config, node, tls);
     for (purpose, _) in all.iter().filter(|(_, taken)| *taken == Ok(true)) {
-        log::info!("tls: new connections go by what the {purpose} certificate's files hold now");
+        log::info!("tls: new connections use the reloaded {purpose} certificate");
     }
     let any = all.into_iter().try_fold(false, |any, (_, taken)| taken.map(|taken| any || taken));
     any.map_err(|why| {
-        format!("its certificates have changed and cannot be used, the old ones stay: {why}")
+        format!("its changed certificates cannot be used, so the old ones stay in use: {why}")
     })
 }
 
@@ -160,7 +160,8 @@ fn check_node_certificates(config: &Config, node: &Node) -> Result<String, Error
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     if first.at <= now {
         return Err(unusable(format!(
-            "the certificate in {file} ended on {until}: `quorate certs node {id} --renew` makes a new one"
+            "the certificate in {file} expired on {until}: `quorate certs node {id} --renew` makes \
+             a new one"
         )));
     }
     keyrings.iter().try_for_each(|tls| judge(config, node, tls)).map_err(unusable)?;

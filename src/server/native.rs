@@ -140,7 +140,9 @@ pub(super) async fn upgrade(
     let (mut response, socket, stream) = match actix_ws::handle(&request, body) {
         Ok(upgraded) => upgraded,
         Err(error) => {
-            let text = format!("websockets are opened here, and POST makes a session: {error}");
+            let text = format!(
+                "this path needs a websocket upgrade, or POST to create a session: {error}"
+            );
             let failure = Failure::new(ErrorCode::BadRequest, text);
             return Ok(http::respond(&request, Err(failure)));
         }

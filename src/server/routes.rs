@@ -152,7 +152,9 @@ pub(crate) fn configure(config: &mut web::ServiceConfig, parts: &Parts, web: Web
 /// Refuses requests from web pages on the peer address.
 async fn no_pages(request: ServiceRequest, next: Next<BoxBody>) -> Result<ServiceResponse, Error> {
     if request.headers().contains_key(ORIGIN) {
-        return Ok(request.into_response(origin::forbidden("peers are not web pages")));
+        return Ok(
+            request.into_response(origin::forbidden("web pages may not connect to a peer address"))
+        );
     }
     next.call(request).await
 }

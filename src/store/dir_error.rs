@@ -57,7 +57,8 @@ pub enum DataDirError {
     },
     /// The directory was written by a newer version.
     #[error(
-        "data directory {path} has format {format}, this version reads {LEVEL}: run the newer version"
+        "data directory {path} has format {format}, but this version reads {LEVEL}: run the newer \
+         version"
     )]
     Newer {
         /// The directory.

@@ -36,7 +36,7 @@ impl FileSystem {
         let full = disk.free_bytes().is_ok_and(|free| free < RESERVE_BYTES);
         if full && std::fs::remove_file(disk.reserve()).is_ok() {
             log::warn!(
-                "disk: it is full: the node starts by freeing the {} MiB set aside",
+                "disk: it is full, so the node frees its reserve of {} MiB in order to start",
                 RESERVE_BYTES >> 20
             );
         }
@@ -68,7 +68,7 @@ impl FreeSpace for FileSystem {
         }
         self.settled.store(true, Ordering::Relaxed);
         if let Err(error) = self.make_reserve() {
-            log::info!("disk: nothing can be set aside in {}: {error}", self.path.display());
+            log::info!("disk: cannot reserve emergency space in {}: {error}", self.path.display());
         }
     }
 

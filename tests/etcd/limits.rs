@@ -49,7 +49,7 @@ fn waiting_calls_share_the_limit_of_http_requests() {
             (node.post("/kv/put", &entry("a", 1)).0, get.join().unwrap()) == (429, 503)
         })
     });
-    assert!(cluster.last_lines(1, 20).contains("too many wait (limits.http_requests)"));
+    assert!(cluster.last_lines(1, 20).contains("too many are waiting (limits.http_requests)"));
     assert_eq!(node.get("/health").0, 200);
     drop(waiting);
     wait_until("a free slot", || node.post("/kv/put", &entry("a", 1)).0 == 200);

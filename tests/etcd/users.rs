@@ -89,7 +89,7 @@ fn wrong_changes_are_refused_with_etcds_codes_and_texts() {
         ("role/add", names("", ""), 3, "etcdserver: role name is empty"),
         ("role/delete", names("", "root"), 3, "etcdserver: invalid auth management"),
         ("role/grant", names("app", ""), 3, "etcdserver: permission not given"),
-        ("role/grant", permission("READ", "b", "a"), 3, "contain no key"),
+        ("role/grant", permission("READ", "b", "a"), 3, "range_end is empty"),
         ("role/revoke", names("", "app"), 9, "etcdserver: permission is not granted to the role"),
     ] {
         assert_refused(&root, &format!("/auth/{path}"), &request, code, text);

@@ -338,5 +338,5 @@ async fn a_split_by_lost_disks_names_the_directory_to_keep() {
     site.kill(1);
     site.wipe(2);
     site.wipe(3);
-    split_is_reported(site, "n1 is of an earlier life of this cluster and has").await;
+    split_is_reported(site, "n1 has data from before this cluster was recreated and has").await;
 }

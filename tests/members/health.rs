@@ -57,7 +57,7 @@ async fn standbys_and_nodes_that_are_only_in_the_file_do_not_count() {
         cluster.start_node(id);
     }
     let (code, text) = says(&cluster, "doctor", "n1 has n4 in its configuration");
-    assert!(code == Some(1) && text.contains("is not in the members' list"), "{text}");
+    assert!(code == Some(1) && text.contains("is not in the member list"), "{text}");
     says(&cluster, "status", "standby");
     says(&cluster, "status", "1 of 1 voters up, may lose 0");
     says(&cluster, "member promote 2", "2 voters");

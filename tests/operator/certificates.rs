@@ -192,7 +192,7 @@ fn the_peer_secret_is_changed_while_any_node_may_restart() {
         await_no_problem(&cluster);
     }
     set(2, "c", "c");
-    await_problem(&cluster, "does not prove the shared secret");
+    await_problem(&cluster, "could not prove that it knows the shared secret");
 }
 
 #[test]
@@ -209,6 +209,6 @@ fn a_secret_that_is_taken_out_of_the_file_stays_in_force() {
     cluster.kill(2);
     cluster.start_node(2);
     wait_until("a refusal", || {
-        cluster.last_lines(2, 50).contains("does not prove the shared secret")
+        cluster.last_lines(2, 50).contains("could not prove that it knows the shared secret")
     });
 }

@@ -77,7 +77,7 @@ async fn an_empty_disk_under_an_old_id_ends_with_65_and_does_not_vote() {
     assert_eq!(cluster.wait(wiped), Some(65));
     let log = std::fs::read_to_string(cluster.log_of(wiped)).unwrap();
     let last = log.lines().last().unwrap_or_default();
-    assert!(last.contains("comes with another disk"), "{last}");
+    assert!(last.contains("has a different disk"), "{last}");
     assert!(last.contains("quorate member replace"), "{last}");
 }
 
@@ -254,7 +254,7 @@ async fn a_replacement_that_was_interrupted_says_how_to_go_on() {
     .await;
     let Finished { code, err: text, .. } = cluster.quorate(&["member", "replace", &id, "--yes"]);
     assert_eq!(code, Some(1), "{text}");
-    assert!(text.contains("its removal is done"), "{text}");
+    assert!(text.contains("it is already removed"), "{text}");
     let client = &cluster.addresses[&id.parse().unwrap()];
     let line = text.split("quorate member add").nth(1).unwrap_or_default();
     assert!(line.contains(&format!(" {id} --peer ")) && line.contains(client), "{text}");
@@ -300,7 +300,7 @@ async fn a_node_that_waits_to_join_handles_a_stop_signal() {
     let joins = command.args(["node", "--id", "1", "--join", "127.0.0.1:1"]);
     let mut node = joins.stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(node.stderr.take().unwrap()).lines();
-    assert!(lines.any(|line| line.unwrap().contains("it goes on asking")));
+    assert!(lines.any(|line| line.unwrap().contains("retrying for up to")));
     terminate(&node);
     assert_eq!(ended(node), Some(0));
 }
@@ -338,5 +338,8 @@ fn config_check_prints_warnings() {
     let cluster = Setup::new(quorate(), 2).prepare();
     let Finished { code, err: text, .. } = cluster.quorate(&["config", "check"]);
     assert_eq!(code, Some(0), "{text}");
-    assert!(text.contains("warning: ") && text.contains("2 voters may lose 0"), "{text}");
+    assert!(
+        text.contains("warning: ") && text.contains("2 voters survive no more failures (0)"),
+        "{text}"
+    );
 }

@@ -216,7 +216,7 @@ async fn a_write_that_the_leader_refuses_holds_up_the_later_ones_of_its_connecti
     wait_for("room in the log", SOON, async || other.ask(9, append("a")).await.ok()).await;
 
     let held_up = socket.ask(6, append("c")).await.unwrap_err();
-    assert!(held_up.message.contains("lower id"), "{held_up}");
+    assert!(held_up.message.contains("id below"), "{held_up}");
     socket.send(&[(5, append("b")), (6, append("c"))]).await;
     socket.reply(6).await.unwrap();
     assert_eq!(read(&mut socket, 7, Consistency::Linearizable).await, "abc");

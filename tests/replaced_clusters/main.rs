@@ -137,7 +137,7 @@ async fn go_on_in_another_store(cluster: &mut Cluster, replace: impl FnOnce(&mut
         }
     };
     // Until a restored store has its own number, the watch ends because of missing history instead.
-    let says_why = |text: &str| text.contains("another store") || text.contains("does not keep");
+    let says_why = |text: &str| text.contains("another store") || text.contains("no longer has");
     assert!(matches!(&ended, Error::Compacted { message, .. } if says_why(message)), "{ended}");
     let ended = tokio::task::spawn_blocking(move || shell.wait_with_output().unwrap());
     let ended = tokio::time::timeout(Duration::from_secs(30), ended).await.unwrap().unwrap();

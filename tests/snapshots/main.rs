@@ -128,7 +128,7 @@ async fn a_follower_is_not_ready_while_its_snapshot_is_on_the_way() {
     }
     cluster.start_node(away);
     wait_for("an offer", Duration::from_secs(60), async || {
-        cluster.last_lines(away, 100).contains("records comes from node").then_some(())
+        cluster.last_lines(away, 100).contains("records from node").then_some(())
     })
     .await;
     let ready = async || cluster.status(away).await.filter(|status| status.not_ready.is_none());

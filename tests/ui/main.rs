@@ -99,7 +99,7 @@ async fn an_isolated_node_reports_only_its_own_status() {
     cluster.pause(3);
     browser.until(&format!("{HEALTH} === 'cut off'")).await;
     let said = browser.value("document.getElementById('say').textContent").await;
-    assert_eq!(said, "n1 does not reach n2, n3: they may be down, or serve without it");
+    assert_eq!(said, "n1 does not reach n2, n3: they may be down, or may be serving without it");
 }
 
 #[tokio::test]
@@ -123,7 +123,7 @@ async fn the_page_names_a_node_of_an_earlier_life() {
         browser.open(&format!("http://{}/ui/", cluster.endpoint(id))).await;
         browser.until(&format!("{HEALTH} === 'two clusters'")).await;
         let said = browser.value("document.getElementById('say').textContent").await;
-        assert!(said.to_string().contains("n1 is of an earlier life"), "{said}");
+        assert!(said.to_string().contains("n1 has data from before this cluster"), "{said}");
     }
 }
 

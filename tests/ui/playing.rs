@@ -33,9 +33,9 @@ async fn a_cluster_is_broken_with_the_mouse_and_mended() {
     browser.until(&format!("{HEALTH} === 'healthy'")).await;
     browser.click("[data-link]").await;
     browser.click("#play [title^='cut']").await;
-    browser.until(&format!("{REPLY}.startsWith('nothing goes between')")).await;
+    browser.until(&format!("{REPLY}.startsWith('traffic is blocked between')")).await;
     browser.click("[title=heal]").await;
-    browser.until(&format!("{REPLY} === 'nothing is cut, slow or spoilt any more'")).await;
+    browser.until(&format!("{REPLY} === 'all network and disk faults are repaired'")).await;
     assert_eq!(browser.value(STYLE).await, "good");
     browser.click("#play input").await;
     browser.write("pause nobody").await;

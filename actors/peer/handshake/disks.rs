@@ -83,8 +83,8 @@ pub fn judge_founder(membership: &Membership, node: NodeId) -> Result<(), Refuse
 
 fn former_disk(node: NodeId) -> Refused {
     let text = format!(
-        "node {node} comes with the disk that it had before it was removed and added again: \
-         it returns with an empty data directory and cluster.join only. Move the old directory away"
+        "node {node} was removed and added again, but still has its old data directory. Move the \
+         old directory away, then start the node with an empty data directory and cluster.join"
     );
     refused(RefusedWhy::Incarnation, text)
 }
@@ -104,8 +104,9 @@ pub fn judge_incarnation(
         Some(_) => Err(refused(
             RefusedWhy::Incarnation,
             format!(
-                "node {node} comes with another disk than the one this cluster knows: its log and votes are lost, \
-                 so it must not return under its old id. Replace it: quorate member replace {node}, then start it with an empty data directory and cluster.join"
+                "node {node} has a different disk from the one this cluster knows: its log and \
+                 votes are lost, so it must not return under its old id. Replace it: quorate \
+                 member replace {node}, then start it with an empty data directory and cluster.join"
             ),
         )),
         None => {

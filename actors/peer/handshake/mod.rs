@@ -95,7 +95,8 @@ pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused
         return Err(refused(
             RefusedWhy::Cluster,
             format!(
-                "node {from} is of cluster \"{theirs}\", node {own} is of \"{ours}\": check the peer addresses"
+                "node {from} belongs to cluster \"{theirs}\", but node {own} belongs to \
+                 \"{ours}\": check the peer addresses"
             ),
         ));
     }
@@ -113,12 +114,13 @@ pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused
         return Err(refused(
             RefusedWhy::Node,
             format!(
-                "node {from} means to reach node {to}, and this is node {own}: check the peer addresses"
+                "node {from} wants to reach node {to}, but this is node {own}: check the peer \
+                 addresses"
             ),
         ));
     }
     if !(1..=LARGEST_ID).contains(&from.0) {
-        let text = format!("node ids are 1 to {LARGEST_ID}, and this one is {from}");
+        let text = format!("node ids must be from 1 to {LARGEST_ID}, but this one is {from}");
         return Err(refused(RefusedWhy::Node, text));
     }
     if *from == own {
@@ -142,7 +144,8 @@ pub fn judge_challenge(
     };
     let Some(secret) = settings.secrets.accepted().into_iter().find(is_proven) else {
         return Err(format!(
-            "node {} does not prove the shared secret: cluster.secret_file must be the same everywhere",
+            "node {} could not prove that it knows the shared secret: cluster.secret_file must be \
+             the same everywhere",
             hello.to
         ));
     };

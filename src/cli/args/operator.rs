@@ -102,7 +102,7 @@ pub enum BackupCommand {
     Save {
         /// The file to write; `-` is standard output
         file: PathBuf,
-        /// Which tools must read it
+        /// The format, which decides what tools can restore the backup
         #[arg(long, value_enum, default_value_t)]
         format: BackupFormat,
         /// Without a quorum: save the state of the most advanced node that answers. It may lack
@@ -125,10 +125,10 @@ pub enum BackupCommand {
 /// The formats of a backup.
 #[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
 pub enum BackupFormat {
-    /// `quorate restore`
+    /// For `quorate restore`
     #[default]
     Quorate,
-    /// Also `etcdutl snapshot restore`, for the way back to etcd
+    /// For `quorate restore` and also `etcdutl snapshot restore`, to move back to etcd
     Etcd,
 }
 
@@ -137,7 +137,8 @@ pub enum BackupFormat {
 pub struct RestoreArgs {
     /// The backup, etcd's snapshot, or the `member/snap/db` of a stopped etcd; `-` is standard input
     pub file: PathBuf,
-    /// Restore only this node's directory [default: all; this machine's if they have one `data_dir`]
+    /// Restore only this node's directory [default: all, or only this machine's if all nodes have
+    /// the same `data_dir`]
     #[arg(long, value_parser = node_id)]
     pub id: Option<u64>,
     /// Raise the revision by exactly this much [default: to the Unix time in microseconds, which is

@@ -25,7 +25,7 @@ pub struct DuArgs {
     /// Count only keys with this prefix
     #[arg(default_value = "")]
     pub prefix: String,
-    /// How many slashes after the prefix a row may have
+    /// How many levels below the prefix to show. Slashes separate the levels
     #[arg(short, long, value_name = "N", default_value_t = 2)]
     pub depth: u64,
     /// The most rows to print

@@ -86,7 +86,7 @@ pub struct Signing {
     /// That CA's key [default: NAME.key or NAME-key.pem beside its certificate]
     #[arg(long, value_name = "FILE")]
     pub signer_key: Option<PathBuf>,
-    /// Write a signing request (.csr) for another CA instead. A key that is there is kept
+    /// Write a signing request (.csr) for another CA instead. An existing key is kept
     #[arg(long, conflicts_with_all = ["signer", "signer_key", "days"])]
     pub request: bool,
 }

@@ -42,7 +42,7 @@ pub struct RecoverTokenArgs {
     /// configuration]
     #[arg(long, value_name = "DIRECTORY")]
     pub data_dir: Option<PathBuf>,
-    /// The new token's name [default: admin, and the time]
+    /// The new token's name [default: admin, followed by the time]
     #[arg(long)]
     pub name: Option<String>,
     /// Also revoke the lost token, which has this name

@@ -10,7 +10,7 @@ pub struct TopArgs {
     /// Print one report and exit, as happens with --json or when the output is not a terminal
     #[arg(long)]
     pub once: bool,
-    /// What the clients are sorted by; `share` is a client's largest part of any of the others
+    /// The column to sort clients by; `share` is a client's largest share of any other column
     #[arg(long, value_name = "COLUMN", default_value = "share", value_parser = order())]
     pub sort: Order,
     /// Close a connection, named as in the list: n2/10.0.0.7:41234. Its program may connect again

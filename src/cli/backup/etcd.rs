@@ -44,7 +44,8 @@ impl Input {
         if flock(file, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK)
         {
             let text = format!(
-                "{} belongs to an etcd that runs: stop it, or use `etcdctl snapshot save` or `quorate migrate`",
+                "{} belongs to a running etcd: stop it, or use `etcdctl snapshot save` or `quorate \
+                 migrate`",
                 path.display()
             );
             return Err(Failed::new(exit::IN_USE, "in_use", text));

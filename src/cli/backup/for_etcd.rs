@@ -78,7 +78,7 @@ fn left_out(access: &Access) -> Vec<String> {
     ];
     let tokens: Vec<_> = access.tokens().map(|(_, stored)| &stored.token.name).collect();
     if !tokens.is_empty() {
-        texts.push(format!("etcd has no place for the tokens {}", quoted(&tokens)));
+        texts.push(format!("etcd cannot store the tokens {}", quoted(&tokens)));
     }
     let users = access.users().users.iter();
     let unusable =

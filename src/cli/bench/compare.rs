@@ -58,7 +58,7 @@ impl Earlier {
             return Ok(Self(value));
         }
         let text = format!(
-            "{name} is of another kind of run, and their figures cannot be compared: {}",
+            "{name} is from a different kind of run, so the figures cannot be compared: {}",
             differences.join(", ")
         );
         Err(Failed::new(exit::USAGE, "different_run", text))

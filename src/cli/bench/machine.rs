@@ -53,7 +53,7 @@ impl Machine {
     pub(super) fn line(&self) -> String {
         let Self { directory, cores, wake_micros, .. } = self;
         let syncs = match &self.syncs {
-            Err(why) => format!("about syncs, nothing is known: {directory}: {why}"),
+            Err(why) => format!("sync time unknown: {directory}: {why}"),
             Ok(times) => {
                 let p50 = times.millis(0.5);
                 let p99 = times.millis(0.99);
@@ -99,7 +99,7 @@ mod tests {
         assert!(machine.syncs.is_ok() && machine.wake_micros > 0.0, "{machine:?}");
         let none = directory.path().join("none");
         let machine = Machine::measure(Some(&none));
-        assert!(machine.line().contains("nothing is known"), "{}", machine.line());
+        assert!(machine.line().contains("sync time unknown"), "{}", machine.line());
         assert_eq!(machine.json()["fdatasync_ms"], Value::Null);
     }
 }

@@ -66,7 +66,7 @@ impl Report<'_> {
         if self.record.completed() > 0 {
             return Ok(());
         }
-        let why = self.record.last_error.as_deref().unwrap_or("none was due");
+        let why = self.record.last_error.as_deref().unwrap_or("none was scheduled within the run");
         let text = format!("no request succeeded: {why}");
         Err(Failed::new(exit::UNREACHABLE, "unreachable", text))
     }

@@ -54,7 +54,8 @@ impl Settings {
         }
         if args.what == BenchWhat::Append && args.value_bytes as u64 > APPENDED_BYTES {
             return Err(Failed::usage(format!(
-                "--value-bytes {} is over {APPENDED_BYTES}, to which append lets values grow",
+                "--value-bytes {} is over {APPENDED_BYTES}, the largest size that values reach in \
+                 this benchmark",
                 args.value_bytes
             )));
         }
@@ -62,7 +63,7 @@ impl Settings {
         let fits = |prefix: &&str| prefix.len() + digits <= args.key_bytes;
         let Some(prefix) = PREFIXES.into_iter().find(fits) else {
             return Err(Failed::usage(format!(
-                "--key-bytes {} is too small: to number {} keys takes {digits}",
+                "--key-bytes {} is too small: numbering {} keys needs {digits} bytes",
                 args.key_bytes, args.keys
             )));
         };
@@ -192,7 +193,7 @@ mod tests {
             (&format!("put --outstanding {most}"), "--outstanding"),
             (&format!("put --clients {most}"), "--clients"),
             ("append --value-bytes 65537", "--value-bytes 65537 is over 65536"),
-            ("put --key-bytes 3", "--key-bytes 3 is too small: to number 10000 keys takes 4"),
+            ("put --key-bytes 3", "--key-bytes 3 is too small: numbering 10000 keys needs 4 bytes"),
         ] {
             let failed = parsed(words).expect_err(words);
             assert_eq!(failed.exit, crate::cli::output::exit::USAGE, "{words}");

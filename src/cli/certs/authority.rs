@@ -103,7 +103,7 @@ impl Ca {
         let verified = chain::verify(&certificates(text.as_bytes()), &self.trusted, Usage::Client);
         verified.map(|()| text).map_err(|fault| {
             let why = match fault {
-                Fault::UnknownIssuer => "does not lead to tls.ca".to_owned(),
+                Fault::UnknownIssuer => "is not trusted by tls.ca".to_owned(),
                 Fault::Time(why) | Fault::Other(why) => why,
             };
             unusable(format!(

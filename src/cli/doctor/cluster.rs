@@ -127,8 +127,8 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
             // A replacement needs a quorum.
             Verdict::NoQuorum | Verdict::Stalled => Some(start),
             _ if survey.reports().all(|report| report.never_met.contains(id)) => Some(format!(
-                "{start}. These nodes have never met it. If they began again with empty disks, it has the \
-                 only copy of the data: keep its directory"
+                "{start}. These nodes have never been in contact with it. If they were restarted \
+                 with empty disks, it has the only copy of the data: keep its directory"
             )),
             Verdict::Healthy | Verdict::Degraded | Verdict::NoLeader => {
                 Some(format!("{start}; if its disk is lost: quorate member replace {id}"))
@@ -168,8 +168,8 @@ fn compare_logs(own: &Status, leader: &Status) -> String {
         Some(0) => String::new(),
         Some(lacks) => format!(". It is {lacks} entries behind; {MTU}"),
         None => format!(
-            ". It has {} entries, more than the leader: if the others began again with empty disks, \
-             keep its directory and see quorate recover",
+            ". It has {} entries, more than the leader: if the others were restarted with empty \
+             disks, keep its directory and see quorate recover",
             own.last_index
         ),
     }

@@ -28,8 +28,8 @@ pub(super) async fn moved(config: &Config, members: &[MemberInfo]) -> Vec<String
 fn command(member: &MemberInfo, node: &Node) -> String {
     let Node { id, peer_advertise, client_advertise, .. } = node;
     format!(
-        "n{id} has moved, and the members' list has it at {} (peer) and {} (client): \
-         quorate member set {id} --peer {peer_advertise} --client {client_advertise}",
+        "n{id} has moved, but the member list still has it at {} (peer) and {} (client): quorate \
+         member set {id} --peer {peer_advertise} --client {client_advertise}",
         member.peer, member.client
     )
 }

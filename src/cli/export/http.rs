@@ -44,7 +44,7 @@ pub(super) fn export(
     }
     if page.revision != first {
         let text = format!(
-            "the store was written meanwhile: the pages are of revisions {first} to {}",
+            "the store changed during the export: the pages come from revisions {first} to {}",
             page.revision
         );
         warn(common.json(), &text);

@@ -129,7 +129,8 @@ impl Job {
         while self.is_alive() {
             if began.elapsed() > KILLING {
                 return say(
-                    "quorate: some processes of the command could not be killed, and go on without the lock",
+                    "quorate: some processes of the command could not be killed, and keep running \
+                     without the lock",
                 );
             }
             self.send(&[Signal::KILL]);

@@ -54,7 +54,7 @@ impl<'a> Events<'a> {
             Ok(Some(WatchResponse { compact_revision: 1.., .. })) => return Err(Halt::Compacted),
             Ok(Some(response)) if !response.canceled => return self.take(response),
             Ok(Some(response)) => Refused::broken(response.cancel_reason),
-            Ok(None) => Refused::broken("it has ended the watch"),
+            Ok(None) => Refused::broken("it has closed the watch"),
             Err(refused) => refused,
         };
         self.close();

@@ -17,7 +17,7 @@ const QUIET: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(20);
 /// A `migrate` that still runs may change the leases at the last moment.
 const ATTEMPTS: usize = 3;
-const STAYS_FROZEN: &str = "etcd may still be frozen: `etcdctl alarm disarm` ends that";
+const STAYS_FROZEN: &str = "etcd may still be frozen: `etcdctl alarm disarm` unfreezes it";
 
 impl Migration<'_> {
     pub(super) async fn finish(&self, freezes: bool) -> Result<(), Failed> {
@@ -65,7 +65,8 @@ impl Migration<'_> {
     }
 
     async fn freeze(&self, alarm: &AlarmRequest) -> Result<(), Failed> {
-        let text = "freezing etcd. If this is interrupted, run it again or `etcdctl alarm disarm`";
+        let text = "freezing etcd. If this is interrupted, run it again, or unfreeze etcd with \
+                    `etcdctl alarm disarm`";
         self.tell("freezing", self.source.revision().await?, text)?;
         self.source.change(alarm, AlarmAction::Activate).await
     }
@@ -163,14 +164,18 @@ impl Migration<'_> {
         match self.source.revision().await {
             Ok(now) if now > revision => {
                 let text = format!(
-                    "etcd was written after the switch: its revisions {} to {now} are not here",
+                    "etcd accepted writes after the switch: its revisions {} to {now} were not \
+                     copied",
                     revision + 1
                 );
                 return Err(Failed::new(exit::NO, "source_written", text));
             }
             Ok(_) => {}
             Err(failed) => {
-                warn(self.common.json(), &format!("not checked again: {}", failed.message));
+                warn(
+                    self.common.json(),
+                    &format!("could not check etcd for later writes: {}", failed.message),
+                );
             }
         }
         Ok(())
@@ -182,14 +187,14 @@ fn require_still(before: u64, now: u64) -> Result<(), Failed> {
         return Ok(());
     }
     let text = format!(
-        "etcd is still written: its revision went from {before} to {now}. Stop its writers, or add \
-         --freeze, which also keeps its leases from expiring"
+        "etcd is still receiving writes: its revision went from {before} to {now}. Stop its \
+         writers, or add --freeze, which also keeps its leases from expiring"
     );
     Err(Failed::new(exit::NO, "source_written", text))
 }
 
 fn not_opened(failed: Failed) -> Failed {
-    and(failed, "Quorate was not opened")
+    and(failed, "Quorate was not opened for writes")
 }
 
 fn and(failed: Failed, sentence: &str) -> Failed {
@@ -198,7 +203,8 @@ fn and(failed: Failed, sentence: &str) -> Failed {
 
 fn unknown(failed: &Failed) -> Failed {
     let text = format!(
-        "{}. Quorate may be open or not, so let nobody write to etcd, and run this command again",
+        "{}. Quorate may already be open for writes. Keep etcd's writers stopped, and run this \
+         command again",
         failed.message
     );
     Failed::new(exit::UNKNOWN, "unknown_outcome", text)

@@ -29,7 +29,7 @@ impl Migration<'_> {
             return Err(super::ahead_of_source(revision, newest).into());
         }
         let attempt = getrandom::u64().map_err(|error| {
-            Failed::new(exit::INTERNAL, "internal", format!("no random number: {error}"))
+            Failed::new(exit::INTERNAL, "internal", format!("cannot get a random number: {error}"))
         })?;
         self.attempt.set(Some(attempt));
         let source = self.source.cluster();

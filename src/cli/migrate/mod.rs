@@ -47,7 +47,7 @@ impl Halt {
     fn failed(self) -> Failed {
         let text = match self {
             Self::Failed(failed) => return failed,
-            Self::Compacted => "etcd has compacted changes that are not here yet".to_owned(),
+            Self::Compacted => "etcd has compacted changes that were not copied yet".to_owned(),
             Self::TooLarge(revision) => format!("revision {revision} exceeds limits.request_bytes"),
             Self::Refused(why) => why,
         };

@@ -196,7 +196,7 @@ fn endpoints(args: &MigrateArgs) -> Result<Vec<String>, Failed> {
         let why = match (scheme, args.from_ca.is_some(), address_of(address)) {
             (_, _, Err(why)) => format!("{why}: write HOST:PORT"),
             ("https", false, _) => "needs the CA of its certificate: --from-ca FILE".to_owned(),
-            ("http", true, _) => "asks for plaintext, but --from-ca for TLS".to_owned(),
+            ("http", true, _) => "asks for plaintext, but --from-ca requires TLS".to_owned(),
             ("" | "http" | "https", _, _) => return Ok(address.to_owned()),
             _ => "is neither http:// nor https://".to_owned(),
         };

@@ -138,8 +138,8 @@ fn first_start(
     let file = load_for(common, None).map(|(file, _)| membership(&file));
     if config.nodes.len() > 1 && file.is_ok_and(|file| file != membership(config)) {
         let text = format!(
-            "the environment (QUORATE_NODE_*) gives node {} other addresses than {} does, where the other nodes \
-             look for it: write client {} and peer {} there, for all nodes",
+            "the environment (QUORATE_NODE_*) gives node {} different addresses from those in {}, \
+             which the other nodes use: write client {} and peer {} in that file, on all nodes",
             node.id,
             common.config_file().display(),
             node.client_advertise,

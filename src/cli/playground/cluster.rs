@@ -321,7 +321,7 @@ fn free(from: u16) -> Result<Vec<String>, Failed> {
         .take(count)
         .collect();
     if found.len() < count {
-        let text = format!("too few ports from {from} on are free");
+        let text = format!("there are too few free ports at or above {from}");
         return Err(Failed::new(exit::IN_USE, "ports", text));
     }
     Ok(found)

@@ -31,12 +31,14 @@ impl Play {
     /// Adds a node, which catches up as a learner and then gets a vote.
     pub(super) async fn add(&mut self) -> Result<(), Failed> {
         let Some(id) = self.cluster.next_id() else {
-            self.fail(format!("there were {MAX_NODES} nodes, and a number is never used twice"));
+            self.fail(format!(
+                "all {MAX_NODES} node ids have been used, and an id is never used twice"
+            ));
             return Ok(());
         };
         match self.admit(id).await? {
             Ok(()) => self.print(format!("n{id} joins: it catches up, and then gets a vote")),
-            Err(why) => self.fail(format!("no node is added: {why}")),
+            Err(why) => self.fail(format!("no node was added: {why}")),
         }
         Ok(())
     }
@@ -61,7 +63,7 @@ impl Play {
         }
         self.cluster.kill(id).await;
         self.cluster.remove(id)?;
-        self.print(format!("n{id} is no member any more"));
+        self.print(format!("n{id} is no longer a member"));
         Ok(())
     }
 
@@ -69,7 +71,7 @@ impl Play {
     pub(super) async fn wipe(&mut self, id: u64) -> Result<(), Failed> {
         self.cluster.kill(id).await;
         if let Err(why) = self.ask(Admin::RemoveMember { id: NodeId(id), force: false }).await {
-            self.fail(format!("n{id} is killed, and keeps its disk: {why}"));
+            self.fail(format!("n{id} was killed, but its disk was not erased: {why}"));
             return Ok(());
         }
         match self.admit(id).await? {

@@ -94,7 +94,7 @@ impl Play {
     /// Reports the nodes that have exited by themselves.
     pub(super) fn report_exits(&mut self) {
         for (id, why) in self.cluster.ended() {
-            self.print(format!("n{id} has ended by itself: {why}"));
+            self.print(format!("n{id} has exited by itself: {why}"));
         }
     }
 
@@ -111,7 +111,7 @@ impl Play {
         match action {
             Action::Heal => {
                 self.cluster.heal()?;
-                self.print("nothing is cut, slow or spoilt any more");
+                self.print("all network and disk faults are repaired");
             }
             Action::Load(rate) => {
                 self.proof.set_rate(rate);
@@ -150,14 +150,14 @@ impl Play {
                 if self.cluster.kill(id).await {
                     self.print(format!("n{id} is killed"));
                 } else {
-                    self.fail(format!("n{id} does not run"));
+                    self.fail(format!("n{id} is not running"));
                 }
             }
             NodeAction::Start => {
                 if self.cluster.start(id)? {
                     self.print(format!("n{id} is started"));
                 } else {
-                    self.fail(format!("n{id} runs already"));
+                    self.fail(format!("n{id} is already running"));
                 }
             }
             NodeAction::Restart => {
@@ -171,16 +171,16 @@ impl Play {
             }
             NodeAction::Pause(time) => {
                 if self.cluster.pause(id, time) {
-                    self.print(format!("n{id} stands still for {time:?}"));
+                    self.print(format!("n{id} is paused for {time:?}"));
                 } else {
-                    self.fail(format!("n{id} does not run"));
+                    self.fail(format!("n{id} is not running"));
                 }
             }
             NodeAction::Isolate => {
                 for other in self.cluster.others(id) {
                     self.cut_link(id, other, true);
                 }
-                self.print(format!("nothing goes between n{id} and the others"));
+                self.print(format!("traffic is blocked between n{id} and the others"));
             }
             NodeAction::Slow(time) => {
                 self.cluster.delay(id, time);
@@ -199,13 +199,13 @@ impl Play {
     async fn cut(&self, from: Target, to: Target, both: bool) {
         if let (Some(from), Some(to)) = (self.find(from).await, self.find(to).await) {
             if from == to {
-                return self.fail("a node is not cut off from itself");
+                return self.fail("a node cannot be cut off from itself");
             }
             self.cut_link(from, to, both);
             self.print(if both {
-                format!("nothing goes between n{from} and n{to}")
+                format!("traffic is blocked between n{from} and n{to}")
             } else {
-                format!("nothing goes from n{from} to n{to}")
+                format!("traffic is blocked from n{from} to n{to}")
             });
         }
     }

@@ -53,7 +53,7 @@ impl DiskFault {
             Self::Fails => {
                 "fails: the node exits rather than acknowledge a write that it cannot store"
             }
-            Self::Nothing => "is well again",
+            Self::Nothing => "works normally again",
         }
     }
 }
@@ -158,7 +158,7 @@ pub(super) fn parse(line: &str) -> Result<Option<Action>, String> {
             let known = HELP.lines().find(|known| known.split(' ').next() == Some(word));
             return Err(match known {
                 Some(known) => format!("usage: {known}"),
-                None => format!("\"{word}\" is not known here: `help` shows all commands"),
+                None => format!("\"{word}\" is not a command: `help` shows all commands"),
             });
         }
     }))
@@ -217,7 +217,7 @@ mod tests {
     #[test]
     fn a_wrong_word_is_named_with_the_right_form() {
         for (line, part) in [
-            ("kil n2", "\"kil\" is not known"),
+            ("kil n2", "\"kil\" is not a command"),
             ("kill", "kill n2"),
             ("kill two", "\"two\" is not a node"),
             ("pause n1 99999999999999999999s", "not a time up to an hour"),

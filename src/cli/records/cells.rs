@@ -34,9 +34,11 @@ pub(super) fn record(line: &[u8], cells: Cells) -> Result<Record, String> {
     let (key, value) = line.split_at(tab);
     let value = value.get(1..).unwrap_or_default();
     if cells == Cells::Undecided && (is_quoted(key, true) || is_quoted(value, false)) {
-        return Err("a cell in quotes: use --quoted if a spreadsheet or a csv module wrote it, \
-                    or --plain if the quotes are part of the data"
-            .to_owned());
+        return Err(
+            "a cell is in quotes: use --quoted if a spreadsheet or a csv module wrote it, \
+             or --plain if the quotes are part of the data"
+                .to_owned(),
+        );
     }
     if cells == Cells::Undecided && holds_lines(value) {
         return Err(
@@ -129,7 +131,10 @@ fn cell(text: &[u8]) -> Result<(Vec<u8>, Option<&[u8]>), String> {
     };
     let mut cell = Vec::new();
     loop {
-        let end = rest.iter().position(|byte| *byte == b'"').ok_or("a quoted cell does not end")?;
+        let end = rest
+            .iter()
+            .position(|byte| *byte == b'"')
+            .ok_or("a quoted cell has no closing quote")?;
         let (part, after) = rest.split_at(end);
         cell.extend_from_slice(part);
         match after.get(1..).unwrap_or_default() {

@@ -101,7 +101,7 @@ impl Objects {
                 }
                 Some(other) => {
                     return Err(format!(
-                        "\"{}\" where an object was expected",
+                        "found \"{}\" where an object was expected",
                         other.escape_ascii()
                     ));
                 }

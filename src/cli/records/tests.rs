@@ -70,7 +70,7 @@ fn cells_are_read_as_they_were_written_or_refused() {
     assert_eq!(read("m\t\"text\""), pairs(&[("m", "\"text\"")]), "as `range` writes it");
     assert!(read("\"m\"\t\"text\"").is_err(), "all cells are quoted");
     assert_eq!(read_as(b"a\\tb\tC:\\\\\\n", Cells::Escaped), pairs(&[("a\tb", "C:\\\n")]));
-    assert!(read_as(b"a\t\"b", Cells::Quoted).unwrap_err().contains("does not end"));
+    assert!(read_as(b"a\t\"b", Cells::Quoted).unwrap_err().contains("has no closing quote"));
     assert!(read_as(b"a\tb\tc", Cells::Quoted).unwrap_err().contains("3 cells"));
 }
 

@@ -86,7 +86,7 @@ fn of_directory(
     let name = dir.display();
     Ok(match end_of_log(dir, other)? {
         Ok(end) if (end.term, end.index) > (own.term, own.index) => {
-            Some(format!("that in {name} ends at {end}"))
+            Some(format!("the log in {name} ends at {end}"))
         }
         Ok(_) => None,
         Err(damage) => {

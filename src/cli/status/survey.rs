@@ -133,8 +133,8 @@ impl Survey {
                 Some(format!("n{} at {address} is not a member, and does not count", report.node))
             }
             Err(_) if members.iter().all(|it| it.member.client != *address) => Some(format!(
-                "{address} is not in the members' list, and does not count: if its node was \
-                 removed or moved, update the file or --endpoints"
+                "{address} is not in the member list, and does not count: if its node was removed \
+                 or moved, update the file or --endpoints"
             )),
             _ => None,
         };

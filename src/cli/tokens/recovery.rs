@@ -34,7 +34,10 @@ pub(super) async fn recover(common: &Common, args: &RecoverTokenArgs) -> Result<
     token_request::ask(&dir, &request)
         .map_err(|error| Failed::file(&dir.to_string_lossy(), &error))?;
     await_answer(&dir, &request).await.map_err(|(code, why)| {
-        let text = format!("{why}. Run this again; `quorate token list` then shows whether a token \"{name}\" is left to revoke");
+        let text = format!(
+            "{why}. Run this again; `quorate token list` then shows whether a token \
+             \"{name}\" was created and needs to be revoked"
+        );
         Failed::new(code, "not_recovered", text)
     })?;
     out.write(&name, &secret)?;

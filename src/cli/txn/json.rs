@@ -75,7 +75,8 @@ impl Part {
         let operands: Vec<&str> = operands.copied().collect();
         match (self, operands.as_slice()) {
             (Part::Comparison, [one, another, ..]) => Err(format!(
-                "a comparison compares one thing, and this has {one} and {another}: write two"
+                "a comparison has one target, but this one has {one} and {another}: write two \
+                 comparisons"
             )),
             _ => Ok(()),
         }

@@ -300,7 +300,7 @@ mod tests {
             r#"{"compare": [{"key": "a", "op": "=", "traget": "version", "version": 1}]}"#;
         is_refused(compare, "did you mean \"target\"?");
         let two = r#"{"compare": [{"key": "a", "op": "=", "target": "version", "version": 1, "value": "b"}]}"#;
-        is_refused(two, "compares one thing");
+        is_refused(two, "has one target");
         let nested = r#"{"success": [{"transaction": {"success": [
             {"range": {"start": "a", "en": "b"}}]}}]}"#;
         is_refused(nested, "line 2: range has no \"en\": did you mean \"end\"?");

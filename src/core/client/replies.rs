@@ -56,7 +56,7 @@ impl Session {
 
     fn greeted(&mut self, reply: RawReply) {
         if reply.id != 0 {
-            return self.protocol_error("an answer came before hello's");
+            return self.protocol_error("another answer arrived before the answer to hello");
         }
         let ok = match reply.result {
             Ok(ok) => ok,
@@ -69,7 +69,7 @@ impl Session {
                 }
                 self.welcomed(welcome);
             }
-            Ok(_) => self.protocol_error("hello was answered by something else"),
+            Ok(_) => self.protocol_error("the answer to hello is of the wrong kind"),
             Err(what) => self.protocol_error(&format!("hello's answer: {what}")),
         }
     }

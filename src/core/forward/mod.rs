@@ -174,7 +174,8 @@ impl<W> Forwarder<W> {
         let bytes = call.write().map_or(0, WriteOp::payload_bytes);
         let is_full = self.calls.len() + self.held.len() >= self.config.calls;
         if is_full || (bytes > 0 && self.bytes >= self.config.bytes) {
-            let text = "too many requests wait on this node: nothing was done, retry after a pause";
+            let text =
+                "too many requests are waiting on this node: nothing was done, retry after a pause";
             let result = Err(Failure::new(ErrorCode::Overloaded, text));
             return self.out.finished.push(Finished { waiter, index: Index(0), result });
         }

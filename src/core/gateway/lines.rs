@@ -73,8 +73,8 @@ fn require_ordinary(key: &[u8]) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!(
-        "\"{}\" is a place in the line of a lock, an election or a queue, which it would block for \
-         ever without a lease: put it with a lease, or choose another key",
+        "\"{}\" is a waiter's key of a lock, an election or a queue, and without a lease it would \
+         block the others for ever: put it with a lease, or choose another key",
         key.escape_ascii()
     );
     Err(Failure::new(ErrorCode::BadRequest, message))

@@ -30,7 +30,8 @@ pub fn alarms(status: &Status) -> Vec<String> {
     });
     let ends = has(CERTIFICATE_ENDS).then(|| {
         format!(
-            "n{node} has a certificate that ends within 30 days: quorate certs node {node} --renew"
+            "n{node} has a certificate that expires within 30 days: quorate certs node {node} \
+             --renew"
         )
     });
     let low = has(LOW_SPACE).then(|| {

@@ -55,7 +55,7 @@ fn refused(reports: &[&Status]) -> Option<String> {
         let others = names(in_conflict(report, Conflict::OTHER_CLUSTER));
         let own = report.node;
         (!others.is_empty())
-            .then(|| format!("the cluster id of {others} is not that of n{own}. {KEEP_ALL}"))
+            .then(|| format!("the cluster id of {others} differs from that of n{own}. {KEEP_ALL}"))
     })
 }
 
@@ -76,12 +76,12 @@ fn earlier_life(reports: &[&Status]) -> Option<String> {
     let describe = |id: &NodeId| {
         let report = reports.iter().find(|it| it.node == id.0);
         let has = report.map(|it| format!(" and has {} entries", it.last_index));
-        format!("n{id} is of an earlier life of this cluster{}", has.unwrap_or_default())
+        format!("n{id} has data from before this cluster was recreated{}", has.unwrap_or_default())
     };
     let described: Vec<String> = earlier.iter().map(describe).collect();
     (!earlier.is_empty()).then(|| {
         format!(
-            "{}. The others began again with empty disks, so that may be the only copy of the \
+            "{}. The others were restarted with empty disks, so that may be the only copy of the \
              data: keep its directory, stop the node, and see quorate recover",
             described.join(", ")
         )

@@ -99,7 +99,7 @@ fn a_quorum_of_new_disks_is_another_life_and_one_new_disk_is_not() {
     let mut report = Status { leader: None, conflicts: vec![new_disk(2)], ..follower(1) };
     assert_eq!(assess(&[&report]).split, None);
     report.conflicts.push(new_disk(3));
-    assert!(assess(&[&report]).split.unwrap().contains("n1 is of an earlier life"));
+    assert!(assess(&[&report]).split.unwrap().contains("n1 has data from before this cluster"));
 }
 
 #[test]

@@ -14,7 +14,9 @@ impl Health {
             }
             Verdict::NoLeader | Verdict::NoQuorum => up,
             Verdict::Unknown => {
-                "the leader does not answer from here, and only it knows how many may fail".into()
+                "the leader is not reachable from here, so it is unknown how many voters may \
+                 fail"
+                    .into()
             }
             Verdict::Split => "not one cluster".into(),
         }

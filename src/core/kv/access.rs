@@ -200,11 +200,11 @@ impl Access {
         let name = &known.token.name;
         let same = self.tokens.values().find(|it| it.token.name == *name || it.hash == hash);
         if let Some(same) = same {
-            let text = format!("there is a token \"{}\" already: revoke it first", same.token.name);
+            let text = format!("a token \"{}\" already exists: revoke it first", same.token.name);
             return Err(bad(text));
         }
         if self.tokens.len() >= MOST {
-            return Err(bad(format!("there are {MOST} tokens already: revoke some")));
+            return Err(bad(format!("the limit of {MOST} tokens is reached: revoke some")));
         }
         self.tokens.insert(index, known);
         Ok(())
@@ -230,7 +230,8 @@ impl Access {
     fn set(&mut self, by: &Grant, mode: Mode) -> Result<(), Failure> {
         may(by, &Grant::all())?;
         if mode != Mode::Require && self.users.is_enabled {
-            let text = "etcd's users keep the cluster closed: run `etcdctl auth disable` first";
+            let text =
+                "etcd's user authentication is still enabled: run `etcdctl auth disable` first";
             return Err(bad(text.to_owned()));
         }
         if mode != Mode::Off && !self.has_admin(None) {

@@ -85,7 +85,7 @@ fn a_member_of_version_0_2_0_holds_back_only_what_it_cannot_read() {
     assert!(refusal(&levels).starts_with("node 2 does not answer"));
     levels.learn(NodeId(2), V0_2);
     levels.settle(&members());
-    assert!(refusal(&levels).starts_with("node 2 is of an older version"));
+    assert!(refusal(&levels).starts_with("node 2 runs an older version"));
     assert_eq!(levels.too_new(of_op(&put(7)), &members()), None);
     let command = Command::Write { session: 0, id: 0, acked: 0, value_bytes: 1, op: update() };
     assert!(levels.postponed(&command.encode(), &members()).is_some());

@@ -20,7 +20,7 @@ impl Node {
             return;
         }
         if !message.is_plausible() {
-            self.note(Note::Dropped { from, what: "a number that no cluster reaches" });
+            self.note(Note::Dropped { from, what: "it has an impossibly large number" });
             return;
         }
         if matches!(message, Message::FastHeartbeat { .. }) && !self.gets_bytes_from(now, from) {

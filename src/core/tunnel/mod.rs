@@ -112,7 +112,7 @@ impl<W> Tunnels<W> {
     /// under, or `None` if it is refused.
     pub fn send(&mut self, now: Moment, tunnel: u64, request: &Request, waiter: W) -> Option<u64> {
         if self.open() != Some(tunnel) {
-            let text = "the way to the leader has changed: nothing was done, connect again";
+            let text = "the route to the leader has changed: nothing was done, connect again";
             self.fail(waiter, Failure::new(ErrorCode::NoLeader, text));
             return None;
         }

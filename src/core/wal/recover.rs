@@ -314,7 +314,8 @@ impl Segment {
             return Err(self.damaged(
                 offset,
                 format!(
-                    "a record is unreadable, and everything up to byte {vouched} was durable once"
+                    "a record is unreadable, although everything up to byte {vouched} had been \
+                     synced"
                 ),
             ));
         }

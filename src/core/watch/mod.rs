@@ -299,7 +299,7 @@ impl Watches {
         }
         if self.watches.contains_key(&name) {
             let text =
-                format!("watch: request {} has begun a watch already: take a new id", name.1);
+                format!("watch: request {} has already started a watch: use a new id", name.1);
             return Some(Failure::new(ErrorCode::BadRequest, text));
         }
         if there >= watches_per_session && !self.is_stream(name.0) {
@@ -310,7 +310,8 @@ impl Watches {
             return Some(Failure::new(ErrorCode::BadRequest, text));
         }
         if self.count >= watches {
-            let text = format!("this node has its {watches} watches already (limits.watches)");
+            let text =
+                format!("this node has reached its limit of {watches} watches (limits.watches)");
             return Some(Failure::new(ErrorCode::Overloaded, text));
         }
         (next < history.oldest()).then(|| compacted(next, history.oldest()))

@@ -4,16 +4,16 @@ use crate::wire::client::{ErrorCode, Failure};
 
 pub(super) fn compacted(next: u64, oldest: u64) -> Failure {
     let message = format!(
-        "this node does not keep the events from revision {next} on any more, only those from \
-         {oldest} on: read the keys, then watch from there"
+        "this node no longer has the events of revision {next}, the oldest that it has is \
+         {oldest}: read the keys, then watch from there"
     );
     Failure { revision: Some(oldest), ..Failure::new(ErrorCode::Compacted, message) }
 }
 
 pub(super) fn too_long(revision: u64) -> Failure {
     let message = format!(
-        "what changed at revision {revision} is too long to be sent at once: read the keys, then watch \
-         from the next revision"
+        "the changes of revision {revision} are too large to be sent at once: read the keys, then \
+         watch from the next revision"
     );
     Failure { revision: Some(revision + 1), ..Failure::new(ErrorCode::Compacted, message) }
 }

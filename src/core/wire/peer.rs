@@ -289,7 +289,7 @@ fn unseal(bytes: &[u8]) -> Result<(&[u8], &[u8]), String> {
     let length = usize::try_from(length).map_err(|error| error.to_string())?;
     let (body, rest) = rest.split_at_checked(length).ok_or("a message that is cut short")?;
     if seal_of(body) != *seal {
-        return Err("a message was damaged on its way: its checksum is wrong".to_owned());
+        return Err("a message was damaged in transit: its checksum is wrong".to_owned());
     }
     Ok((body, rest))
 }

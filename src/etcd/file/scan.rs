@@ -133,7 +133,8 @@ impl<R: ReadAt> EtcdFile<R> {
     }
 
     fn version_at(&self, place: Place) -> Result<Version, String> {
-        entry(self.bolt.value(place)?).ok_or_else(|| "it has changed while it was read".to_owned())
+        entry(self.bolt.value(place)?)
+            .ok_or_else(|| "it changed while it was being read".to_owned())
     }
 }
 

@@ -93,7 +93,8 @@ pub fn judge_member(
         false => (names.join(", "), ""),
     };
     Err(format!(
-        "the certificate names {names}, and {wanted} is meant: `quorate certs node {node}` makes that one{or}"
+        "the certificate names {names}, but {wanted} is expected: `quorate certs node {node}` \
+         makes that one{or}"
     ))
 }
 

@@ -68,10 +68,10 @@ fn fault(error: Error) -> Fault {
         // A recreated CA has the same name as the old one.
         Error::UnknownIssuer | Error::InvalidSignatureForPublicKey => Fault::UnknownIssuer,
         Error::CertExpired { not_after, .. } => {
-            Fault::Time(format!("has a certificate that ended on {}", day(not_after.as_secs())))
+            Fault::Time(format!("has a certificate that expired on {}", day(not_after.as_secs())))
         }
         Error::CertNotValidYet { not_before, .. } => Fault::Time(format!(
-            "has a certificate that begins on {}: is this machine's clock right?",
+            "has a certificate that is not valid until {}: is this machine's clock right?",
             day(not_before.as_secs())
         )),
         Error::RequiredEkuNotFoundContext(_) => {

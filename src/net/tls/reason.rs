@@ -55,15 +55,15 @@ fn refused(why: &CertificateError) -> String {
             let names = match why {
                 E::NotValidForNameContext { expected, presented } => {
                     let names: Vec<_> = presented.iter().map(|name| bare_name(name)).collect();
-                    format!("of another name ({}, not {})", names.join(", "), expected.to_str())
+                    format!("for another name ({}, not {})", names.join(", "), expected.to_str())
                 }
-                _ => "of another name".to_owned(),
+                _ => "for another name".to_owned(),
             };
             format!("its certificate is {names}: `quorate certs node N --renew --host NAME` adds one")
         }
         E::InvalidPurpose | E::InvalidPurposeContext { .. } => reissue(
             "is not meant for this use",
-            "`extendedKeyUsage = clientAuth, serverAuth`, for which `anyExtendedKeyUsage` does not stand",
+            "`extendedKeyUsage = clientAuth, serverAuth` (`anyExtendedKeyUsage` is not enough)",
         ),
         E::UnsupportedSignatureAlgorithmContext { .. }
         | E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
@@ -75,7 +75,7 @@ fn refused(why: &CertificateError) -> String {
                 "any extension, such as `extendedKeyUsage = clientAuth` in openssl's -extfile",
             ),
             Some(webpki::Error::CaUsedAsEndEntity) => {
-                reissue("is that of a CA", "`basicConstraints = CA:FALSE`")
+                reissue("is a CA certificate", "`basicConstraints = CA:FALSE`")
             }
             _ => format!("its certificate is refused: {other}"),
         },

@@ -102,7 +102,7 @@ async fn a_rejected_certificate_is_explained_with_a_fix() {
     assert!(echoed(&server(&good), &client).await.expect("all is well").is_encrypted());
     let cases = [
         (server(&good), &stranger, "not signed by a CA that is trusted here"),
-        (server(&named), &client, "of another name (db.example,"),
+        (server(&named), &client, "for another name (db.example,"),
         (server(&old), &client, "has expired: `quorate certs node N --renew`"),
         (keyring(&ours, Some(&good), Role::Member), &client, "it asks for a certificate"),
     ];

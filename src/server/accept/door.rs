@@ -22,8 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The first byte of a TLS handshake (RFC 8446 §5.1). No HTTP method begins with it.
 const HANDSHAKE: u8 = 0x16;
 
-const SEVERAL_NAMES: &str = "client: a certificate has several common names, so it stands for no user \
-                             or token: sign it again with one";
+const SEVERAL_NAMES: &str = "client: a certificate has several common names, so it identifies no \
+                             user or token: sign it again with one name";
 
 /// The TLS settings of one listener.
 #[derive(Clone, Debug)]

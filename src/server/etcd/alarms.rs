@@ -63,7 +63,8 @@ async fn activate(
     own: &Status,
 ) -> Result<BTreeSet<u64>, Error> {
     let raise = || {
-        let text = "quorate: only NOSPACE can be raised, and only for the member that is asked";
+        let text = "quorate: only NOSPACE can be raised, and only for the member that receives the \
+                    request";
         if !is_own_alarm(request, own) {
             return Err(Failure::new(ErrorCode::Unsupported, text));
         }

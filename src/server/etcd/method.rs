@@ -157,7 +157,8 @@ impl Method {
         let text = if is_retry && !has_key {
             "quorate: a retry needs the `Idempotency-Key` of its first attempt"
         } else if has_key && !is_retry && !self.grpc_path.starts_with("/etcdserverpb.") {
-            "quorate: `Idempotency-Key` names one write, and locks and elections make several"
+            "quorate: `Idempotency-Key` covers one write, so it cannot be used for locks and \
+             elections, which make several"
         } else {
             return Ok(());
         };

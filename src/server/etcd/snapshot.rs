@@ -23,7 +23,8 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
     let view = &call.gateway().view;
     if state.access().users().is_enabled && !file::keeps_logins(state.access().users()) {
         log::info!(
-            "backup: etcd cannot check root's password, so it would restore this without logins"
+            "backup: etcd cannot check root's password, so etcd would restore this backup with \
+             authentication off"
         );
     }
     let nameless = state.clone().nameless();

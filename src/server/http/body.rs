@@ -37,8 +37,7 @@ pub(super) async fn no_body(body: Payload) -> Result<(), Failure> {
     match timeout(BODY_TIME, read(body, NOTHING_BYTES, None)).await {
         Ok(Ok(Some(bytes))) if matches!(bytes.trim_ascii(), b"" | b"{}" | b"null") => Ok(()),
         _ => {
-            let text = "this request takes no body: what it asks for goes into the URL and the \
-                        headers";
+            let text = "this request takes no body: put its parameters in the URL and the headers";
             Err(bad_request(text))
         }
     }
@@ -52,7 +51,7 @@ async fn read(
     client: Option<&Client>,
 ) -> Result<Option<Bytes>, Failure> {
     let mut bytes = BytesMut::new();
-    let late = |_| bad_request("nothing of the body arrived for 10 s");
+    let late = |_| bad_request("no part of the body arrived for 10 s");
     while let Some(chunk) = timeout(BODY_TIME, body.next()).await.map_err(late)? {
         let chunk =
             chunk.map_err(|error| bad_request(format!("the body cannot be read: {error}")))?;

@@ -17,7 +17,8 @@ pub(crate) fn parse<'a>(
         Some((session, id)) if session > 0 && id > 0 => Ok((session, id)),
         _ => Err(Failure::new(
             ErrorCode::BadRequest,
-            "`Idempotency-Key` is SESSION/ID, two positive integers; POST /v1/session gives the session",
+            "`Idempotency-Key` must be SESSION/ID, two positive integers; POST /v1/session gives \
+             the session",
         )),
     }
 }

@@ -28,7 +28,7 @@ impl Params {
                 return Err(unknown(&name, known));
             }
             if params.bytes(&name).is_some() {
-                return Err(bad_request(format!("`{name}` is there twice: give it once")));
+                return Err(bad_request(format!("`{name}` appears twice: give it once")));
             }
             params.0.push((name, form_decode(value)?));
         }
@@ -62,7 +62,7 @@ impl Params {
             Some("lease") => Ok(Consistency::Lease),
             Some("stale") => Ok(Consistency::Stale),
             Some(other) => Err(bad_request(format!(
-                "`consistency` is \"linearizable\", \"lease\" or \"stale\", not \"{other}\""
+                "`consistency` must be \"linearizable\", \"lease\" or \"stale\", not \"{other}\""
             ))),
         }
     }

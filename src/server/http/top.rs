@@ -35,7 +35,7 @@ fn order(name: &str) -> Result<Order, Failure> {
     let found = Order::ALL.into_iter().find(|order| order.name() == name);
     found.ok_or_else(|| {
         let names = Order::ALL.map(Order::name).join(", ");
-        bad_request(format!("`sort` is one of {names}, not {name:?}"))
+        bad_request(format!("`sort` must be one of {names}, not {name:?}"))
     })
 }
 

@@ -52,7 +52,7 @@ pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> 
     let lease = params.number("lease")?;
     let ttl_ms = params.number("ttl_ms")?;
     if lease.is_some() && ttl_ms.is_some() {
-        return Err(bad_request("`ttl_ms` makes a lease of its own: leave `lease` out"));
+        return Err(bad_request("`ttl_ms` creates its own lease: leave `lease` out"));
     }
     if let Some(refused) = encoded(request) {
         return Ok(refused);
@@ -136,8 +136,8 @@ fn refused(request: &RequestHead, outcome: &Guarded) -> Answer {
     let Guarded::Refused { revision, index, found } = outcome else {
         let (session, id) = idempotency(request.headers())?;
         return Err(bad_request(format!(
-            "`Idempotency-Key` {session}/{id} was another request's: this one was not executed, \
-             and needs a new ID"
+            "`Idempotency-Key` {session}/{id} was already used for another request: this one was \
+             not executed, and needs a new ID"
         )));
     };
     let text = format!("the key's mod_revision is {found}; nothing was changed");
@@ -210,8 +210,8 @@ impl Web {
             ));
         }
         if headers.contains_key(IF_UNMODIFIED_SINCE) {
-            let text = "entries have no dates: use `If-Match` or `if_mod_revision` instead of \
-                        `If-Unmodified-Since`";
+            let text = "keys have no modification dates: use `If-Match` or `if_mod_revision` \
+                        instead of `If-Unmodified-Since`";
             return Err(bad_request(text));
         }
         let named = conditions.revisions(self.store());

@@ -26,7 +26,10 @@ impl Acceptor {
         stream: &mut AggregatedMessageStream,
     ) -> Result<PeerHello, Refused> {
         let Handshake::Hello(hello) = hear(stream).await? else {
-            return Err(refused(RefusedWhy::Malformed, "the handshake begins with Hello".into()));
+            return Err(refused(
+                RefusedWhy::Malformed,
+                "the handshake must begin with Hello".into(),
+            ));
         };
         judge_hello(&self.settings, &hello).inspect_err(|refused| {
             // An unlisted node does not indicate a second cluster, nor does an empty one, which
@@ -85,7 +88,8 @@ impl Acceptor {
             return Ok(());
         }
         let text = format!(
-            "node {} does not prove the shared secret: cluster.secret_file must be the same everywhere",
+            "node {} could not prove that it knows the shared secret: cluster.secret_file must be \
+             the same everywhere",
             hello.from
         );
         Err(refused(RefusedWhy::Secret, text))

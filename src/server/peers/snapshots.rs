@@ -30,8 +30,8 @@ pub(crate) async fn receive(
             Ok(message) => hand_over(from, lane, snapshots, message),
             Err(error) => return format!("a frame that does not decode: {error}"),
         };
-        let Some(answer) = answer else { return "a message out of turn".to_owned() };
-        let Ok(answer) = answer.await else { return "the node stops".to_owned() };
+        let Some(answer) = answer else { return "an unexpected message".to_owned() };
+        let Ok(answer) = answer.await else { return "the node is stopping".to_owned() };
         if session.binary(encode_snapshot(&answer)).await.is_err() {
             return "closed".to_owned();
         }

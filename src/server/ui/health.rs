@@ -140,9 +140,11 @@ impl Sight<'_> {
             {
                 json!(["no quorum", "bad", sentence(self.health.clone())])
             }
-            _ if is_asking || self.status(own).is_none() => unknown("the nodes are being asked"),
+            _ if is_asking || self.status(own).is_none() => {
+                unknown("waiting for the nodes to answer")
+            }
             _ if self.is_in_minority() => self.without_quorum(),
-            Verdict::NoQuorum => unknown("the nodes are being asked"),
+            Verdict::NoQuorum => unknown("waiting for the nodes to answer"),
             _ => match self.health.leader.filter(|id| self.status(*id).is_none()) {
                 Some(id) => {
                     unknown(&format!("n{id}, the last known leader, does not answer n{own}"))
@@ -184,8 +186,9 @@ impl Sight<'_> {
             return json!(["no quorum", "bad", sentence]);
         }
         let own = self.own;
-        let sentence =
-            format!("n{own} does not reach {named}: they may be down, or serve without it");
+        let sentence = format!(
+            "n{own} does not reach {named}: they may be down, or may be serving without it"
+        );
         json!(["cut off", "bad", sentence])
     }
 }

@@ -135,7 +135,9 @@ impl Reporter {
                 Ok(ask) => ask,
                 Err(error) => return format!("a frame that does not decode: {error}"),
             };
-            let Some(report) = self.report(ask).await else { return "the node stops".to_owned() };
+            let Some(report) = self.report(ask).await else {
+                return "the node is stopping".to_owned();
+            };
             if session.binary(encode_picture(&report)).await.is_err() {
                 return "closed".to_owned();
             }

@@ -104,7 +104,9 @@ impl Collector {
             Ok(Some(true)) => return Ok(()),
             Ok(Some(false)) => (ErrorCode::NotFound, format!("has no connection from {address}")),
             Ok(None) => (ErrorCode::Unsupported, OLDER.to_owned()),
-            Err(why) => (ErrorCode::UnknownOutcome, format!("{why}: the connection may be open")),
+            Err(why) => {
+                (ErrorCode::UnknownOutcome, format!("{why}: the connection may still be open"))
+            }
         };
         Err(Failure::new(code, format!("n{node} {why}")))
     }

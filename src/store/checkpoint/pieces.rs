@@ -338,7 +338,7 @@ impl Reader {
                 let count = u64::from_le_bytes(self.number()?);
                 let over = self.at == self.buffer.len() && self.next_piece()?.is_none();
                 if count != self.records || !over {
-                    return Err("a checkpoint has another length than it should".into());
+                    return Err("a checkpoint has the wrong length".into());
                 }
                 Ok(None)
             }

@@ -101,7 +101,8 @@ fn check_mark(path: &Path, meta: &Meta, mark: &Mark) -> Result<(), StoreError> {
     Err(damaged(
         path,
         format!(
-            "it ends with record {} in term {}, and record {} in term {} was durable once, up to entry {}",
+            "it ends with record {} in term {}, but record {} in term {} had been synced, up to \
+             entry {}",
             meta.last, ours.term, mark.batch, theirs.term, mark.last
         ),
     ))
@@ -191,7 +192,7 @@ impl SledScan {
             return Err(format!("record {number} does not follow the one before it"));
         }
         if number == mark.batch && checksum != mark.checksum {
-            return Err(format!("record {number} differs from the one that was durable once"));
+            return Err(format!("record {number} differs from the one that had been synced"));
         }
         while let Some(item) = next_item(&mut payload) {
             self.take_item(item, &mut extent).map_err(|what| format!("record {number}: {what}"))?;

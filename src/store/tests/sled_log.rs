@@ -125,7 +125,7 @@ fn a_log_that_has_lost_its_end_or_everything_is_refused() {
     std::fs::remove_dir_all(dir.path().join("sled")).unwrap();
     std::fs::rename(old.path(), dir.path().join("sled")).unwrap();
     let refused = open(dir.path()).map(drop).unwrap_err();
-    assert!(refused.to_string().contains("was durable once"), "{refused}");
+    assert!(refused.to_string().contains("had been synced"), "{refused}");
     std::fs::remove_dir_all(dir.path().join("sled")).unwrap();
     let refused = open(dir.path()).map(drop).unwrap_err();
     assert!(refused.to_string().contains("lost everything"), "{refused}");
@@ -148,7 +148,7 @@ fn a_log_that_went_on_from_an_older_copy_is_refused() {
     std::fs::remove_dir_all(dir.path().join("sled")).unwrap();
     std::fs::rename(other.path().join("sled"), dir.path().join("sled")).unwrap();
     let refused = open(dir.path()).map(drop).unwrap_err();
-    assert!(refused.to_string().contains("differs from the one that was durable"), "{refused}");
+    assert!(refused.to_string().contains("differs from the one that had been synced"), "{refused}");
 }
 
 #[test]

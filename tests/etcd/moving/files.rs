@@ -74,7 +74,7 @@ fn a_restore_of_etcds_file_needs_a_choice_and_room_before_it_writes() {
         finished.err
     };
     assert!(refusal(&[name], b"").contains("add --planned-move"));
-    assert!(refusal(&[db.to_str().unwrap(), "--planned-move"], b"").contains("an etcd that runs"));
+    assert!(refusal(&[db.to_str().unwrap(), "--planned-move"], b"").contains("a running etcd"));
     for setting in ["limits.value_bytes", "storage.quota_bytes"] {
         let text = refusal(&[name, "--after-loss", "--set", &format!("{setting}=900000")], b"");
         assert!(text.contains(&format!("raise {setting}")), "{text}");
@@ -137,7 +137,7 @@ fn a_snapshot_in_etcds_format_keeps_what_only_quorate_has() {
     let [file, token] = [&file, &token].map(|path| path.to_str().unwrap());
     let saved = cluster.quorate(&["backup", "save", "--format=etcd", file, "--token-file", token]);
     assert!(
-        saved.code == Some(0) && saved.err.contains("no place for the tokens"),
+        saved.code == Some(0) && saved.err.contains("cannot store the tokens"),
         "{}",
         saved.err
     );

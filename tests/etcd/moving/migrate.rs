@@ -73,7 +73,11 @@ fn a_copy_refuses_writes_and_opens_only_once_its_source_stands_still() {
         is_done.store(true, Ordering::Relaxed);
         refused
     });
-    assert!(refused.code == Some(1) && refused.err.contains("still written"), "{}", refused.err);
+    assert!(
+        refused.code == Some(1) && refused.err.contains("still receiving writes"),
+        "{}",
+        refused.err
+    );
     assert!(cluster.quorate(&["put", "a", "1"]).err.contains(refusal));
 
     finish(&cluster, from, &[]).success();
@@ -81,7 +85,7 @@ fn a_copy_refuses_writes_and_opens_only_once_its_source_stands_still() {
     assert_same(&contents(&original, compacted), &contents(&node, compacted));
     assert_eq!(put(&node, "a", "1", 7), revision(&original) + 1);
     put(&original, "too late", "1", 0);
-    assert!(finish(&cluster, from, &[]).err.contains("written after the switch"));
+    assert!(finish(&cluster, from, &[]).err.contains("accepted writes after the switch"));
 }
 
 #[test]

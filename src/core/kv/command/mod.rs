@@ -376,7 +376,7 @@ impl fmt::Display for CommandError {
         match self {
             CommandError::Empty => f.write_str("the command is empty"),
             CommandError::Format(format) => {
-                write!(f, "the command is of format {format}, this version reads {FORMAT}")
+                write!(f, "the command has format {format}, but this version reads {FORMAT}")
             }
             CommandError::Malformed(what) => write!(f, "the command is malformed: {what}"),
         }

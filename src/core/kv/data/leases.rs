@@ -157,7 +157,7 @@ impl Leases {
     ) -> Result<Lease, Failure> {
         if self.map.contains_key(&number) {
             let message =
-                format!("lease {number} is there already: leave `lease` out to get a new one");
+                format!("lease {number} already exists: leave `lease` out to get a new one");
             return Err(Failure::new(ErrorCode::BadRequest, message));
         }
         let period = changes.lease(number, 0);
@@ -322,7 +322,8 @@ impl Leases {
         if self.key_count(number) < MOST_KEYS {
             return Ok(());
         }
-        let message = format!("lease {number} has its {MOST_KEYS} keys already: grant another one");
+        let message =
+            format!("lease {number} has reached the limit of {MOST_KEYS} keys: grant another one");
         Err(Failure::new(ErrorCode::TooLarge, message))
     }
 

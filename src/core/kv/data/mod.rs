@@ -439,8 +439,7 @@ fn not_a_number() -> Failure {
 }
 
 fn overflow(found: i64, by: i64) -> Failure {
-    let message =
-        format!("{found} and {by} overflow an integer of 64 bits: increment by less in `by`");
+    let message = format!("{found} plus {by} overflows a 64-bit integer: use a `by` closer to 0");
     Failure::new(ErrorCode::BadRequest, message)
 }
 

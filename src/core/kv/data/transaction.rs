@@ -112,8 +112,7 @@ impl Data {
             }
             Err(failure) => {
                 self.roll_back(run, changes);
-                let message =
-                    format!("{}: nothing of the transaction was written", failure.message);
+                let message = format!("{}: the transaction wrote nothing", failure.message);
                 Err(Failure { message, ..failure })
             }
         }

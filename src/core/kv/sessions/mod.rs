@@ -307,8 +307,8 @@ impl Sessions {
 
 fn session_expired(session: u64) -> Failure {
     let message = format!(
-        "session {session} does not exist or has expired: open a new one, and take what was in \
-         flight as unknown"
+        "session {session} does not exist or has expired: open a new one, and treat the outcome of \
+         unanswered writes as unknown"
     );
     Failure::new(ErrorCode::SessionExpired, message)
 }
@@ -320,8 +320,8 @@ fn taken() -> Failure {
 
 fn too_many_sessions(max_sessions: u64) -> Failure {
     let message = format!(
-        "the cluster has its {max_sessions} sessions already: retry when some have ended or \
-         expired"
+        "the cluster has reached its limit of {max_sessions} sessions: retry when some have ended \
+         or expired"
     );
     Failure::new(ErrorCode::Overloaded, message)
 }

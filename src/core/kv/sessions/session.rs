@@ -218,8 +218,8 @@ fn id_zero() -> Failure {
 
 fn stale(id: u64, forgotten: u64) -> Failure {
     let message = format!(
-        "request {id} is not executed again: this session's replies up to {forgotten} are \
-         acknowledged or beyond its window, and forgotten"
+        "request {id} is not executed again: this session has forgotten its replies up to \
+         {forgotten}, because they were acknowledged or fell out of its window"
     );
     Failure::new(ErrorCode::StaleRequest, message)
 }

@@ -170,7 +170,7 @@ impl<R: FnMut(&mut [u8]) -> Result<(), String>> Reader<R> {
             .map_err(|error| format!("its head is damaged: {error}"))?;
         if head.format != FORMAT {
             let format = head.format;
-            return Err(format!("it is of format {format}, this version reads {FORMAT}"));
+            return Err(format!("it has format {format}, but this version reads {FORMAT}"));
         }
         Ok(Self { from, hash, head })
     }

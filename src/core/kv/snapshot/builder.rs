@@ -151,7 +151,7 @@ impl Builder {
         if header.format != FORMAT {
             let format = header.format;
             return Err(RecordError(format!(
-                "the state is of format {format}, this version reads {FORMAT}"
+                "the state has format {format}, but this version reads {FORMAT}"
             )));
         }
         if !self.skips_keys {

@@ -44,7 +44,7 @@ impl StateMachine {
                 if is_own {
                     return Ok(());
                 }
-                let text = format!("lease {lease} has keys that are not your token's");
+                let text = format!("lease {lease} has keys that your token does not cover");
                 Err(Failure::new(ErrorCode::PermissionDenied, text))
             }
             WriteOp::Transaction(transaction) => {

@@ -81,7 +81,7 @@ fn a_failing_operation_takes_back_all_before_it_and_is_named() {
     assert_eq!(code(&failed), Some(ErrorCode::BadRequest));
     let message = failed.unwrap_err().message;
     assert!(message.starts_with("success[3]: "), "{message}");
-    assert!(message.ends_with("nothing of the transaction was written"), "{message}");
+    assert!(message.ends_with("the transaction wrote nothing"), "{message}");
     assert_eq!(replica.list(b"", None, at_most(9)).entries, before);
     assert_eq!((replica.state.tally(), replica.revision()), (hash, 3));
     // A retry of this request gets the same failure.

@@ -33,7 +33,7 @@ fn a_range_names_its_keys_in_one_of_two_ways() {
         argument(out, "prefix", b"a");
         argument(out, "end", b"b");
     });
-    let text = "range: `prefix` takes the place of `start` and `end`";
+    let text = "range: `prefix` cannot be combined with `start` or `end`";
     says(&failure, ErrorCode::BadRequest, text);
 }
 
@@ -125,7 +125,8 @@ fn a_wrong_comparison_is_refused_with_the_valid_choices() {
             argument(out, "op", op);
         })
     };
-    let text = "transaction: compare[0]: `op` is one of \"=\", \"!=\", \"<\", \">\", not \"==\"";
+    let text =
+        "transaction: compare[0]: `op` must be one of \"=\", \"!=\", \"<\", \">\", not \"==\"";
     says(&compare(b"value", b"=="), ErrorCode::BadRequest, text);
     assert!(compare(b"size", b"=").message.contains("\"mod_revision\""));
     let text = "transaction: compare[0]: `version` is missing";

@@ -114,7 +114,7 @@ pub(in crate::etcd) async fn grant_permission(
         _ => range_end <= key,
     };
     if is_empty {
-        return Err(invalid("quorate: the permission's key and range_end contain no key"));
+        return Err(invalid("quorate: the permission's range from key to range_end is empty"));
     }
     execute(
         call,
@@ -143,7 +143,7 @@ async fn hashed(call: &Call, password: String, clients_hash: &str) -> Result<Pas
         return Err(invalid("quorate: hashedPassword is not supported: send the password"));
     }
     if password.len() > passwords::MAX_BYTES {
-        let text = format!("quorate: a password has at most {} bytes", passwords::MAX_BYTES);
+        let text = format!("quorate: a password may have at most {} bytes", passwords::MAX_BYTES);
         return Err(Error::new(Code::InvalidArgument, text));
     }
     let key = call.idempotency;

@@ -36,7 +36,8 @@ fn check(call: &Call, op: &UserOp) -> Result<(), Error> {
             let size = keys.key.len().max(keys.range_end.len()) as u64;
             let limit = call.gateway().limits.key_bytes;
             if size > limit {
-                let text = format!("quorate: a key has at most {limit} bytes: limits.key_bytes");
+                let text =
+                    format!("quorate: a key may have at most {limit} bytes (limits.key_bytes)");
                 return Err(Error::new(Code::InvalidArgument, text));
             }
             check_name(name)
@@ -50,7 +51,8 @@ fn check_name(name: &str) -> Result<(), Error> {
     if name.len() <= NAME_BYTES && !name.contains(char::is_control) {
         return Ok(());
     }
-    let text = format!("quorate: a name has at most {NAME_BYTES} bytes, and no control character");
+    let text =
+        format!("quorate: a name may have at most {NAME_BYTES} bytes, and no control character");
     Err(Error::new(Code::InvalidArgument, text))
 }
 

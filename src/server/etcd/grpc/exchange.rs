@@ -55,8 +55,9 @@ impl Client {
         {
             return result;
         }
-        let crowded =
-            |_| Error::new(Code::Unavailable, "quorate: too many calls wait on this connection");
+        let crowded = |_| {
+            Error::new(Code::Unavailable, "quorate: too many calls are waiting on this connection")
+        };
         let _waiting = self.intake.leave_unread().map_err(crowded)?;
         work.await
     }

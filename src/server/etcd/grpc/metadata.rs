@@ -72,7 +72,8 @@ fn deadline(headers: &HeaderMap) -> Result<Option<Instant>, Error> {
         Some(Duration::ZERO) => Err(Error::DEADLINE_EXCEEDED),
         Some(timeout) => Ok(Instant::now().checked_add(timeout)),
         None => {
-            let text = "quorate: `grpc-timeout` is a number and one of the units H, M, S, m, u, n";
+            let text =
+                "quorate: `grpc-timeout` must be a number and one of the units H, M, S, m, u, n";
             Err(Error::new(Code::Internal, text))
         }
     }

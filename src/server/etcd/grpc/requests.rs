@@ -176,7 +176,7 @@ impl Requests {
         read: impl AsyncFnOnce(&mut Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let intake = Rc::clone(&self.intake);
-        let late = "quorate: nothing of the request arrived for 10 s";
+        let late = "quorate: no part of the request arrived for 10 s";
         let read = intake.progress.within(PATIENCE, read(self)).await;
         read.ok_or_else(|| Error::new(Code::DeadlineExceeded, late))?
     }

@@ -58,7 +58,7 @@ pub(super) async fn read(
 
 async fn next_piece(payload: &mut Payload) -> Result<Option<Bytes>, Error> {
     let next = timeout(PATIENCE, payload.next()).await;
-    let next = next.map_err(|_| invalid("nothing of the body arrived for 10 s"))?;
+    let next = next.map_err(|_| invalid("no part of the body arrived for 10 s"))?;
     next.transpose().map_err(|error| invalid(&format!("the body cannot be read: {error}")))
 }
 

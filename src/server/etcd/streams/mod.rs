@@ -35,7 +35,8 @@ impl OpenStream {
         let is_stranger = call.client.caller().is_err();
         let open = count(&call, is_stranger);
         if open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
-            let text = format!("this node has its {most} streams already (limits.watches)");
+            let text =
+                format!("this node has reached its limit of {most} streams (limits.watches)");
             return Err(Error::new(Code::ResourceExhausted, text));
         }
         call.client.release_slot();

@@ -52,7 +52,7 @@ async fn film_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
     }
     let why = match term {
         Some(term) => format!("no node remembers an election in term {term}"),
-        None => "no leader was elected since the nodes' start".to_owned(),
+        None => "no leader was elected since the nodes started".to_owned(),
     };
     let none = || Failure::new(ErrorCode::NotFound, why);
     Ok(HttpResponse::Ok().json(feed.film(view, term).ok_or_else(none)?))

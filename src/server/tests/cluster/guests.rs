@@ -111,7 +111,7 @@ async fn no_more_than_sixteen_guests_are_dialled_and_none_of_an_id_that_cannot_b
     assert!(dialled, "there is room again");
     for id in [0, 65_536] {
         let refused = introduce(&nodes[0], id, &address).await.unwrap_err();
-        assert!(refused.contains("node ids are 1 to 65535"), "{refused}");
+        assert!(refused.contains("node ids must be from 1 to 65535"), "{refused}");
     }
 }
 

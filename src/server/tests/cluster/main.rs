@@ -206,7 +206,7 @@ async fn a_write_does_not_pass_one_that_was_refused_before_it() {
         tokio::task::yield_now().await;
     }
     let refused = socket.ask(2_001, put("a", "last")).await.unwrap_err();
-    assert!(refused.starts_with("overloaded: a write of this connection"), "{refused}");
+    assert!(refused.starts_with("overloaded: an earlier write on this connection"), "{refused}");
     assert!(socket.ask(2_000, put("a", "second")).await.is_err());
     // Neither reads nor the writes of other connections are held up.
     let read = socket.ask(2_002, get("a", Consistency::Linearizable)).await.unwrap();

@@ -163,7 +163,7 @@ fn a_part_that_is_lost_is_missed() {
     let refused = refusal(|db, parts| last(db, parts).clear().unwrap());
     assert!(refused.contains("cut short"), "{refused}");
     let refused = refusal(|db, parts| drop(last(db, parts).insert("x", "y")));
-    assert!(refused.contains("another length"), "{refused}");
+    assert!(refused.contains("the wrong length"), "{refused}");
 }
 
 /// The files that sled never syncs.

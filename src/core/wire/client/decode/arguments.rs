@@ -353,7 +353,7 @@ pub(super) fn known<'a, const N: usize>(
     let (found, other) = reader.pick_and_tell(pairs, names, MAX_DEPTH).map_err(scan)?;
     let Some(other) = other else { return Ok(found) };
     let message = format!(
-        "{whose}: `{}` is not in this version ({VERSION}); there are {}",
+        "{whose}: `{}` is not in this version ({VERSION}); the known names are {}",
         echo(other),
         names.map(|name| format!("`{name}`")).join(", ")
     );

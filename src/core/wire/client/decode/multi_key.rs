@@ -51,7 +51,7 @@ impl<'a> Arguments<'a, '_> {
             (false, false, true) => Ok(KeyRange::Prefix(self.border("prefix", prefix)?)),
             (false, _, false) => Err(bad(format!("{op}: `start` or `prefix` is missing"))),
             (_, _, true) => {
-                Err(bad(format!("{op}: `prefix` takes the place of `start` and `end`")))
+                Err(bad(format!("{op}: `prefix` cannot be combined with `start` or `end`")))
             }
         }
     }
@@ -105,7 +105,7 @@ impl<'a> Arguments<'a, '_> {
             return Ok(());
         }
         let message = format!(
-            "{}: `{name}` has {count} elements with what is nested in them, the limit is {limit}",
+            "{}: `{name}` has {count} elements including nested ones, the limit is {limit}",
             self.op
         );
         Err(Failure::new(ErrorCode::TooLarge, message))
@@ -195,7 +195,7 @@ impl<'a> Arguments<'a, '_> {
         let text = self.text(name, raw)?.unwrap_or_default();
         known.into_iter().find(|known| word(*known) == text).ok_or_else(|| {
             let words = known.map(|known| format!("\"{}\"", word(known))).join(", ");
-            bad(format!("`{name}` is one of {words}, not \"{}\"", echo(text.as_bytes())))
+            bad(format!("`{name}` must be one of {words}, not \"{}\"", echo(text.as_bytes())))
         })
     }
 }
