@@ -8,15 +8,33 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_client::{Client, Watch, Watched};
+use quorate_core::levels::LEVEL;
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::{Place, Rules, Way};
-use quorate_harness::{Cluster, Setup, wait_for};
+use quorate_harness::{Cluster, Setup, wait_for, wait_until};
 
 const SOON: Duration = Duration::from_secs(20);
 
 fn setup(size: u64) -> Setup {
     let shim = Shim::compile().unwrap();
     Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), size).proxies(1).disk_faults(shim)
+}
+
+/// Three nodes that write nothing but their log and state. A new node saves its levels in the
+/// background, where a fault is only a warning; a restarted one has nothing to save.
+async fn with_levels_saved() -> Cluster {
+    let mut cluster = setup(3).start();
+    cluster.client().await.put("first", "write").await.unwrap();
+    for dir in cluster.ids().into_iter().map(|id| cluster.data_dir(id)) {
+        let has = |file, line: String| {
+            std::fs::read_to_string(dir.join(file)).is_ok_and(|text| text.contains(&line))
+        };
+        wait_until("the saved levels", || {
+            has("identity.toml", format!("format = {LEVEL}")) && has("level", LEVEL.to_string())
+        });
+    }
+    cluster.restart_all();
+    cluster
 }
 
 fn others(cluster: &Cluster, id: u64) -> Vec<u64> {
@@ -46,7 +64,7 @@ async fn a_leader_that_is_cut_off_is_replaced_and_comes_back_as_a_follower() {
 
 #[tokio::test]
 async fn a_node_whose_sync_fails_ends_with_74_and_the_others_go_on() {
-    let mut cluster = setup(3).start();
+    let mut cluster = with_levels_saved().await;
     let leader = cluster.leader().await;
     let client = cluster.client().await;
     client.put("key", "before").await.unwrap();
@@ -61,7 +79,7 @@ async fn a_node_whose_sync_fails_ends_with_74_and_the_others_go_on() {
 
 #[tokio::test]
 async fn a_node_whose_write_fails_ends_with_74_and_the_others_go_on() {
-    let mut cluster = setup(3).start();
+    let mut cluster = with_levels_saved().await;
     let leader = cluster.leader().await;
     let client = cluster.client().await;
     cluster.disk(leader).fail_writes(1);
