@@ -1,4 +1,5 @@
-//! Runs the commands of docs/deploying.md on machines made of Linux namespaces.
+//! Runs the commands of docs/deploying.md, docs/members.md and docs/backups.md on machines made of
+//! Linux namespaces.
 
 use std::process::Command;
 

@@ -11,7 +11,9 @@ use clap::CommandFactory;
 use quorate::cli::args::Cli;
 use quorate_harness::Cluster;
 
+mod commands;
 mod deploying;
+mod links;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -149,7 +151,7 @@ async fn the_operators_commands_work_in_their_order() {
     let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
     cluster.leader().await;
     run(&cluster, "quorate put greeting hello && ln -s . data");
-    let commands = blocks(include_str!("../../docs/operations.md"));
+    let commands = blocks(include_str!("../../docs/backups.md"));
     assert!(commands.len() >= 5, "{commands:?}");
     for command in commands {
         if command.contains("restore") {
@@ -168,7 +170,7 @@ async fn the_operators_commands_work_in_their_order() {
 async fn the_measurements_work_in_their_order() {
     let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
     cluster.leader().await;
-    let commands = blocks(include_str!("../../docs/measuring.md"));
+    let commands = blocks(include_str!("../../docs/sizing.md"));
     assert!(commands.len() >= 6, "{commands:?}");
     for command in commands {
         run(&cluster, &shortened(&command));

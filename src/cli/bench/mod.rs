@@ -2,7 +2,7 @@
 //!
 //! `load` runs a closed or open loop of the requests defined by `workload`, `keys` and `schedule`.
 //! `record` collects the measurements. `report` prints them with the machine's baseline (`machine`)
-//! and the nodes' resource use (`servers`). `docs/measuring.md` explains the output. Range
+//! and the nodes' resource use (`servers`). `docs/sizing.md` explains the output. Range
 //! operations and load from several machines are not supported.
 
 mod alarm;

@@ -1,4 +1,4 @@
-//! I37: a follower that counts a majority itself follows the rules in `docs/one-round-trip.md`.
+//! I37: a follower that counts a majority itself follows the rules in `docs/raft.md`.
 //!
 //! A leader offers an index only of its own term, and with committed voters. A follower uses it
 //! only if a majority of those has replied to a question that was sent after the read arrived.

@@ -1,12 +1,13 @@
-# Follows docs/deploying.md section by section, with the failures that the sections are meant for.
+# Follows docs/deploying.md, docs/members.md and docs/backups.md section by section, with the failures that the
+# sections are meant for. Blocks marked `console` are for one machine, and tests/documents/main.rs runs them.
 source "$(dirname "$0")/machines.sh"
 project=$here/../../..
 mkdir "$SCRATCH"/{clone,sections,followed}
 cp -r "$project"/{packaging,docs,LICENSE,CHANGELOG.md,config.toml} "$SCRATCH/clone"
 cd "$SCRATCH/clone"
 awk '/^## / { file = ENVIRON["SCRATCH"] "/sections/" substr($0, 4) }
-     /^```/ { inside = !inside; next }
-     inside { print > file }' docs/deploying.md
+     /^```/ { inside = !inside; wanted = $0 != "```console"; next }
+     inside && wanted { print > file }' docs/{deploying,members,backups}.md
 for n in 1 2 3 4 5; do machine $n; done
 own_files admin
 

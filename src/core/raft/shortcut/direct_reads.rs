@@ -1,7 +1,7 @@
 //! Lets a follower confirm its reads itself, while the leader's read index is on its way.
 //!
 //! A majority that is still in this term after the read arrived shows that no later leader was
-//! elected before it. See `docs/one-round-trip.md`.
+//! elected before it. See `docs/raft.md`.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! Lets followers commit an entry before the leader knows that a majority has it.
 //!
 //! The leader reports what its disk has, and followers count the copies. They never commit beyond
-//! that report, so the leader knows how far its reads must reach. See `docs/one-round-trip.md`.
+//! that report, so the leader knows how far its reads must reach. See `docs/raft.md`.
 
 use std::collections::BTreeMap;
 

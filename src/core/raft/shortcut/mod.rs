@@ -1,7 +1,7 @@
 //! The messages by which a follower counts a majority itself, and saves a round trip.
 //!
 //! `early_commit` has the rules for writes, and `direct_reads` those for reads. The argument for
-//! both is in `docs/one-round-trip.md`.
+//! both is in `docs/raft.md`.
 
 pub(super) mod direct_reads;
 pub(super) mod early_commit;

@@ -71,7 +71,7 @@ struct Args {
     /// Add the campaign to docs/reliability.json
     #[arg(long)]
     ledger: bool,
-    /// Write the generated parts of docs/reliability.md, docs/proof-figures.md and README.md
+    /// Write the generated parts of docs/reliability.md and README.md
     #[arg(long)]
     page: bool,
     /// Copy the project's sources into this folder and add the planted bugs

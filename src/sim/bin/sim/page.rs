@@ -1,11 +1,10 @@
-//! The generated parts of README.md, docs/reliability.md and docs/proof-figures.md.
+//! The generated parts of README.md and docs/reliability.md.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::process::ExitCode;
 
 use quorate_sim::invariants;
-use quorate_sim::plan::Fault;
+use quorate_sim::ledger::Torture;
 
 use crate::ledger::{Campaign, Ledger, project, read};
 
@@ -34,18 +33,13 @@ pub(crate) fn write() -> ExitCode {
 }
 
 fn pages(ledger: &Ledger) -> Vec<(&'static str, Vec<Part>)> {
-    let figures = vec![
+    let reliability = vec![
+        ("proof", proof(ledger)),
         ("totals", totals(ledger)),
-        ("faults", faults(ledger)),
-        ("seen", seen(ledger)),
-        ("mutants", mutants(ledger)),
+        ("invariants", claims()),
         ("tortures", tortures(ledger)),
     ];
-    vec![
-        ("docs/proof-figures.md", figures),
-        ("docs/reliability.md", vec![("proof", proof(ledger)), ("invariants", claims())]),
-        ("README.md", vec![("proof", proof(ledger))]),
-    ]
+    vec![("docs/reliability.md", reliability), ("README.md", vec![("proof", proof(ledger))])]
 }
 
 /// A page with its parts replaced.
@@ -97,101 +91,62 @@ fn proof(ledger: &Ledger) -> String {
     )
 }
 
-/// The violations of the newest campaign. Earlier ones are listed in docs/reliability.md.
+/// The violations of the newest campaign. Earlier ones are counted in the totals.
 fn open_violations(ledger: &Ledger) -> u64 {
     ledger.campaigns.last().map_or(0, |campaign| campaign.violations)
 }
 
-fn totals(ledger: &Ledger) -> String {
-    let mut out = String::from(
-        "| campaign | commit | runs | cluster-hours | faults | calls answered | messages | facts checked | cluster-seconds per CPU-second | violations |\n\
-         |---|---|---|---|---|---|---|---|---|---|\n",
-    );
-    let mut row = |name: &str, commit: &str, campaigns: &[Campaign]| {
-        let add = |of: fn(&Campaign) -> u64| campaigns.iter().map(of).sum::<u64>();
-        let virtual_ms = add(|c| c.virtual_ms);
-        let cpu_ms = add(|c| c.cpu_ms);
-        let hours = virtual_ms / 3_600_000;
-        let tenth = virtual_ms / 360_000 % 10;
-        writeln!(
-            out,
-            "| {name} | {commit} | {} | {}.{tenth} | {} | {} | {} | {} | {} | {} |",
-            grouped(add(|c| c.runs)),
-            grouped(hours),
-            grouped(add(fault_count)),
-            grouped(add(|c| c.calls)),
-            grouped(add(|c| c.messages)),
-            grouped(add(|c| c.facts)),
-            grouped(virtual_ms / cpu_ms.max(1)),
-            add(|c| c.violations)
-        )
-        .expect("writes into memory");
-    };
-    for (place, campaign) in ledger.campaigns.iter().enumerate() {
-        let name = format!("{}, from seed {}", place + 1, campaign.first_seed);
-        row(&name, &campaign.commit, std::slice::from_ref(campaign));
-    }
-    row("**all**", "", &ledger.campaigns);
-    out
-}
+/// A column of a table: its title, and its figure for some runs.
+type Column<Run> = (&'static str, fn(&[&Run]) -> u64);
 
-/// The table of torture runs with real processes.
-fn tortures(ledger: &Ledger) -> String {
-    if ledger.tortures.is_empty() {
+/// A table with one row for the runs of the newest commit, and one for all runs.
+fn table<Run>(runs: &[Run], commit: fn(&Run) -> &String, columns: &[Column<Run>]) -> String {
+    let Some(newest) = runs.last().map(commit) else {
         return String::from("No run is in the ledger yet.\n");
-    }
-    let mut out = String::from(
-        "| commit | seed | nodes | minutes | faults (kinds) | operations | acknowledged | unknown | lost | doubled | stale | longest outage | violations |\n\
-         |---|---|---|---|---|---|---|---|---|---|---|---|---|\n",
-    );
-    for run in &ledger.tortures {
-        let minutes = run.seconds / 60;
-        let tenth = run.seconds % 60 / 6;
-        writeln!(
-            out,
-            "| {} | {} | {} | {minutes}.{tenth} | {} ({}) | {} | {} | {} | {} | {} | {} | {} ms | {} |",
-            run.commit,
-            run.seed,
-            run.nodes,
-            grouped(run.faults.values().sum()),
-            run.faults.len(),
-            grouped(run.operations),
-            grouped(run.acknowledged),
-            grouped(run.unknown),
-            run.lost,
-            run.doubled,
-            run.stale,
-            grouped(run.longest_outage_ms),
-            run.violations,
-        )
-        .expect("writes into memory");
-    }
-    out
+    };
+    let row = |name: &str, runs: &[&Run]| {
+        let cells: Vec<String> = columns.iter().map(|(_, figure)| grouped(figure(runs))).collect();
+        format!("| {name} | {} |\n", cells.join(" | "))
+    };
+    let titles: Vec<&str> = columns.iter().map(|(title, _)| *title).collect();
+    let all: Vec<&Run> = runs.iter().collect();
+    let recent: Vec<&Run> = runs.iter().filter(|run| commit(run) == newest).collect();
+    format!(
+        "| commits | {} |\n{}|\n{}{}",
+        titles.join(" | "),
+        "|---".repeat(columns.len() + 1),
+        row(&format!("the newest, {newest}"), &recent),
+        row("all", &all),
+    )
 }
 
-fn faults(ledger: &Ledger) -> String {
-    let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
-    for campaign in &ledger.campaigns {
-        for (kind, count) in &campaign.faults {
-            *counts.entry(kind).or_default() += count;
-        }
-    }
-    let mut out = String::from("| fault | times |\n|---|---|\n");
-    for kind in Fault::KINDS {
-        let count = counts.get(kind).copied().unwrap_or(0);
-        writeln!(out, "| {kind} | {} |", grouped(count)).expect("writes into memory");
-    }
-    let messages = [
-        ("messages lost", sum(ledger, |campaign| campaign.messages_lost)),
-        ("messages doubled", sum(ledger, |campaign| campaign.messages_doubled)),
-        ("messages replayed", sum(ledger, |campaign| campaign.messages_replayed)),
-        ("starts of nodes", sum(ledger, |campaign| campaign.starts)),
+fn totals(ledger: &Ledger) -> String {
+    let columns: [Column<Campaign>; 5] = [
+        ("runs", |runs| runs.iter().map(|run| run.runs).sum()),
+        ("cluster-hours", |runs| runs.iter().map(|run| run.virtual_ms).sum::<u64>() / 3_600_000),
+        ("faults", |runs| runs.iter().flat_map(|run| run.faults.values()).sum()),
+        ("calls answered", |runs| runs.iter().map(|run| run.calls).sum()),
+        ("violations", |runs| runs.iter().map(|run| run.violations).sum()),
     ];
-    for (what, count) in messages {
-        writeln!(out, "| *not counted as faults:* {what} | {} |", grouped(count))
-            .expect("writes into memory");
-    }
-    out
+    table(&ledger.campaigns, |run| &run.commit, &columns)
+}
+
+/// The totals of the torture runs with real processes.
+fn tortures(ledger: &Ledger) -> String {
+    let columns: [Column<Torture>; 9] = [
+        ("minutes", |runs| runs.iter().map(|run| run.seconds).sum::<u64>() / 60),
+        ("faults", |runs| runs.iter().flat_map(|run| run.faults.values()).sum()),
+        ("operations", |runs| runs.iter().map(|run| run.operations).sum()),
+        ("unknown", |runs| runs.iter().map(|run| run.unknown).sum()),
+        ("lost", |runs| runs.iter().map(|run| run.lost).sum()),
+        ("doubled", |runs| runs.iter().map(|run| run.doubled).sum()),
+        ("stale", |runs| runs.iter().map(|run| run.stale).sum()),
+        ("longest outage, ms", |runs| {
+            runs.iter().map(|run| run.longest_outage_ms).max().unwrap_or(0)
+        }),
+        ("violations", |runs| runs.iter().map(|run| run.violations).sum()),
+    ];
+    table(&ledger.tortures, |run| &run.commit, &columns)
 }
 
 fn claims() -> String {
@@ -204,26 +159,6 @@ fn claims() -> String {
         "U1", "M1",
     ] {
         writeln!(out, "| {id} | {} |", crate::replay::claim(id)).expect("writes into memory");
-    }
-    out
-}
-
-fn seen(ledger: &Ledger) -> String {
-    let mut out = String::from("| situation | times in the newest campaign |\n|---|---|\n");
-    for seen in &ledger.seen {
-        writeln!(out, "| {} | {} |", seen.what, grouped(seen.times)).expect("writes into memory");
-    }
-    out
-}
-
-fn mutants(ledger: &Ledger) -> String {
-    let mut out = String::from("| bug | found by | seeds needed |\n|---|---|---|\n");
-    for found in &ledger.mutants {
-        let by = found.by.as_deref().unwrap_or("**not found**");
-        let seeds = found.seeds.map_or("–".to_owned(), grouped);
-        let mutant = &found.mutant;
-        let sentence = &found.sentence;
-        writeln!(out, "| `{mutant}`: {sentence} | {by} | {seeds} |").expect("writes into memory");
     }
     out
 }

@@ -1,0 +1,148 @@
+//! Builds the reference in docs/commands.md from the help of every command.
+
+use std::collections::BTreeMap;
+use std::process::{Command, Stdio};
+
+/// Ends the part of the page that is written by hand.
+const MARK: &str = " -->\n";
+
+/// A line of a list in the help: an argument, option or command, and what it means.
+type Entry = (String, String);
+
+/// What a command prints for `-h`, which is `--help` with one paragraph for each option.
+struct Help {
+    about: String,
+    usage: String,
+    /// Each heading with its entries.
+    lists: Vec<(String, Vec<Entry>)>,
+}
+
+impl Help {
+    fn of(path: &[&str]) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let output = command.args(path).arg("-h").env_clear().stdin(Stdio::null()).output();
+        let text = String::from_utf8(output.unwrap().stdout).unwrap();
+        let (about, rest) = text.split_once("\n\n").unwrap();
+        let (usage, rest) = rest.split_once("\n\n").unwrap();
+        let usage = usage.replace("Usage:", "").replace("[OPTIONS]", "");
+        Self { about: about.to_owned(), usage, lists: lists(rest) }
+    }
+
+    /// The entries under a heading, without those that every command has.
+    fn entries(&self, heading: &str) -> Vec<&Entry> {
+        let lists = self.lists.iter().filter(|list| list.0 == heading);
+        let everywhere = ["help", "-h, --help", "-V, --version"];
+        let entries = lists.flat_map(|list| &list.1);
+        entries.filter(|entry| !everywhere.contains(&entry.0.as_str())).collect()
+    }
+}
+
+/// An entry is indented by at most six columns, and its further lines by more.
+fn lists(text: &str) -> Vec<(String, Vec<Entry>)> {
+    let mut lists: Vec<(String, Vec<Entry>)> = Vec::new();
+    for line in text.lines().filter(|line| !line.trim().is_empty()) {
+        let words = line.trim_start();
+        let indent = line.len() - words.len();
+        if indent == 0 {
+            lists.push((words.trim_end_matches(':').to_owned(), Vec::new()));
+            continue;
+        }
+        let entries = &mut lists.last_mut().unwrap().1;
+        if indent <= 6 {
+            let (name, meaning) = words.split_once("  ").unwrap_or((words, ""));
+            entries.push((name.to_owned(), meaning.to_owned()));
+        } else {
+            entries.last_mut().unwrap().1.extend([" ", words]);
+        }
+    }
+    lists
+}
+
+fn cell(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ").replace('|', "\\|")
+}
+
+/// The generated part of the page.
+#[derive(Default)]
+struct Reference {
+    text: String,
+    /// For each option's row, the first command that has it. Later ones refer to that command.
+    explained: BTreeMap<Entry, String>,
+}
+
+impl Reference {
+    fn build() -> String {
+        let mut reference = Self::default();
+        for (heading, entries) in &Help::of(&[]).lists {
+            match heading.as_str() {
+                "Get started" => {}
+                "Common options" => reference.common_options(entries),
+                _ => reference.group(heading, entries),
+            }
+        }
+        reference.text
+    }
+
+    fn common_options(&mut self, options: &[Entry]) {
+        self.text.push_str("\n## Common options\n\n| option | meaning |\n|---|---|\n");
+        for (name, meaning) in options {
+            self.row(name, meaning);
+        }
+    }
+
+    fn group(&mut self, heading: &str, commands: &[Entry]) {
+        self.text.extend(["\n## ", heading, "\n"]);
+        for (name, _) in commands.iter().filter(|entry| entry.0 != "help") {
+            self.text.extend(["\n### ", name.as_str(), "\n"]);
+            self.command(&[name.as_str()]);
+        }
+    }
+
+    /// Adds one table for the command, and one for each of its subcommands.
+    fn command(&mut self, path: &[&str]) {
+        let help = Help::of(path);
+        self.text.push('\n');
+        self.row(&help.usage, &help.about);
+        self.text.push_str("|---|---|\n");
+        for (name, meaning) in help.entries("Arguments") {
+            self.row(name, meaning);
+        }
+        for (name, meaning) in help.entries("Options") {
+            self.option(&path.join(" "), name, meaning);
+        }
+        for (name, _) in help.entries("Commands") {
+            let mut inner = path.to_vec();
+            inner.push(name);
+            self.command(&inner);
+        }
+    }
+
+    fn option(&mut self, command: &str, name: &str, meaning: &str) {
+        let first = self.explained.entry((cell(name), cell(meaning)));
+        let first = first.or_insert_with(|| command.to_owned()).clone();
+        if first == command {
+            self.row(name, meaning);
+        } else {
+            self.row(name, &format!("as for `{first}`"));
+        }
+    }
+
+    fn row(&mut self, name: &str, meaning: &str) {
+        self.text.extend(["| `", cell(name).as_str(), "` | ", cell(meaning).as_str(), " |\n"]);
+    }
+}
+
+#[test]
+fn the_reference_says_what_the_help_says() {
+    let path = super::root().join("docs/commands.md");
+    let page = std::fs::read_to_string(&path).unwrap();
+    let (by_hand, generated) = page.split_once(MARK).unwrap();
+    let reference = Reference::build();
+    assert!(reference.contains("`quorate member add "), "subcommands are missing: {reference}");
+    if std::env::var_os("QUORATE_REWRITE").is_some() {
+        std::fs::write(path, format!("{by_hand}{MARK}{reference}")).unwrap();
+    } else {
+        let changed = reference.lines().zip(generated.lines()).find(|(new, old)| new != old);
+        assert!(reference == generated, "QUORATE_REWRITE=1 rewrites docs/commands.md: {changed:?}");
+    }
+}
