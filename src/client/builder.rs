@@ -329,8 +329,9 @@ impl Builder {
         let greets_early = self.is_short_lived && credentials.token_file.is_none();
         let hello = greets_early.then(|| EarlyHello::new(&self.config)).flatten();
         let link = Link::new("connection", credentials).with_early_hello(hello);
+        let follows_members = self.config.learns(Learning::Always);
         let session = Session::new(self.config, Moment(0));
-        runtime::spawn(Driver::new(session, link, stale, receiver).run());
+        runtime::spawn(Driver::new(session, link, stale, follows_members, receiver).run());
         Ok(Client::new(sender, self.deadline, watches))
     }
 

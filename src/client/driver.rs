@@ -1,6 +1,7 @@
 //! The client's background task, which owns the session, the socket and the clock.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::client::{Action, Outcome, Resume, Session};
@@ -16,6 +17,9 @@ use crate::outcomes::Reply;
 use crate::rotation::Rotation;
 use crate::socket::Event;
 use crate::stale::StaleReads;
+
+/// How often a client asks for the members, so that it hears of new ones without reconnecting.
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A request from a client handle to the task.
 #[derive(Debug)]
@@ -59,6 +63,8 @@ pub(crate) struct Driver {
     awaits_welcome: Option<u64>,
     rotation: Rotation,
     outage: Outage,
+    /// When to ask for the members next; `None` if the client does not keep up with them.
+    members_due: Option<Instant>,
     commands: mpsc::Receiver<Command>,
     waiting: HashMap<u64, Reply>,
     origin: Instant,
@@ -77,6 +83,7 @@ impl Driver {
         session: Session,
         link: Link,
         stale: StaleReads,
+        follows_members: bool,
         commands: mpsc::Receiver<Command>,
     ) -> Self {
         let probe = link.sibling("probe");
@@ -90,6 +97,7 @@ impl Driver {
             awaits_welcome: None,
             rotation,
             outage: Outage::new(),
+            members_due: follows_members.then(|| Instant::now() + MEMBERS_INTERVAL),
             commands,
             waiting,
             origin: Instant::now(),
@@ -104,7 +112,7 @@ impl Driver {
             let wake_at = self.session.wake_at().into_iter().chain(self.stale.wake_at()).min();
             let wake_at = wake_at.map(|at| self.instant(at));
             let rotate_at = self.link.token_file().map(|_| self.rotation.due);
-            let wake_at = wake_at.into_iter().chain(rotate_at).min();
+            let wake_at = wake_at.into_iter().chain(rotate_at).chain(self.members_due).min();
             let takes_calls = handles && !self.rotation.is_draining;
             let wake = tokio::select! {
                 command = self.commands.recv(), if takes_calls => Wake::Command(command),
@@ -136,6 +144,7 @@ impl Driver {
                     self.stale.tick(&mut self.session, now);
                 }
             }
+            self.ask_for_members();
             self.carry_out(frame.as_ref());
             self.report_welcome();
             self.rotate_token();
@@ -164,7 +173,7 @@ impl Driver {
 
     fn instant(&self, at: Moment) -> Instant {
         // Round up, so that the deadline has passed when the timer fires.
-        self.origin + at.since(Moment(0)) + std::time::Duration::from_micros(1)
+        self.origin + at.since(Moment(0)) + Duration::from_micros(1)
     }
 
     /// Handles all queued commands, so that their requests are sent in one batch.
@@ -222,6 +231,16 @@ impl Driver {
         }
     }
 
+    /// The session learns the addresses from the reply. Nobody waits for it.
+    fn ask_for_members(&mut self) {
+        let now = Instant::now();
+        let Some(due) = self.members_due.as_mut().filter(|due| **due <= now) else { return };
+        *due = now + MEMBERS_INTERVAL;
+        if self.session.is_open() {
+            self.session.submit(self.now(), Op::Members, self.moment(now + MEMBERS_INTERVAL));
+        }
+    }
+
     fn report_welcome(&mut self) {
         let token = self.awaits_welcome.take_if(|_| self.session.is_open());
         if let Some(reply) = token.and_then(|token| self.waiting.remove(&token)) {
@@ -273,6 +292,9 @@ impl Driver {
         if let Some(reply) = self.waiting.remove(&token) {
             self.stale.observe(&outcome);
             return reply.send(outcome);
+        }
+        if matches!(outcome, Outcome::Done(Success::Members(_))) {
+            return self.stale.observe(&outcome);
         }
         let now = self.now();
         self.stale.complete(&mut self.session, now, token, outcome);

@@ -151,3 +151,33 @@ async fn a_backup_that_fails_leaves_the_old_file_and_a_stale_one_needs_no_quorum
     assert_eq!(own.save_stale_backup(&file).await.unwrap().keys, 1);
     assert_eq!(dir.path().read_dir().unwrap().count(), 1);
 }
+
+#[tokio::test]
+async fn a_client_hears_of_a_new_member_without_reconnecting() {
+    let first = Node::start(Config::temporary().unwrap()).await.unwrap();
+    first.ready_within(PATIENCE).await.unwrap();
+    let builder = quorate_client::Client::builder().endpoint(first.address());
+    let client = builder.deadline(PATIENCE).connect().await.unwrap();
+    let dir = TempDir::new().unwrap();
+    let (config, peer, address) = newcomer(&first, dir.path());
+    let admin = first.client().await.unwrap().with_deadline(PATIENCE);
+    admin.add_member(NEW, &peer, &address).await.unwrap();
+    let second = Node::start(config).await.unwrap();
+    admin.await_voter(NEW, PATIENCE).await.unwrap();
+    admin.close().await.unwrap();
+
+    let asked = async || {
+        let metrics = first.metrics().await.unwrap();
+        metrics.lines().filter(|line| line.contains("op=\"members\"")).collect::<String>()
+    };
+    let before = asked().await;
+    wait_for("its question", 3 * PATIENCE, async || (asked().await != before).then_some(())).await;
+    client.get("a").await.unwrap();
+    first.stop().await;
+    let address = async || client.connection().await.ok()?.address;
+    let has_moved = async || {
+        drop(client.call(quorate_client::Op::Status, Some(Duration::from_secs(1))).await);
+        (address().await? == second.address()).then_some(())
+    };
+    wait_for("the new member's address", PATIENCE, has_moved).await;
+}

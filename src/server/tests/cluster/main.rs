@@ -263,7 +263,7 @@ async fn read_once_the_leader_is_heard(follower: &mut Socket, read: &Op) -> Stri
         match follower.ask(id, read.clone()).await {
             Ok(read) => return value(&read).expect("the key exists"),
             Err(why) => {
-                assert!(why.starts_with("not_leader") && Instant::now() < deadline, "{why}")
+                assert!(why.starts_with("not_leader") && Instant::now() < deadline, "{why}");
             }
         }
     }
