@@ -11,6 +11,7 @@ use quorate_core::wire::client::{Hello, Introduction, Op, encode_request};
 use quorate_net::tls::Security;
 use tokio::time::{Instant, timeout_at};
 
+use crate::known_store::KnownStore;
 use crate::socket::{Event, Socket};
 
 /// The log target of the warning about a node of another cluster.
@@ -20,13 +21,15 @@ pub const OTHER_CLUSTER_LOG: &str = "quorate_client::other_cluster";
 #[derive(Clone, Debug)]
 pub(crate) struct Admission {
     home: Arc<Mutex<Home>>,
+    pub(crate) store: KnownStore,
     /// The longest wait for other nodes that leaves the connection and its calls time to finish.
     most_patience: Duration,
 }
 
 impl Admission {
-    pub(crate) fn new(home: Home, most_patience: Duration) -> Self {
-        Self { home: Arc::new(Mutex::new(home)), most_patience }
+    pub(crate) fn new(home: Home, given: &[String], most_patience: Duration) -> Self {
+        let store = KnownStore::new(given, most_patience);
+        Self { home: Arc::new(Mutex::new(home)), store, most_patience }
     }
 
     fn home(&self) -> MutexGuard<'_, Home> {
@@ -38,42 +41,42 @@ impl Admission {
         self.home().thin_out(dial);
     }
 
-    /// Decides on the `reply` that `address` gave to `hello`, after asking other nodes if needed.
+    /// Decides on the `reply` that `address` gave to `hello` in `frame`, after asking other nodes if needed.
     pub(crate) fn judge(
         &self,
         address: String,
-        hello: Hello,
+        frame: Bytes,
         reply: Introduction,
-        security: Security,
+        question: Question,
     ) -> BoxFuture<'static, Verdict> {
         let admission = self.clone();
         Box::pin(async move {
             let mut verdict = admission.home().judge(&address, &reply);
             if let Verdict::Ask(addresses) = verdict {
-                let answers = admission.ask_all(addresses, hello, &security).await;
+                let answers = admission.ask_all(addresses, &question).await;
                 verdict = admission.home().conclude(&address, &reply, &answers);
             }
             let warnings = admission.home().take_warnings();
             for warning in warnings {
                 log::warn!(target: OTHER_CLUSTER_LOG, "{warning}");
             }
+            if verdict == Verdict::Believe
+                && !admission.store.admits(&address, &frame, &question).await
+            {
+                let reason = "the node has another store than the nodes at the given addresses";
+                return Verdict::PassOver(reason.to_owned());
+            }
             verdict
         })
     }
 
-    async fn ask_all(
-        &self,
-        mut addresses: Vec<String>,
-        hello: Hello,
-        security: &Security,
-    ) -> Vec<Introduction> {
+    async fn ask_all(&self, mut addresses: Vec<String>, question: &Question) -> Vec<Introduction> {
         let began = Instant::now();
-        let mut question = BytesMut::new();
-        let hello = Hello { session: Some(0), relay: None, ..hello };
-        encode_request(&mut question, 0, &Op::Hello(hello), 0);
-        let question = question.freeze();
-        let asking = |address: &String| ask(address.clone(), question.clone(), security.clone());
-        let mut pending: FuturesUnordered<_> = addresses.iter().map(asking).collect();
+        let asking = |address: String| async move {
+            let answer = question.ask(&address).await;
+            (address, answer.as_ref().and_then(Introduction::in_frame))
+        };
+        let mut pending: FuturesUnordered<_> = addresses.iter().cloned().map(asking).collect();
         let mut answers = Vec::new();
         while self.home().awaits(&addresses, &answers) {
             let until = began + self.home().patience().min(self.most_patience);
@@ -90,17 +93,34 @@ impl Admission {
     }
 }
 
-/// Returns the address, and its node's reply to `hello` unless the connection fails.
-async fn ask(address: String, hello: Bytes, security: Security) -> (String, Option<Introduction>) {
-    let mut socket = Socket::open(Dial::race(address.clone(), &[]), 0, security, None);
-    let reply = loop {
-        match socket.event().await {
-            Event::Connected => socket.send(hello.clone()),
-            Event::Arriving => {}
-            Event::Frame(frame) => break Introduction::in_frame(&frame),
-            Event::Lost(_) => break None,
-        }
-    };
-    socket.leave();
-    (address, reply)
+/// A sessionless `hello`, which asks a node for its cluster and store.
+#[derive(Debug)]
+pub(crate) struct Question {
+    hello: Hello,
+    security: Security,
+}
+
+impl Question {
+    /// Asks with the token and the name of `hello`.
+    pub(crate) fn like(hello: Hello, security: Security) -> Self {
+        Self { hello: Hello { session: Some(0), relay: None, ..hello }, security }
+    }
+
+    /// Returns the node's first message, unless the connection fails.
+    pub(crate) async fn ask(&self, address: &str) -> Option<Bytes> {
+        let mut hello = BytesMut::new();
+        encode_request(&mut hello, 0, &Op::Hello(self.hello.clone()), 0);
+        let dial = Dial::race(address.to_owned(), &[]);
+        let mut socket = Socket::open(dial, 0, self.security.clone(), None);
+        let reply = loop {
+            match socket.event().await {
+                Event::Connected => socket.send(hello.clone().freeze()),
+                Event::Arriving => {}
+                Event::Frame(frame) => break Some(frame),
+                Event::Lost(_) => break None,
+            }
+        };
+        socket.leave();
+        reply
+    }
 }

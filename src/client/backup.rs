@@ -4,14 +4,18 @@ use std::fs::File;
 use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
 
+use futures_util::future::join_all;
+use quorate_core::client::Learning;
 use quorate_core::kv::backup::Head;
+use quorate_core::wire::client::Hello;
 use quorate_net::tls;
 use tokio::sync::oneshot;
 
+use crate::admission::Question;
 use crate::download::{NotCopied, NotSent, Request, copy_verified};
 use crate::error::stopped;
 use crate::token_file::TokenFile;
-use crate::{Client, Consistency, Error, ErrorCode};
+use crate::{Client, Consistency, Error, ErrorCode, runtime};
 
 /// What a saved backup holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,11 +59,7 @@ impl Client {
     /// If the file cannot be written, or no node provides a backup. With tokens, it needs the role
     /// `operator` and the right to read all keys.
     pub async fn save_backup(&self, file: impl AsRef<Path>) -> Result<Backup, BackupError> {
-        let mut members = self.members().await?;
-        if self.settings().0.pinned {
-            members.clear();
-        }
-        let others = members.into_iter().map(|member| member.client).collect();
+        let others = self.members_with_this_store().await?;
         self.save(file.as_ref(), Consistency::Linearizable, others).await
     }
 
@@ -74,6 +74,33 @@ impl Client {
         self.save(file.as_ref(), Consistency::Stale, Vec::new()).await
     }
 
+    /// The addresses of the members that may send a backup. Each is asked for its store, because an
+    /// address may lead to another cluster from here.
+    async fn members_with_this_store(&self) -> Result<Vec<String>, Error> {
+        let members = self.members().await?;
+        let (config, credentials) = self.settings();
+        if !config.learns(Learning::WhenAsked) {
+            return Ok(Vec::new());
+        }
+        let hello = Hello { token: self.newest_token(), ..Hello::default() };
+        let question = Question::like(hello, credentials.security.clone());
+        let store = credentials.admission.store.clone();
+        let (report, found) = oneshot::channel();
+        runtime::spawn(async move {
+            let (store, question) = (&store, &question);
+            let asking = members.into_iter().map(|member| async move {
+                store.is_at(&member.client, question).await.then_some(member.client)
+            });
+            drop(report.send(join_all(asking).await));
+        });
+        Ok(found.await.map_err(|_| stopped(false))?.into_iter().flatten().collect())
+    }
+
+    fn newest_token(&self) -> Option<String> {
+        let (config, credentials) = self.settings();
+        credentials.token_file.clone().map(TokenFile::newest).or_else(|| config.token.clone())
+    }
+
     async fn save(
         &self,
         file: &Path,
@@ -83,11 +110,9 @@ impl Client {
         let connection = self.connection().await?;
         addresses.retain(|address| Some(address) != connection.address.as_ref());
         addresses.splice(..0, connection.address);
-        let (config, credentials) = self.settings();
-        let token = credentials.token_file.clone().map(TokenFile::newest);
         let request = Request {
-            security: credentials.security.clone(),
-            token: token.or_else(|| config.token.clone()),
+            security: self.settings().1.security.clone(),
+            token: self.newest_token(),
             patience: self.deadline(),
             consistency,
         };

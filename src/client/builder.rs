@@ -315,7 +315,8 @@ impl Builder {
             return Err(Error::refused(ErrorCode::BadRequest, text));
         }
         let home = Home::new(self.cluster, &endpoints);
-        let admission = Admission::new(home, self.deadline.min(self.config.silence) / 2);
+        let admission =
+            Admission::new(home, &endpoints, self.deadline.min(self.config.silence) / 2);
         let credentials = Credentials { security, token_file, admission };
         self.config.endpoints = endpoints;
         self.config.wall_clock = wall_clock();

@@ -98,6 +98,7 @@ mod expiring;
 mod following;
 mod handle;
 mod held;
+mod known_store;
 mod lease;
 mod line;
 mod link;

@@ -11,7 +11,7 @@ use quorate_core::wire::client::{
 };
 use quorate_net::tls::Security;
 
-use crate::admission::Admission;
+use crate::admission::{Admission, Question};
 use crate::early_hello::EarlyHello;
 use crate::socket::{Event, Socket};
 use crate::token_file::{TokenFile, hello_in};
@@ -148,8 +148,8 @@ impl Link {
             let Some(reply) = Introduction::in_frame(frame) else { return event };
             let has_opened_session = hello.session.is_none() && reply.session != 0;
             let Credentials { admission, security, .. } = &self.credentials;
-            let verdict =
-                admission.judge(self.address.clone(), hello.clone(), reply, security.clone());
+            let question = Question::like(hello.clone(), security.clone());
+            let verdict = admission.judge(self.address.clone(), frame.clone(), reply, question);
             self.greeting = Greeting::Held { frame: frame.clone(), has_opened_session, verdict };
         }
     }

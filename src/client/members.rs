@@ -127,7 +127,8 @@ impl Client {
     }
 
     /// Removes a member that has lost its data, and adds it again under the same id. Start it
-    /// afterwards as after [`add_member`](Self::add_member).
+    /// afterwards as after [`add_member`](Self::add_member). It becomes a voter, even if it was a
+    /// standby.
     ///
     /// # Errors
     /// The error says which of the two steps failed. `not_found` if there is no such member.

@@ -154,7 +154,7 @@ async fn a_backup_that_fails_leaves_the_old_file_and_a_stale_one_needs_no_quorum
 
 #[tokio::test]
 async fn a_client_hears_of_a_new_member_without_reconnecting() {
-    let first = Node::start(Config::temporary().unwrap()).await.unwrap();
+    let first = Node::start(Config::temporary_cluster(1).unwrap().remove(0)).await.unwrap();
     first.ready_within(PATIENCE).await.unwrap();
     let builder = quorate_client::Client::builder().endpoint(first.address());
     let client = builder.deadline(PATIENCE).connect().await.unwrap();

@@ -151,3 +151,25 @@ async fn a_token_error_of_another_cluster_fails_no_call() {
     let mut backup = command(&own, &staging, "--cluster test backup save all.backup");
     run(&mut backup).success();
 }
+
+#[tokio::test]
+async fn a_learned_address_does_not_lead_to_another_cluster_of_the_same_name() {
+    let other = Cluster::start(quorate(), 1, "");
+    other.client().await.put("name", "other").await.unwrap();
+    // As behind a port forward, the advertised address leads elsewhere from the client's machine.
+    let mut own = Setup::new(quorate(), 1).prepare();
+    let config = std::fs::read_to_string(&own.config).unwrap();
+    let advertising = format!("[[node]]\nclient_advertise = \"{}\"", other.endpoint(1));
+    std::fs::write(&own.config, config.replace("[[node]]", &advertising)).unwrap();
+    own.start_node(1);
+    let builder = Client::builder().security(Security::Clear).endpoint(own.endpoint(1));
+    let client = builder.deadline(LONG).connect().await.unwrap();
+    client.put("name", "own").await.unwrap();
+    assert_eq!(client.members().await.unwrap()[0].client, other.endpoint(1));
+    own.kill(1);
+    let lost = client.submit(put("order", "0"), Some(Duration::from_secs(3))).await;
+    assert!(lost.is_err(), "{lost:?}");
+    own.start_node(1);
+    client.put("order", "1").await.unwrap();
+    assert!(is_untouched(&other).await);
+}
