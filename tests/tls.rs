@@ -294,9 +294,9 @@ async fn a_node_with_the_wrong_certificate_reports_the_mismatch() {
     cluster.start_node(3);
     assert_eq!(cluster.exit_code(3, Duration::from_secs(20)).await, 78);
     let said = cluster.last_lines(3, 1);
-    assert!(said.contains("/node/2, and quorate://"), "{said}");
+    assert!(said.contains("/node/2, but quorate://"), "{said}");
     let (code, text) = cluster.quorate(&["config", "check"]).code_and_text();
-    assert!(code == Some(78) && text.contains("/node/2, and quorate://"), "{text}");
+    assert!(code == Some(78) && text.contains("/node/2, but quorate://"), "{text}");
 }
 
 #[tokio::test]

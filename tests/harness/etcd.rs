@@ -56,7 +56,7 @@ impl Member {
     #[must_use]
     pub fn has(op: &Op) -> bool {
         match op {
-            Op::Lease(op) => !matches!(op, LeaseOp::List(_)),
+            Op::Lease(op) => !matches!(op, LeaseOp::List(_) | LeaseOp::EndWhenEmpty(_)),
             op => translate::request(op).is_some(),
         }
     }

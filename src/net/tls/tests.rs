@@ -122,7 +122,7 @@ async fn members_are_known_by_their_certificates_wherever_they_are() {
     let shown = stream.certificate().expect("a certificate");
     assert_eq!(judge_member(shown, "demo", 2), Ok(()));
     let other = judge_member(shown, "demo", 3).expect_err("it is of node 2");
-    assert!(other.contains("names quorate://demo/node/2, and quorate://demo/node/3"), "{other}");
+    assert!(other.contains("names quorate://demo/node/2, but quorate://demo/node/3"), "{other}");
     assert!(judge_member(shown, "other", 2).is_err());
 }
 

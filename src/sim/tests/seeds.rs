@@ -38,6 +38,6 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "79fd6d18b499f078 11c51eafc203543d"
+        "b53610ffcdae558e 00085815526c12cf"
     );
 }

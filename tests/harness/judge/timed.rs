@@ -56,7 +56,7 @@ impl<'a> Ends<'a> {
 
     fn add(&mut self, Operation { invoked, ended, op, outcome, .. }: &Operation) {
         match (op, outcome) {
-            (Op::Lease(LeaseOp::Revoke(lease)), _) => {
+            (Op::Lease(LeaseOp::Revoke(lease) | LeaseOp::EndWhenEmpty(lease)), _) => {
                 keep_earliest(&mut self.lease(*lease).revoked, *invoked);
             }
             (
