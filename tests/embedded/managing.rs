@@ -168,7 +168,7 @@ async fn a_client_hears_of_a_new_member_without_reconnecting() {
 
     let asked = async || {
         let metrics = first.metrics().await.unwrap();
-        metrics.lines().filter(|line| line.contains("op=\"members\"")).collect::<String>()
+        metrics.lines().filter(|line| line.contains("operation=\"members\"")).collect::<String>()
     };
     let before = asked().await;
     wait_for("its question", 3 * PATIENCE, async || (asked().await != before).then_some(())).await;
