@@ -56,6 +56,8 @@ fn admitted(actor: &mut RaftActor, proposals: Vec<Proposal>) -> Vec<Proposal> {
 impl Handler<ProposeAgain> for RaftActor {
     type Result = ();
     fn handle(&mut self, ProposeAgain(repeats): ProposeAgain, ctx: &mut Self::Context) {
+        // A repeat sets its session's deadline, and may have waited long for the first write.
+        self.advance_before_commands(ctx);
         let ticketed =
             |it: Proposal| (self.tickets.add(Waiting::Write(it.reply, None)), it.command);
         let input = Input::Propose(repeats.into_iter().map(ticketed).collect());

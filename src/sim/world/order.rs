@@ -58,6 +58,7 @@ impl World {
             if let Some(Waiting::Write { place, .. }) = process.tickets.get_mut(&ticket) {
                 *place = None;
             }
+            self.advance_before_commands(node);
             return self.feed(node, Input::Propose(vec![(ticket, command)]));
         };
         self.observer.tell(self.now, &Fact::Recalled { node, ticket });
