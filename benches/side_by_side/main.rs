@@ -6,6 +6,7 @@
 //! $ cargo bench --features jemalloc --bench side_by_side                       # 5 rounds of 5 seconds
 //! $ cargo bench --features jemalloc --bench side_by_side -- 1 2 --json out.json
 //! $ cargo bench --features jemalloc --bench side_by_side -- etcd-api 3 2       # etcd's clients on both
+//! $ cargo bench --features jemalloc --bench side_by_side -- distance 1 3       # nodes 30 to 150 ms apart
 //! $ cargo bench --features jemalloc --bench side_by_side -- lists 3 5 1000     # puts beside lists of 1,000 MB
 //! $ cargo bench --features jemalloc --bench side_by_side -- baseline 3 2       # two builds of Quorate
 //! $ cargo bench --features jemalloc --bench side_by_side -- memory
@@ -24,6 +25,8 @@
 #![expect(clippy::print_stdout, reason = "it prints what it measures")]
 
 mod baseline;
+mod delay;
+mod distance;
 mod etcd_api;
 mod lists;
 mod servers;
@@ -72,6 +75,7 @@ async fn main() -> io::Result<()> {
     }
     match mode {
         Some("etcd-api") => etcd_api::compare(number(1), number(2)).await,
+        Some("distance") => distance::compare(number(1), number(2)).await,
         Some("lists") => lists::compare(number(1), number(2), given(3).unwrap_or(1_000)).await,
         Some("baseline") => baseline::compare(number(1), number(2)).await,
         Some("memory") => compare_memory().await,

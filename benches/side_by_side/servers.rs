@@ -6,9 +6,10 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use quorate_harness::Cluster;
+use quorate_harness::{Cluster, Setup};
 use tempfile::TempDir;
 
+use crate::delay::relay_to;
 use crate::wire::Gateway;
 
 /// The processes of one store.
@@ -60,7 +61,23 @@ fn await_port(address: &str) {
 
 impl Servers {
     pub(crate) async fn quorate(program: &Path, settings: &str) -> Self {
-        let cluster = Cluster::start(program, 3, settings);
+        Self::of_cluster(Cluster::start(program, 3, settings)).await
+    }
+
+    /// Starts Quorate with this round trip between its nodes.
+    pub(crate) async fn distant_quorate(program: &Path, round_trip: Duration) -> io::Result<Self> {
+        let mut cluster = Setup::new(program, 3).prepare();
+        for id in cluster.ids() {
+            let (peer, _) = cluster.addresses_of(id);
+            let line = format!("peer = \"{peer}\"\n");
+            let relay = relay_to(&peer, round_trip)?;
+            cluster.edit_config(&line, &format!("{line}peer_advertise = \"{relay}\"\n"));
+        }
+        cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
+        Ok(Self::of_cluster(cluster).await)
+    }
+
+    async fn of_cluster(cluster: Cluster) -> Self {
         cluster.leader().await;
         let pid = |id: u64| u32::try_from(cluster.pid(id).as_raw_nonzero().get()).unwrap_or(0);
         let pids = cluster.ids().into_iter().map(pid).collect();
@@ -83,6 +100,13 @@ impl Servers {
         let leader = Gateway::leader(&self.addresses).await?;
         self.endpoints = vec![self.addresses[leader].clone()];
         Ok(self.pids[leader])
+    }
+
+    /// Directs the load to a node that does not lead.
+    pub(crate) async fn choose_follower(&mut self) -> io::Result<()> {
+        let leader = Gateway::leader(&self.addresses).await?;
+        self.endpoints = vec![self.addresses[(leader + 1) % self.addresses.len()].clone()];
+        Ok(())
     }
 
     pub(crate) fn used(&self) -> Used {

@@ -4,10 +4,12 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use quorate_harness::free_addresses;
 use tempfile::{TempDir, tempdir};
 
+use crate::delay::relay_to;
 use crate::servers::{Ended, Servers, spawn};
 use crate::table::Load;
 use crate::wire::{Nats, ZooKeeper, fill};
@@ -76,7 +78,7 @@ impl Store {
     pub(crate) async fn start(self) -> io::Result<Servers> {
         match self {
             Self::Quorate => Ok(Servers::quorate(&quorate(), "").await),
-            Self::Etcd => etcd(),
+            Self::Etcd => start_etcd(None),
             Self::ZooKeeper => zookeeper().await,
             Self::Nats => nats().await,
             Self::Valkey => redis("valkey-server", 3),
@@ -167,11 +169,15 @@ fn port(address: &str) -> &str {
     address.rsplit(':').next().unwrap_or_default()
 }
 
-fn etcd() -> io::Result<Servers> {
+/// Starts etcd, with this round trip between its nodes if one is given.
+pub(crate) fn start_etcd(round_trip: Option<Duration>) -> io::Result<Servers> {
     let (addresses, directory) = places(2)?;
     let [clients, peers] = &addresses[..] else { unreachable!("two kinds") };
+    let advertise =
+        |peer: &String| round_trip.map_or(Ok(peer.clone()), |time| relay_to(peer, time));
+    let advertised = peers.iter().map(advertise).collect::<io::Result<Vec<_>>>()?;
     let all: Vec<String> =
-        (0..).zip(peers).map(|(n, peer)| format!("n{n}=http://{peer}")).collect();
+        (0..).zip(&advertised).map(|(n, peer)| format!("n{n}=http://{peer}")).collect();
     let start = |n: usize| {
         let client = format!("http://{}", clients[n]);
         let peer = format!("http://{}", peers[n]);
@@ -182,7 +188,8 @@ fn etcd() -> io::Result<Servers> {
                 .arg(directory.path().join(&name))
                 .args(["--initial-cluster", &all.join(",")])
                 .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-                .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]),
+                .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls"])
+                .arg(format!("http://{}", advertised[n])),
         )
     };
     let children: Vec<Ended> = (0..3).map(start).collect();

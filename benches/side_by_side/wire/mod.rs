@@ -139,7 +139,9 @@ fn result(mut took: Vec<f64>, length: Duration, cpu_seconds: f64) -> Value {
     let completed = took.len() as f64;
     json!({
         "completed": completed, "failed": 0, "per_second": completed / length.as_secs_f64(),
-        "latency_ms": { "p99": quantile(&took, 0.99), "max": quantile(&took, 1.0) },
+        "latency_ms": {
+            "p50": quantile(&took, 0.5), "p99": quantile(&took, 0.99), "max": quantile(&took, 1.0),
+        },
         "generator": { "cpu_seconds": cpu_seconds },
     })
 }
