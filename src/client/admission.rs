@@ -63,7 +63,8 @@ impl Admission {
             if verdict == Verdict::Believe
                 && !admission.store.admits(&address, &frame, &question).await
             {
-                let reason = "the node has another store than the nodes at the given addresses";
+                let reason =
+                    "the node's store differs from that of the nodes at the given addresses";
                 return Verdict::PassOver(reason.to_owned());
             }
             verdict

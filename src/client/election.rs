@@ -32,7 +32,7 @@ use crate::{Client, Error, View};
 ///
 /// The election `scheduler` is stored under `election/scheduler/…`, one key per candidate.
 #[derive(Clone, Debug)]
-#[must_use = "nobody is elected before there is a campaign"]
+#[must_use = "an election does nothing until you call `campaign`"]
 pub struct Election {
     client: Client,
     prefix: String,
@@ -132,7 +132,7 @@ fn first(view: &View, prefix: &str) -> Option<Contender> {
 /// An endless stream that yields the current leader, then each change of the leader or its value.
 /// `None` means that there is no leader. The stream is silent while the client is disconnected, and
 /// may skip short-lived leaders.
-#[must_use = "it tells only who asks"]
+#[must_use = "a stream does nothing unless it is read"]
 pub struct Leaders(BoxStream<'static, Option<Contender>>);
 
 impl std::fmt::Debug for Leaders {

@@ -41,7 +41,7 @@ pub enum LockError {
 ///   fencing numbers lower than one they have seen.
 /// * Fencing numbers can go back if the store is restored from an older backup.
 #[derive(Debug)]
-#[must_use = "it is released when it is dropped"]
+#[must_use = "dropping this value releases the lock or the leadership"]
 pub struct Held {
     client: Client,
     lease: Lease,
@@ -99,7 +99,7 @@ impl Held {
     }
 
     /// Waits until the lock is lost or released.
-    #[must_use = "it waits only where it is awaited"]
+    #[must_use = "a future does nothing unless it is awaited"]
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
         self.lease.lost()
     }

@@ -117,7 +117,7 @@ impl Lease {
 
     /// Waits until the lease is lost or released. The future does not borrow the lease, so it can
     /// move to another task.
-    #[must_use = "it waits only where it is awaited"]
+    #[must_use = "a future does nothing unless it is awaited"]
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
         self.validity.clone().over()
     }

@@ -83,7 +83,7 @@ impl Client {
         let silence = SILENCE.saturating_add(Duration::from_millis(watch.progress_ms));
         while changed.revision < newest {
             let Ok(events) = timeout(silence, changes.next()).await else {
-                let reason = format!("no node sends the changes up to revision {newest}");
+                let reason = format!("no node sent the changes up to revision {newest} in time");
                 return Err(Error::Unreachable { reason });
             };
             changed.add(events?);

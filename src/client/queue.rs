@@ -120,8 +120,9 @@ impl Queue {
     async fn next_item(&self) -> Result<(u64, String), Error> {
         let counted = self.client.increment(self.name.clone(), 1).await;
         let number = counted.map_err(Error::before_main_write)?.number;
-        let negative =
-            |_| Error::refused(ErrorCode::BadRequest, &format!("{} is negative", self.name));
+        let negative = |_| {
+            Error::refused(ErrorCode::BadRequest, &format!("the counter {} is negative", self.name))
+        };
         let number = u64::try_from(number).map_err(negative)?;
         Ok((number, format!("{}/{number:0NUMBER$}", self.name)))
     }
@@ -311,7 +312,7 @@ fn frees_item(name: &str, events: &[Event]) -> bool {
 
 /// An item that this program has taken. Dropping it unacknowledged returns it to the queue.
 #[derive(Debug)]
-#[must_use = "it comes back when it is dropped"]
+#[must_use = "dropping the item returns it to the queue"]
 pub struct Taken {
     held: Held,
     entry: KeyValue,

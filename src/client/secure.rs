@@ -29,7 +29,7 @@ impl std::fmt::Debug for TlsOptions {
 pub(crate) fn refuse_secret(endpoint: &str) -> Result<(), Error> {
     let kind = secrets::kind_in(endpoint).or(endpoint.contains('@').then_some("a password"));
     let Some(kind) = kind else { return Ok(()) };
-    let text = format!("an endpoint holds {kind}: write HOST:PORT, and use Builder::token");
+    let text = format!("an endpoint contains {kind}: write HOST:PORT, and use Builder::token");
     Err(Error::refused(ErrorCode::BadRequest, &text))
 }
 

@@ -24,7 +24,7 @@ use crate::Held;
 ///     .get("account/ann");
 /// ```
 #[derive(Clone, Debug, Default)]
-#[must_use = "nothing happens before it is given to `Client::transaction`"]
+#[must_use = "a transaction does nothing until it is passed to `Client::transaction`"]
 pub struct Txn {
     transaction: Transaction,
     otherwise: bool,

@@ -204,7 +204,7 @@ impl Drop for Thread {
     fn drop(&mut self) {
         self.asks_to_stop.send_replace(true);
         if !self.end.block() {
-            log::warn!("node: it has not closed its files yet, and is still stopping");
+            log::warn!("node: still stopping; its files are not closed yet");
         }
     }
 }

@@ -123,14 +123,16 @@ impl Files {
         let modes = [next.tls.mode.as_str(), &self.config.tls.mode];
         if modes.contains(&"off") && modes.contains(&"require") {
             return Err(
-                "between off and require, tls.mode must first be accept on all nodes".to_owned()
+                "to switch between off and require, tls.mode must first be accept on all nodes"
+                    .to_owned(),
             );
         }
         let Node { id, peer_advertise, .. } = node;
         let is_moved = *peer_advertise != running.peer_advertise;
         if is_moved && members.member(*id).is_some_and(|member| member.peer != *peer_advertise) {
             return Err(format!(
-                "the others do not know its new address: quorate member set {id} --peer {peer_advertise}"
+                "the other members do not know its new address: run quorate member set {id} \
+                 --peer {peer_advertise}"
             ));
         }
         Ok(())

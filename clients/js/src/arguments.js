@@ -24,7 +24,7 @@ export function prefixOf(options, ...others) {
  * @param {{ttl?: number}} options
  */
 export function checkNameAndTtl(name, options) {
-  if (typeof name !== "string") throw new TypeError(`a name is text, not ${typeof name}`);
+  if (typeof name !== "string") throw new TypeError(`a name must be text, not ${typeof name}`);
   checkOptions(options, ["ttl"]);
   checkTtl(options.ttl);
   return options;

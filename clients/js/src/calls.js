@@ -45,7 +45,7 @@ export class Calls extends Outbox {
    */
   abort(call, cause) {
     if (!this.mayBeExecuted(call)) return this.fail(call, cause);
-    const error = this.#unknown(call, "it was aborted before the answer");
+    const error = this.#unknown(call, "the call was aborted before the answer");
     error.cause = cause;
     this.fail(call, error);
   }

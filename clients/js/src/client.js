@@ -190,7 +190,7 @@ export class Client extends Store {
    */
   async lock(name, work, options = {}) {
     checkOptions(options, [...CALL_OPTIONS, "wait", "ttl", "holder"]);
-    if (typeof work !== "function") throw new TypeError("the work of a lock is not a function");
+    if (typeof work !== "function") throw new TypeError("`work` must be a function");
     const contender = new Contender(this, this.#session, "lock", name, options);
     return hold(watchForLoss(await contender.acquire(options.signal, this.#closed.signal)), work);
   }

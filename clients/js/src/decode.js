@@ -114,7 +114,7 @@ class Reader {
     if (type >= 0xd9 && type <= 0xdb) return this.text(this.unsigned(1 << (type - 0xd9)));
     if (type === 0xdc || type === 0xdd) return this.array(this.unsigned(2 * (type - 0xdb)));
     if (type === 0xde || type === 0xdf) return this.map(this.unsigned(2 * (type - 0xdd)));
-    throw new RangeError(`no value begins with 0x${type.toString(16)}`);
+    throw new RangeError(`unsupported MessagePack type 0x${type.toString(16)}`);
   }
 
   /**

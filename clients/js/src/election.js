@@ -51,7 +51,7 @@ export class Election {
    * @returns {Promise<T>}
    */
   async run(value, work, options) {
-    if (typeof work !== "function") throw new TypeError("the work of a leader is not a function");
+    if (typeof work !== "function") throw new TypeError("`work` must be a function");
     return hold(await this.campaign(value, options), work);
   }
 

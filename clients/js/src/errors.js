@@ -134,6 +134,6 @@ export function checkOptions(options, known) {
   for (const name in options) {
     if (known.includes(name) || !Object.hasOwn(options, name)) continue;
     if (Reflect.get(options, name) === undefined) continue;
-    throw new TypeError(`nothing is known of ${name}: the options are ${known.join(", ")}`);
+    throw new TypeError(`unknown option ${name}: the options are ${known.join(", ")}`);
   }
 }

@@ -46,7 +46,7 @@ export class Home {
    */
   constructor(name, book, deadline, warn) {
     if (name !== undefined && !(typeof name === "string" && /^[a-z0-9-]{1,64}$/.test(name))) {
-      throw new TypeError("a cluster's name has 1 to 64 characters from a-z, 0-9 and -");
+      throw new TypeError("a cluster's name must have 1 to 64 characters from a-z, 0-9 and -");
     }
     this.#name = name;
     this.#listed = [...new Set(book.listed)];

@@ -157,7 +157,7 @@ addDisposeFallback(Lease.prototype, Lease.prototype.release);
 export function checkTtl(ttl) {
   if (ttl === undefined || (Number.isSafeInteger(ttl) && ttl >= MIN_TTL_MS)) return;
   const limit = ttl > Number.MAX_SAFE_INTEGER ? "below 2^53" : `at least ${MIN_TTL_MS}`;
-  throw new RangeError(`ttl is a whole number of milliseconds, ${limit}, not ${ttl}`);
+  throw new RangeError(`ttl must be a whole number of milliseconds, ${limit}, not ${ttl}`);
 }
 
 /**
@@ -171,7 +171,7 @@ export function checkTtl(ttl) {
  */
 export async function writeWithTtl(client, { ttl, lease: given, ...options }, write) {
   checkTtl(ttl);
-  if (given) throw new TypeError("`ttl` makes a lease of its own: leave `lease` out");
+  if (given) throw new TypeError("`ttl` makes its own lease: pass either `ttl` or `lease`");
   const [high, low] = crypto.getRandomValues(new Uint32Array(2));
   const lease = 2 ** 52 + (high >>> 12) * 2 ** 32 + low;
   const granting = client.call("lease_grant", { lease, ttl_ms: ttl }, options);

@@ -39,7 +39,7 @@ export class RangeReader {
   constructor(client, keys, options) {
     const { deadline = client.deadline, signal, limit = Infinity, pageKeys = Infinity } = options;
     if (limit !== Infinity && !(Number.isSafeInteger(limit) && limit >= 0)) {
-      throw new RangeError("`limit` is a whole number, 0 or more and below 2^53");
+      throw new RangeError("`limit` must be a whole number, 0 or more and below 2^53");
     }
     this.#keysOnly = options.keysOnly || undefined;
     this.#pageKeys = pageKeys;

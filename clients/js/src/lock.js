@@ -84,7 +84,7 @@ addDisposeFallback(Lock.prototype, Lock.prototype.release);
 /** @param {number} wait */
 export function checkWait(wait) {
   if (typeof wait === "number" && wait >= 0) return;
-  throw new RangeError("`wait` is a number of milliseconds, 0 or more");
+  throw new RangeError("`wait` must be a number of milliseconds, 0 or more");
 }
 
 /** One attempt to get a lock. */
@@ -300,7 +300,7 @@ async function waitForDeletion(client, key, revision, signal) {
 }
 
 function placeLost() {
-  return new Lost("the place in the lock's line was lost");
+  return new Lost("this client lost its place in line while it was waiting");
 }
 
 function lockLost() {

@@ -147,7 +147,9 @@ export class Queue {
       // Resolving the increment would wrongly suggest that the item was added.
       throw error.cause ?? new NotExecuted("unreachable", "no answer: the item was not added");
     });
-    if (number < 0) throw new NotExecuted("bad_request", `${this.#counter} is negative`);
+    if (number < 0) {
+      throw new NotExecuted("bad_request", `the counter ${this.#counter} is negative`);
+    }
     const key = this.#prefix + String(number).padStart(NUMBER_DIGITS, "0");
     return { number: Number(number), key };
   }
@@ -289,7 +291,9 @@ export class Queue {
     claim.put(item + TAKER, DEFAULT_HOLDER, { lease: lease.number });
     const { succeeded, revision, results } = await this.#client.transaction(claim, options);
     if (!succeeded) return null;
-    if (lease.isLost) throw new NotExecuted("timeout", "the claim took longer than its ttl");
+    if (lease.isLost) {
+      throw new NotExecuted("timeout", "the lease ended while an item was being claimed");
+    }
     return watchForLoss(new Taken(lease, new Entry(results[0].entry), revision));
   }
 

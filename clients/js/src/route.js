@@ -13,7 +13,7 @@ const ADDRESS = /^(?:(?:http|ws)s?:\/\/)?([^/\s]+):(\d{1,5})((?:\/[^/\s]+)*)\/?$
  */
 export function addresses(endpoints) {
   if (!endpoints?.[Symbol.iterator]) {
-    throw new TypeError("the endpoints come first: write host:port, or undefined for the default");
+    throw new TypeError("the first argument must be host:port, or undefined for the default");
   }
   const list = typeof endpoints === "string" ? endpoints.split(",") : [...endpoints];
   const words = list.map((word) => word.trim()).filter(Boolean);
@@ -30,7 +30,7 @@ function parseAddress(word) {
   const address = `${host}:${port}${path}`;
   if (host && Number(port) >= 1 && isUrl(`ws://${address}`)) return address;
   const ipv6 = word.includes("::") ? ", or [host]:port for IPv6" : "";
-  throw new TypeError(`"${withoutSecrets(word)}" is no address: write host:port${ipv6}`);
+  throw new TypeError(`"${withoutSecrets(word)}" is not an address: write host:port${ipv6}`);
 }
 
 /**

@@ -28,7 +28,7 @@ import { onAbort, sleep } from "./waiting.js";
 
 const BYE_DEADLINE_MS = 1000;
 /** Holds back new calls like a refusal, until the connection has answered all of its own. */
-const MOVING = "another node is a shorter way";
+const MOVING = "another node is faster";
 /** How long a move may hold back new calls. */
 const MOVE_MS = 1000;
 const SLOW = "the cluster is slow to answer";
@@ -96,7 +96,7 @@ export class Session {
   call(name, args, deadline, signal, isBarrier = false) {
     signal?.throwIfAborted();
     if (!(deadline > 0)) {
-      throw new RangeError(`a deadline is a positive number of milliseconds, not ${deadline}`);
+      throw new RangeError(`a deadline must be a positive number of milliseconds, not ${deadline}`);
     }
     if (this.state === "closed") throw closedError();
     const call = new Call(name, args);

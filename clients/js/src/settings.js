@@ -38,7 +38,7 @@ const NAMES = [
 export function configure(endpoints, given) {
   if (typeof given !== "object") throw new TypeError("the settings must be an object");
   const unknown = Object.keys(given).filter((name) => !NAMES.includes(name)).join(", ");
-  if (unknown) throw new TypeError(`nothing is known of the setting ${unknown}`);
+  if (unknown) throw new TypeError(`unknown setting: ${unknown}`);
   const settings = endpoints === undefined ? withEnvironment(given) : given;
   const { found, encrypted } = addresses(endpoints === undefined ? defaultEndpoints() : endpoints);
   const log = guarded("log", settings.log ?? debugLog);
@@ -114,7 +114,9 @@ export class Security {
   constructor(settings, encrypted, log) {
     const { token, tokenFile, tls, ca, cert, certKey } = settings;
     for (const name of FILES) checkFileName(name, settings[name]);
-    if (token !== undefined && tokenFile) throw new TypeError("give `token` or `tokenFile`");
+    if (token !== undefined && tokenFile) {
+      throw new TypeError("pass either `token` or `tokenFile`, not both");
+    }
     if (certKey && !cert) throw new TypeError("`certKey` needs `cert`");
     if (tls === false && (ca || cert)) throw new TypeError("`ca` and `cert` need `tls`");
     this.encrypted = Boolean(encrypted || tls || ca || cert);
@@ -130,7 +132,7 @@ export class Security {
   /** @param {Settings["token"]} token */
   setToken(token) {
     if (!["undefined", "string", "function"].includes(typeof token)) {
-      throw new TypeError(`a token is text, not ${typeof token}`);
+      throw new TypeError(`a token must be text, not ${typeof token}`);
     }
     this.#token = token;
   }

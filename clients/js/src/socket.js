@@ -66,7 +66,8 @@ export async function dialer(security, home, stop) {
  */
 function currentToken(security, signal) {
   return new Promise((resolve, reject) => {
-    const cancel = startTimer(TOKEN_WAIT_MS, () => reject(new Error("the token took too long")));
+    const giveUp = () => reject(new Error("the token function or file did not respond in time"));
+    const cancel = startTimer(TOKEN_WAIT_MS, giveUp);
     unlessAborted(security.token(), signal).finally(cancel).then(resolve, reject);
   });
 }

@@ -204,7 +204,7 @@ export class Store {
   async resolve({ session, id }, options) {
     const { state, reply } = await this.call("resolve", { session, id }, options);
     if (state === "forgotten") {
-      throw new Unknown(session, id, "the cluster has forgotten what became of it");
+      throw new Unknown(session, id, "the cluster has forgotten the write's outcome");
     }
     this.#session.forget(session, id);
     if (state === "not_executed") return null;

@@ -182,7 +182,8 @@ export class Watch {
   #receive({ ok, event }) {
     const { store, revision } = event ?? ok;
     if (store && this.#store && store !== this.#store) {
-      this.end(new Compacted("the cluster's data were replaced: read them, and watch anew", 0));
+      const message = "the cluster was recreated or restored: read the keys, and watch again";
+      this.end(new Compacted(message, 0));
       return;
     }
     this.#store ||= store;

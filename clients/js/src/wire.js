@@ -26,7 +26,7 @@ const KEY_OPTIONS = ["key", "prefix", "start", "end"];
 export function asBytes(data) {
   if (typeof data === "string") return utf8(data);
   if (isBytes(data)) return new Uint8Array(data);
-  throw new TypeError(`keys and values are text or Uint8Array, not ${typeof data}`);
+  throw new TypeError(`keys and values must be text or Uint8Array, not ${typeof data}`);
 }
 
 /**
@@ -113,7 +113,7 @@ export function keysOf(keys, otherOptions = []) {
   const { key, prefix, start, end } = keys;
   const named = Object.entries({ key, prefix, start }).filter(([, data]) => data !== undefined);
   if (named.length !== 1 || (end !== undefined && start === undefined)) {
-    const rule = "one of `key`, `prefix` and `start` says which keys; `end` goes with `start`";
+    const rule = "pass exactly one of `key`, `prefix` and `start`; `end` needs `start`";
     throw new TypeError(rule);
   }
   const [[name, data]] = named;

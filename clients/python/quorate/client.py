@@ -288,7 +288,7 @@ class Client:
         self._forget(unknown)
         if answer["state"] == "forgotten":
             raise Unknown(
-                unknown.session, unknown.id, "the cluster has forgotten what became of it"
+                unknown.session, unknown.id, "the cluster has forgotten the write's outcome"
             )
         if answer["state"] == "not_executed":
             return None
@@ -402,7 +402,7 @@ class Connecting:
 
     def __getattr__(self, name: str) -> Any:
         raise AttributeError(
-            f"nothing is connected yet: `await` it, or open it with `async with`, then `{name}`"
+            f"not connected yet: use `await connect()` or `async with connect()` before `{name}`"
         )
 
     async def _connect(self) -> Client:

@@ -54,7 +54,7 @@ class Home:
         learn_members: bool = True,
     ) -> None:
         if name is not None and not NAME.fullmatch(name):
-            raise ValueError("a cluster's name has 1 to 64 characters from a-z, 0-9 and -")
+            raise ValueError("a cluster's name must have 1 to 64 characters from a-z, 0-9 and -")
         self.book = AddressBook(addresses, learn_members)
         self._name = name
         self._listed = set(addresses)

@@ -70,7 +70,7 @@ class Place:
         while True:
             line = await self._line_since(revision)
             if self.key not in line.predecessors:
-                raise Lost("the place in the line was removed")
+                raise Lost("this client's key was deleted while it was waiting in line")
             predecessor = line.predecessors[self.key]
             if predecessor is None:
                 return

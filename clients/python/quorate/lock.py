@@ -180,7 +180,9 @@ class Lock:
     async def _release(self, caller: object) -> None:
         hold = self._hold_of(caller)
         if hold is self._nothing and not self._latest.is_released:
-            log.info("%s is not released: the caller gave up, and another holds it", self._name)
+            log.info(
+                "%s was not released: this caller gave up, and another caller holds it", self._name
+            )
         if not hold.has_block:
             self._forget(hold)
         with self._noting_failure(caller):

@@ -72,7 +72,8 @@ class TokenSource:
             except Exception as error:  # Its text could contain the token.
                 if not self._is_failing:
                     log.warning(
-                        "keeping the last token: reading it raised %s", type(error).__name__
+                        "keeping the current token: reading a new one raised %s",
+                        type(error).__name__,
                     )
                 self._is_failing = True
         return self._latest
@@ -80,7 +81,7 @@ class TokenSource:
 
 def _checked(text: object) -> Token:
     if not isinstance(text, str):
-        raise TypeError(f"a token is text, not {type(text).__name__}")
+        raise TypeError(f"a token must be text, not {type(text).__name__}")
     return Token(text)
 
 

@@ -344,7 +344,7 @@ class Session(Calls):
             address = await probes.find_better_node()
             if not self._refusal:
                 self._route.hint(address)
-                self._leave(self._token.redact(f"{address} is a shorter way"))
+                self._leave(self._token.redact(f"{address} is faster"))
                 await asyncio.sleep(MOVE_SECONDS)
                 if self._refusal == LEAVING:
                     self._refusal = None

@@ -37,7 +37,7 @@ def binary() -> str:
     )
     if not found:
         raise FileNotFoundError(
-            "there is no `quorate` here: build it in its repository with "
+            "the `quorate` program was not found: build it in its repository with "
             "`cargo install --locked --path .`, or set QUORATE_BINARY"
         )
     # Nodes run in another folder.

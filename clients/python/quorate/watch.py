@@ -178,7 +178,8 @@ class Watcher:
         body = result["ok"] if "ok" in result else result["event"]
         store = body.get("store") or self._store
         if self._store not in (None, store):
-            self._fail(Compacted("the cluster's data were replaced: read them, and watch again", 0))
+            message = "the cluster was recreated or restored: read the keys, and watch again"
+            self._fail(Compacted(message, 0))
             return False
         self._store = store
         if "ok" in result:

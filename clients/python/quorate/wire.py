@@ -35,7 +35,7 @@ def as_bytes(data: Data) -> bytes:
         return data.encode()
     if isinstance(data, (bytes, bytearray, memoryview)):
         return bytes(data)
-    raise TypeError(f"keys and values are text or bytes, not {type(data).__name__}")
+    raise TypeError(f"keys and values must be text or bytes, not {type(data).__name__}")
 
 
 def pack(value: Any) -> bytes:
@@ -168,9 +168,7 @@ def keys_of(
     given = {"key": key, "prefix": prefix, "start": start}
     named = {name: as_bytes(data) for name, data in given.items() if data is not None}
     if len(named) != 1 or (end is not None and start is None):
-        raise TypeError(
-            "one of `key`, `prefix` and `start` says which keys; `end` goes with `start`"
-        )
+        raise TypeError("pass exactly one of `key`, `prefix` and `start`; `end` needs `start`")
     if end is not None:
         named["end"] = as_bytes(end)
     return named
