@@ -211,7 +211,7 @@ async fn a_failover_replay_shows_what_the_nodes_did_and_reopens_from_its_file() 
     browser.until(&format!("{shown} === {saved}")).await;
     let no_film = cluster.dir.path().join("config.toml");
     browser.choose_file("input[type=file]", &no_film).await;
-    browser.until("document.getElementById('told').textContent.includes('no saved film')").await;
+    browser.until("document.getElementById('told').textContent.includes('no saved replay')").await;
 }
 
 /// How long to wait when checking that nothing changes.

@@ -90,7 +90,7 @@ async fn undo_and_restore_never_overwrite_a_later_write() {
 
     reload(&mut browser).await;
     press(&mut browser, "History").await;
-    until_text(&mut browser, "It was created then.").await;
+    until_text(&mut browser, "The key was created then.").await;
     let past = "[...document.querySelectorAll('main pre')].map((it) => it.textContent).join()";
     assert_eq!(browser.value(past).await, "theirs,third,third,first,second,second,first");
     client.put("a", "later").await.unwrap();

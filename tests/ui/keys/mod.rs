@@ -154,7 +154,7 @@ async fn a_conflicting_edit_shows_both_values_and_loses_nothing() {
     browser.until(&format!("{SHOWN} === '30'")).await;
     press(&mut browser, "History").await;
     browser
-        .until("document.querySelector('main').innerText.includes('It was created then.')")
+        .until("document.querySelector('main').innerText.includes('The key was created then.')")
         .await;
     let past = browser
         .value("[...document.querySelectorAll('main pre')].map((it) => it.textContent).join()")

@@ -241,7 +241,7 @@ function busy(title, head, all, star) {
     cell(row.writes_per_s),
     drawWho(row.client),
   ]);
-  return part(title, "from samples", [head, "reads/s", "writes/s", "most by"], rows);
+  return part(title, "from samples", [head, "reads/s", "writes/s", "top client"], rows);
 }
 
 /** @param {Slow[]} all */

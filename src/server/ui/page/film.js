@@ -57,7 +57,7 @@ function opener(view) {
     } catch {
       /* reported below */
     }
-    if (!isFilm(film)) return notify("This file contains no saved film of a failover.", "bad");
+    if (!isFilm(film)) return notify("This file contains no saved replay of a failover.", "bad");
     play(view, film);
   }
   return element("span", {}, element("button", { click: () => file.click() }, "Open a file"), file);

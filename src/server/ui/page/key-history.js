@@ -65,9 +65,10 @@ export class HistoryPane {
       const last = this.#past.at(-1)?.entry;
       const isOverwrite = last && last.createRevision < last.modRevision;
       const replacedAt = isOverwrite ? last.modRevision : await this.#deletionBefore(last);
-      if (!replacedAt) return last ? "It was created then." : "The history has no value of it.";
+      if (!replacedAt)
+        return last ? "The key was created then." : "The history has no value of this key.";
       const entry = await store.get(this.key, replacedAt - 1);
-      if (!entry) return "Before that, one transaction created and deleted it.";
+      if (!entry) return "Before that, one transaction created and deleted the key.";
       this.#past.push({ entry, deletedAt: isOverwrite ? undefined : replacedAt });
     }
     return undefined;

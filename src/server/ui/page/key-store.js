@@ -148,7 +148,8 @@ async function swap(writer, key, before, wanted) {
     return { swapped: succeeded, entry: results.at(-1).entry, revision };
   } catch (cause) {
     if (!hasCode(cause, "not_found")) throw cause;
-    throw new Error("Its lease has ended. To keep the value, copy it into a new key.", { cause });
+    const message = "The key's lease has ended. To keep the value, copy it into a new key.";
+    throw new Error(message, { cause });
   }
 }
 

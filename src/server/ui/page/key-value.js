@@ -101,7 +101,7 @@ export class ValuePane {
       ),
       valueBox(entry, keys.place.form, element("pre", { tabindex: 0 }, ...text)),
       tools(
-        heading("The same as a command", ""),
+        heading("Command that reads this key", ""),
         copyButton("command", () => command(key)),
       ),
       element("pre", {}, command(key)),

@@ -47,7 +47,7 @@ export class Locks {
       const answer = await this.nodes.jsonIfKnown("/v1/locks");
       this.draw = () => (answer ? drawLocks(answer) : element("section"));
     } catch (error) {
-      const text = `The locks are not known: ${/** @type {Error} */ (error).message}`;
+      const text = `Could not load the locks: ${/** @type {Error} */ (error).message}`;
       this.draw = () => element("p", { class: "bad none" }, text);
     }
     this.#dueAt = began + Math.min(10_000, PAUSE_FACTOR * (performance.now() - began));

@@ -21,7 +21,7 @@ const INTERVAL = 250;
 /** @type {Record<string, Line>} */
 const LINES = {
   ended: ["ended", "warn", "The playground has ended. Run quorate playground for a new one."],
-  stopped: ["stopped", "bad", "No node runs. Their data is still on disk: press Start all."],
+  stopped: ["stopped", "bad", "No node is running. The data is still on disk: press Start all."],
   paused: ["paused", "bad", "Every running node is paused, and will continue by itself."],
   unreachable: ["not connected", "bad", "No node answers: type start in the terminal."],
 };

@@ -17,6 +17,6 @@ export function currentView() {
   const name = ALIASES.get(word) ?? word;
   if (VIEWS.includes(name)) return name;
   history.replaceState(null, "", "#cluster");
-  notify("There is no view at that address. This is the cluster.", "soft");
+  notify("There is no view at that address, so the Cluster view is shown.", "soft");
   return "cluster";
 }

@@ -183,7 +183,7 @@ export function drawHeld({ sessions, leases, watches }) {
     {},
     part(
       "Leases",
-      "their keys are deleted when they expire: locks, elections, services",
+      "when a lease expires, its keys are deleted: locks, elections, services",
       ["lease", "as etcdctl writes it", "ends in", "its keys"],
       leases.map(({ lease, left_ms: left, ttl_ms: ttl, keys, more }) => [
         lease,
@@ -253,7 +253,7 @@ export function drawMetrics(scene) {
     element(
       "p",
       { class: "soft" },
-      "The same and more, for Prometheus: ",
+      "These metrics and more, for Prometheus: ",
       element("a", { href: "/metrics" }, "/metrics"),
     ),
   );
