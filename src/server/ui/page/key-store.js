@@ -128,21 +128,25 @@ function isAsSeen(entry, seen) {
 }
 
 /**
- * A compare-and-swap that can give a deleted key its lease back.
+ * A compare-and-swap that keeps a deleted key's lease, and can give it back to the key.
  * @param {Store} writer
  * @param {Uint8Array} key
  * @param {Entry | null} before
  * @param {{value: Uint8Array, lease?: number} | null} wanted
  */
 async function swap(writer, key, before, wanted) {
-  if (before || !wanted?.lease) {
-    const expect = { mod_revision: before?.modRevision ?? 0 };
+  const expect = { mod_revision: before?.modRevision ?? 0 };
+  if ((before && wanted) || !(before ?? wanted)?.lease) {
     return writer.call("compare_and_swap", { key, expect, value: wanted?.value ?? null });
   }
+  // Only the delete of a range leaves a lease that would end with its key.
+  const write = wanted
+    ? { put: { key, value: wanted.value, lease: wanted.lease } }
+    : { delete_range: { start: key, end: Uint8Array.from([...key, 0]) } };
   try {
     const { succeeded, results, revision } = await writer.call("transaction", {
-      compare: [{ key, target: "version", op: "=", version: 0 }],
-      success: [{ put: { key, value: wanted.value, lease: wanted.lease } }, { get: { key } }],
+      compare: [{ key, target: "mod_revision", op: "=", ...expect }],
+      success: [write, { get: { key } }],
       failure: [{ get: { key } }],
     });
     return { swapped: succeeded, entry: results.at(-1).entry, revision };
