@@ -181,16 +181,20 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
     );
     let (cluster, small) = one_on_a_small_disk(80 * MIB, &more);
     let client = cluster.client().await;
-    let write = async |from: u32, to: u32| {
-        for number in from..to {
-            client.put(format!("key/{number}"), vec![b'v'; 10_000]).await.unwrap();
+    // It goes by the index, because the node adds entries of its own as time passes.
+    let mut keys = (0..).map(|number| format!("key/{number}"));
+    let mut write_until = async |index: u64| {
+        for key in keys.by_ref() {
+            if client.put(key, vec![b'v'; 10_000]).await.unwrap().index >= index {
+                break;
+            }
         }
     };
     // Stop just before the first checkpoint. It needs 10 MB plus 8 MB for sled, more than will be
     // free.
-    write(0, 950).await;
+    write_until(950).await;
     small.fill(12 * MIB);
-    write(950, 1_050).await;
+    write_until(1_050).await;
     wait_for("a checkpoint that is put off", SOON, async || {
         (lines_with(&cluster, "checkpoint: postponed") == 1).then_some(())
     })
@@ -198,7 +202,7 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
     let status = cluster.status(1).await.unwrap();
     assert_eq!((status.snapshot_index, status.first_index), (0, 1));
     assert!(status.alarms.is_empty(), "there is enough for writes");
-    write(1_050, 1_100).await;
+    write_until(1_100).await;
     small.empty();
     wait_for("the checkpoint", SOON, async || {
         let status = cluster.status(1).await?;
