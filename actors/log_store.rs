@@ -159,7 +159,7 @@ pub(crate) fn fail(error: &StoreError) -> ! {
         exit::DISK,
         format_args!(
             "disk error: {error}. Nothing that was not synced has been acknowledged; this node stops. \
-             Check the disk and its free space, then start it again"
+             Check the disk, its free space and its free inodes, then start it again"
         ),
     )
 }
@@ -168,9 +168,10 @@ impl Actor for LogStoreActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        // When space is short, free the trimmed segments that were kept for reuse.
+        // When space is short, free the trimmed segments that were kept for reuse. They stay if only
+        // inodes are short, because the log then needs no new files.
         ctx.run_interval(POLL_INTERVAL, |actor, ctx| {
-            if actor.view.space.is_low(actor.store.bytes()) {
+            if actor.view.space.lacks_bytes(actor.store.bytes()) {
                 actor.begin_to_reclaim(ctx);
             }
         });
@@ -253,7 +254,7 @@ impl Handler<Reclaim> for LogStoreActor {
             self.reclaims = false;
             return;
         }
-        let low = self.view.space.is_low(self.store.bytes());
+        let low = self.view.space.lacks_bytes(self.store.bytes());
         let more = self.store.reclaim(RECLAIM_BYTES, low).unwrap_or_else(|error| fail(&error));
         self.view.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
         self.reclaims = more;

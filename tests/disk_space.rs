@@ -27,7 +27,7 @@ struct Small(PathBuf);
 impl Small {
     fn mount(at: &Path, bytes: u64) -> Self {
         std::fs::create_dir(at).unwrap();
-        let size = format!("size={bytes},mode=700");
+        let size = format!("size={bytes},nr_inodes=300,mode=700");
         let mut mount = Command::new("mount");
         let done = mount.args(["-t", "tmpfs", "-o", &size, "small"]).arg(at).status();
         assert!(done.is_ok_and(|status| status.success()), "this test needs root, to mount");
@@ -47,6 +47,19 @@ impl Small {
                 return;
             }
         }
+    }
+
+    /// Creates empty files until only `leave` inodes are free.
+    fn use_inodes(&self, leave: u64) {
+        let folder = self.0.join("junk");
+        std::fs::create_dir_all(&folder).unwrap();
+        while rustix::fs::statvfs(&self.0).unwrap().f_favail > leave {
+            drop(tempfile::NamedTempFile::new_in(&folder).map(tempfile::NamedTempFile::keep));
+        }
+    }
+
+    fn free_inodes(&self) {
+        std::fs::remove_dir_all(self.0.join("junk")).unwrap();
     }
 
     fn empty(&self) {
@@ -311,4 +324,78 @@ async fn a_start_without_any_space_loses_nothing() {
             assert_eq!(entry.version, round * 110);
         }
     }
+}
+
+async fn until_inodes_are_reserved(cluster: &Cluster) {
+    let folder = cluster.data_dir(1).join("reserve-inodes");
+    let is_whole = || std::fs::read_dir(&folder).is_ok_and(|files| files.count() == 16);
+    wait_for("the reserve", SOON, async || is_whole().then_some(())).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root, to mount"]
+async fn a_disk_without_inodes_refuses_writes_and_says_so_and_a_restart_works_on_it() {
+    let (mut cluster, small) = one_on_a_small_disk(256 * MIB, &format!("min_free_bytes = {MIB}\n"));
+    let client = cluster.client().await;
+    client.put("key", "before").await.unwrap();
+    small.use_inodes(20);
+    let sentence = wait_for("a refusal", SOON, async || refused(&client, put("a", 1)).await).await;
+    assert!(sentence.contains("inodes left") && !sentence.contains("MiB"), "{sentence}");
+    assert_eq!(cluster.status(1).await.unwrap().alarms, ["low_space"]);
+    for (command, expected) in [("status", 0), ("doctor", 1)] {
+        let (code, said) = cluster.quorate(&[command]).code_and_text();
+        assert!(code == Some(expected) && said.contains("inodes left"), "{said}");
+        assert!(!said.contains("min_free_bytes"), "{said}");
+    }
+    let (_, metrics) = http(cluster.endpoint(1), "GET /metrics", b"").unwrap();
+    assert!(metrics.contains("\nquorate_disk_min_free_inodes 30\n"), "{metrics}");
+    let is_logged = async || (lines_with(&cluster, "inodes left") == 1).then_some(());
+    wait_for("a line in the log", SOON, is_logged).await;
+    small.free_inodes();
+    until_writes_are_taken(&client).await;
+    until_inodes_are_reserved(&cluster).await;
+
+    for _ in 0..2 {
+        cluster.kill(1);
+        small.use_inodes(0);
+        cluster.start_node(1);
+        let reader = cluster.client().await;
+        assert_eq!(reader.get("key").await.unwrap().entry.unwrap().value, "before");
+    }
+    small.free_inodes();
+    until_writes_are_taken(&client).await;
+    until_inodes_are_reserved(&cluster).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root, to mount"]
+async fn a_leader_without_inodes_steps_aside_and_follows_until_its_reserve_is_used_up() {
+    let more = format!("min_free_bytes = {MIB}\nsegment_bytes = {MIB}\npreallocate_bytes = 65536\n");
+    let mut cluster = Setup::new(quorate(), 3).more(&more).prepare();
+    let small = Small::mount(&cluster.data_dir(1), 256 * MIB);
+    (1..=3).for_each(|id| cluster.start_node(id));
+    cluster.settled().await;
+    if cluster.leader().await != 1 {
+        cluster.quorate(&["leader", "transfer", "--to", "1"]).success();
+    }
+    until_inodes_are_reserved(&cluster).await;
+    small.use_inodes(0);
+    wait_for("another leader", SOON, async || (cluster.leader().await != 1).then_some(())).await;
+    let client = cluster.client().await;
+    for megabytes in 0.. {
+        client.put("big", vec![b'v'; 1_000_000]).await.unwrap();
+        if megabytes == 5 {
+            cluster.settled().await;
+            assert!(cluster.is_running(1) && lines_with(&cluster, "gets a reserved one") > 1);
+        }
+        if !cluster.is_running(1) {
+            break;
+        }
+        assert!(megabytes < 100, "the node keeps creating files");
+    }
+    assert_eq!(cluster.exit_code(1, SOON).await, 74);
+    assert_eq!(lines_with(&cluster, "the file system has no free inodes"), 1);
+    small.free_inodes();
+    cluster.start_node(1);
+    cluster.settled().await;
 }

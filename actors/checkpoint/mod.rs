@@ -61,11 +61,12 @@ impl CheckpointActor {
         let mut warned = false;
         while !self.is_ending() && !self.has_room_for(needed) {
             if !std::mem::replace(&mut warned, true) {
-                log::warn!(
-                    "checkpoint: postponed until the disk has more free space: it needs about {} \
-                     MiB",
-                    needed >> 20
-                );
+                let lacking = if self.view.space.inodes.has_room() {
+                    format!("space: it needs about {} MiB", needed >> 20)
+                } else {
+                    "inodes".to_owned()
+                };
+                log::warn!("checkpoint: postponed until the disk has more free {lacking}");
             }
             std::thread::sleep(POLL_INTERVAL);
         }

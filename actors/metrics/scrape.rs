@@ -65,6 +65,11 @@ impl Scrape<'_> {
         let help = "Bytes of the checkpoint on disk";
         self.one("checkpoint_size_bytes", help, self.status.snapshot_bytes);
         self.one("disk_min_free_bytes", "Writes are refused below this free space", space.least());
+        if let Some(free) = space.inodes.free() {
+            self.one("disk_free_inodes", "Inodes left on the disk of the data", free);
+            let help = "Writes are refused below this many free inodes";
+            self.one("disk_min_free_inodes", help, space.inodes.least());
+        }
         let help = "Damaged checkpoints that are kept in the data directory";
         self.one("damaged_checkpoints", help, space.damaged_checkpoints());
     }

@@ -205,7 +205,7 @@ pub fn disk_failed(error: &StoreError) -> ! {
         exit::DISK,
         format_args!(
             "disk error: {error}. The log holds everything that was acknowledged; this node stops. \
-             Check the disk and its free space, then start it again"
+             Check the disk, its free space and its free inodes, then start it again"
         ),
     )
 }

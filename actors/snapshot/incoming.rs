@@ -28,7 +28,7 @@ pub(super) struct Receiving {
 
 /// The disk space that a checkpoint needs in addition to the state's size.
 const ROUNDED: u64 = 16 << 20;
-const NO_ROOM: &str = "too little space on the disk for the state";
+const NO_ROOM: &str = "too little space on the disk for the state, or too few inodes";
 
 /// A partial snapshot is discarded after this long without a new piece.
 const PATIENCE: Duration = Duration::from_secs(300);

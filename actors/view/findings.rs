@@ -13,6 +13,7 @@ use quorate_core::wire::client::{
 };
 
 use super::View;
+use super::space::LOW_SPACE;
 
 /// A disk is slow after this many slow syncs in a row, which took this long together.
 const SLOW_RUN: (u32, Duration) = (5, Duration::from_secs(2));
@@ -115,6 +116,7 @@ impl View {
                  Its memory still has the data: do not stop it before a backup is saved, if need be with \
                  quorate backup save --stale FILE"
             ))),
+            (LOW_SPACE, self.space.cause(self.log_bytes.load(Ordering::Relaxed))),
             (CANNOT_RESTART, found.restart.as_ref().map(|why| format!("would not come back after a restart: {why}"))),
             (CANNOT_RECONNECT, found.unreachable.first_key_value().map(|(peer, why)| format!(
                 "is connected to n{peer}, but could not connect again: {why}"

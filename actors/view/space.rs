@@ -4,6 +4,8 @@
 //! refuses new data earlier, while there is still room for accepted entries, a vote and a checkpoint.
 //! Reads, replication and elections continue. Followers never refuse entries for lack of space.
 //!
+//! Few inodes count as low space, since the log and the values need new files.
+//!
 //! A separate thread measures the space, because a network file system may hang.
 //! Between measurements the log's growth counts as used, so a burst of writes cannot slip through.
 
@@ -17,6 +19,10 @@ use quorate_core::store::FreeSpace;
 
 use super::View;
 use crate::runtime::tasks;
+
+mod inodes;
+
+use inodes::InodeGauge;
 
 /// The alarm in `status` of a node that refuses writes for lack of space.
 pub use quorate_core::wire::client::LOW_SPACE;
@@ -35,7 +41,9 @@ pub struct Space {
     free: AtomicU64,
     /// The log's size just before the last measurement.
     log_bytes: AtomicU64,
+    /// Whether free bytes are low.
     low: AtomicBool,
+    pub(crate) inodes: InodeGauge,
     /// Whether a failed measurement has been logged.
     warned: AtomicBool,
     damaged: AtomicU64,
@@ -53,6 +61,7 @@ impl Space {
             free: AtomicU64::new(u64::MAX),
             log_bytes: AtomicU64::new(0),
             low: AtomicBool::new(false),
+            inodes: InodeGauge::new(least > 0),
             warned: AtomicBool::new(false),
             damaged: AtomicU64::new(0),
         }
@@ -80,8 +89,10 @@ impl Space {
         match self.disk.free_bytes() {
             Ok(free) => {
                 self.found(free, log_bytes);
-                if !self.judge(free) && self.least > 0 {
+                self.inodes.found(self.disk.inodes());
+                if !self.judge(free) && !self.inodes.is_low() && self.least > 0 {
                     self.disk.keep_reserve(free.saturating_sub(self.enough()));
+                    self.disk.keep_inodes(self.inodes.spare());
                 }
             }
             Err(error) => {
@@ -101,6 +112,11 @@ impl Space {
 
     /// Whether writes are refused.
     pub fn is_low(&self, log_bytes: u64) -> bool {
+        self.lacks_bytes(log_bytes) || self.inodes.is_low()
+    }
+
+    /// Whether free bytes are low, whatever the inodes are.
+    pub(crate) fn lacks_bytes(&self, log_bytes: u64) -> bool {
         self.judge(self.free_bytes(log_bytes))
     }
 
@@ -132,21 +148,40 @@ impl Space {
         self.low.load(Ordering::Relaxed)
     }
 
-    /// Describes the free space and the threshold, for an error message.
-    pub(crate) fn shortage(&self, log_bytes: u64) -> String {
-        let free = mib(self.free_bytes(log_bytes));
-        let least = mib(self.least);
-        let enough = mib(self.enough());
-        format!(
-            "{free} of disk left and must keep {least} free (storage.min_free_bytes; writes resume \
-             at {enough})"
-        )
+    /// Describes what is low and its threshold, in words that follow "has", and what to do.
+    pub(crate) fn shortage(&self, log_bytes: u64) -> Option<(String, &'static str)> {
+        let bytes = self.lacks_bytes(log_bytes).then(|| {
+            let free = mib(self.free_bytes(log_bytes));
+            let least = mib(self.least);
+            let enough = mib(self.enough());
+            format!(
+                "{free} of disk left and must keep {least} free (storage.min_free_bytes; writes \
+                 resume at {enough})"
+            )
+        });
+        match (bytes, self.inodes.shortage()) {
+            (None, None) => None,
+            (Some(bytes), None) => Some((bytes, "Free some space there")),
+            (None, Some(inodes)) => Some((inodes, "Delete other files there")),
+            (Some(bytes), Some(inodes)) => {
+                Some((format!("{bytes}, and {inodes}"), "Delete other files there"))
+            }
+        }
+    }
+
+    /// The alarm's cause if inodes are low. The status explains low bytes by itself.
+    pub(super) fn cause(&self, log_bytes: u64) -> Option<String> {
+        let (shortage, _) = self.shortage(log_bytes).filter(|_| self.inodes.is_low())?;
+        Some(format!(
+            "has {shortage}, so it refuses writes while it leads: delete other files on that file \
+             system (see df -i)"
+        ))
     }
 
     /// Whether a checkpoint of this size fits. It may use half of the space that is kept free.
     pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
         let free = self.free.load(Ordering::Relaxed);
-        self.least == 0 || free >= bytes.saturating_add(self.least / 2)
+        self.least == 0 || (free >= bytes.saturating_add(self.least / 2) && self.inodes.has_room())
     }
 
     /// Counts bytes as used until the next measurement.
@@ -167,9 +202,10 @@ impl Space {
         self.free.load(Ordering::Relaxed).saturating_add(not_state).saturating_sub(self.least) / 2
     }
 
-    /// Whether free space is below one and a half times the alarm's threshold.
+    /// Whether free bytes or inodes are below one and a half times the alarm's threshold.
     pub(crate) fn is_short(&self, log_bytes: u64) -> bool {
         self.free_bytes(log_bytes) < self.least.saturating_add(self.least / 2)
+            || self.inodes.is_short()
     }
 
     /// Whether this many more bytes fit without raising the alarm.
@@ -221,13 +257,12 @@ impl View {
     /// on disk space.
     pub(crate) fn space_shortage(&self) -> Option<String> {
         let log_bytes = self.log_bytes.load(Ordering::Relaxed);
-        if !self.space.is_low(log_bytes) {
+        let Some((shortage, remedy)) = self.space.shortage(log_bytes) else {
             return self.quota_shortage();
-        }
+        };
         let own = self.node();
-        let shortage = self.space.shortage(log_bytes);
         Some(format!(
-            "node {own} has {shortage}: nothing was done. Free some space there, or hand leadership over: quorate \
+            "node {own} has {shortage}: nothing was done. {remedy}, or hand leadership over: quorate \
              leader transfer"
         ))
     }

@@ -36,11 +36,12 @@ impl View {
         raft.disconnected.sort_unstable();
         raft.disconnected.dedup();
         let log_bytes = self.log_bytes.load(Ordering::Relaxed);
-        let low = self.space.is_low(log_bytes).then(|| LOW_SPACE.to_owned());
+        let causes = self.causes();
+        let is_low = self.space.lacks_bytes(log_bytes) && !causes.contains_key(LOW_SPACE);
+        let low = is_low.then(|| LOW_SPACE.to_owned());
         let quota_bytes = self.quota.bytes();
         let full = (summary.size_bytes >= quota_bytes).then(|| client::QUOTA_REACHED.to_owned());
         let ends = ends_soon(&self.tls).then(|| client::CERTIFICATE_ENDS.to_owned());
-        let causes = self.causes();
         // Such a node holds its writes back, which does not mean that its disk hangs.
         raft.alarms.retain(|_| !self.findings.is_directory_lost());
         let known = low.into_iter().chain(full).chain(raft.alarms).chain(ends);

@@ -220,6 +220,14 @@ groups:
           summary: 'The disk of {{ $labels.instance }} will be full within 4 hours'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratediskfilling'
 
+      - alert: QuorateInodesRunningOut
+        expr: predict_linear(quorate_disk_free_inodes[1h], 4 * 3600) < quorate_disk_min_free_inodes
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} will be out of inodes within 4 hours'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateinodesrunningout'
+
       # The last known value counts, so that the alert stays if the fault stops the node.
       - alert: QuorateDiskFull
         expr: |
@@ -228,7 +236,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.instance }} has too little disk space to accept writes'
+          summary: '{{ $labels.instance }} has too little disk space, or too few inodes, to accept writes'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratediskfull'
 
       - alert: QuorateQuota

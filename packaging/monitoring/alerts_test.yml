@@ -419,6 +419,31 @@ tests:
         eval_time: 60m
         exp_samples: []
 
+  - name: 'QuorateInodesRunningOut: 3 hours left'
+    interval: 1m
+    input_series:
+      - series: quorate_disk_free_inodes{job="quorate",instance="a"}
+        values: 10000-40x60
+      - series: quorate_disk_min_free_inodes{job="quorate",instance="a"}
+        values: 256x60
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateInodesRunningOut",alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}
+
+  - name: 'QuorateInodesRunningOut: 6 hours left'
+    interval: 1m
+    input_series:
+      - series: quorate_disk_free_inodes{job="quorate",instance="a"}
+        values: 10000-23x60
+      - series: quorate_disk_min_free_inodes{job="quorate",instance="a"}
+        values: 256x60
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateInodesRunningOut",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: []
+
   - name: 'QuorateDiskFull: space is freed'
     interval: 1m
     input_series:

@@ -125,7 +125,7 @@ pub enum StoreError {
         path: String,
         /// The operating system's error message.
         error: String,
-        /// The disk is full (`ENOSPC`).
+        /// The disk has no free space or no free inode (`ENOSPC`).
         full: bool,
     },
     /// Data before the log's tail differs from what was written.
@@ -163,6 +163,15 @@ impl fmt::Display for StoreError {
 
 impl std::error::Error for StoreError {}
 
+/// How many files a file system can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Inodes {
+    /// How many more files can be created.
+    pub free: u64,
+    /// The used and the free ones together.
+    pub total: u64,
+}
+
 /// Measures the space left for a node's data.
 pub trait FreeSpace: fmt::Debug + Send + Sync {
     /// The bytes that can still be written.
@@ -174,6 +183,14 @@ pub trait FreeSpace: fmt::Debug + Send + Sync {
     /// Reserves space so that the node can start on a full disk. Does nothing if the reserve exists
     /// already, or would need more than `spare` bytes.
     fn keep_reserve(&self, _spare: u64) {}
+
+    /// The inodes, or `None` if the file system does not count them or cannot be asked.
+    fn inodes(&self) -> Option<Inodes> {
+        None
+    }
+
+    /// Reserves inodes for the time when there are none left, unless that needs more than `spare`.
+    fn keep_inodes(&self, _spare: u64) {}
 
     /// How many damaged checkpoints are kept beside the data.
     fn damaged_checkpoints(&self) -> u64 {

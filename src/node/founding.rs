@@ -18,7 +18,7 @@ use crate::Error;
 use crate::settings::{cluster_id, membership};
 
 /// What a volume holds after a first start.
-const OWN_FILES: [&str; 10] = [
+const OWN_FILES: [&str; 11] = [
     "applied",
     "LOCK",
     "first-start",
@@ -28,6 +28,7 @@ const OWN_FILES: [&str; 10] = [
     "lost+found",
     "peers.toml",
     "reserve",
+    "reserve-inodes",
     "state",
 ];
 

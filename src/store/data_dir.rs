@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 
 pub use super::dir_error::DataDirError;
 use super::dir_error::failed;
+use super::inodes::with_reserve;
 use super::locks::{self, lock, take};
 use super::restoring::{self, Restoring};
 
@@ -377,7 +378,8 @@ pub(super) fn write(dir: &Path, name: &str, text: &str) -> io::Result<()> {
     let new = dir.join(format!("{name}.new"));
     let path = dir.join(name);
     let mut options = OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+    options.write(true).create(true).truncate(true).mode(0o600);
+    let mut file = with_reserve(&new, || options.open(&new))?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     std::fs::rename(&new, &path)?;

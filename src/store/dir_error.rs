@@ -118,8 +118,12 @@ pub(super) fn failed(action: &'static str, path: &Path, error: io::Error) -> Dat
     DataDirError::Io { action, path: path.display().to_string(), error }
 }
 
-/// Adds both user ids to a permission error, if the path belongs to another user.
+/// Adds both user ids to a permission error, if the path belongs to another user, and names a lack
+/// of inodes.
 fn explained(path: &Path, error: Error) -> Error {
+    if error.kind() == ErrorKind::StorageFull {
+        return Error::new(error.kind(), super::inodes::describe(path, &error));
+    }
     let user = rustix::process::geteuid().as_raw();
     let visible = path.ancestors().find_map(|part| Some((part, part.metadata().ok()?.uid())));
     match visible {

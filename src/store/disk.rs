@@ -9,6 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_core::fs::{File, Fs};
 
+use crate::inodes::with_reserve;
 use crate::presence::{Inode, inode};
 
 /// A directory tree. Files are made readable by their owner only.
@@ -59,7 +60,8 @@ impl Fs for Disk {
     fn open(&self, path: &str, create: bool) -> io::Result<Box<dyn File>> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(create).truncate(false).mode(0o600);
-        let file = options.open(self.root.join(path))?;
+        let full_path = self.root.join(path);
+        let file = with_reserve(&full_path, || options.open(&full_path))?;
         self.note(path);
         Ok(Box::new(DiskFile(file)))
     }
@@ -102,7 +104,7 @@ impl Fs for Disk {
 
 /// Creates a directory in an existing parent. Syncs the parent to make the name durable (fsync(2)).
 pub(super) fn make_dir(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    with_reserve(path, || DirBuilder::new().recursive(true).mode(0o700).create(path))?;
     path.parent().map_or(Ok(()), |parent| StdFile::open(parent)?.sync_all())
 }
 

@@ -13,6 +13,7 @@ mod dir_error;
 pub mod disk;
 pub mod first_start;
 pub mod floor;
+mod inodes;
 pub mod locks;
 pub mod logs;
 pub mod presence;

@@ -162,7 +162,7 @@ pub(super) fn io_error(action: &'static str, path: &Path, error: &io::Error) -> 
     StoreError::Io {
         action,
         path: path.display().to_string(),
-        error: error.to_string(),
+        error: crate::inodes::describe(path, error),
         full: error.kind() == io::ErrorKind::StorageFull,
     }
 }

@@ -10,10 +10,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_core::store::FreeSpace;
+use quorate_core::store::{FreeSpace, Inodes};
 use rustix::fs::FallocateFlags;
 
-use super::aside;
+use super::{aside, inodes};
 use super::sled_db::SEGMENT_BYTES;
 
 /// A segment for sled, and one for the log.
@@ -25,14 +25,27 @@ pub struct FileSystem {
     path: PathBuf,
     /// Whether this process has already tried to create the reserve.
     settled: AtomicBool,
+    /// Whether the file system's count of inodes means anything.
+    counts_inodes: bool,
+    /// Whether some of the reserved inodes may be missing.
+    wants_inodes: AtomicBool,
 }
 
 impl FileSystem {
     /// The file system of an existing directory that this process has locked. Deletes the reserve
-    /// if the disk is full.
+    /// if the disk is full, and frees some inodes if there are none.
     #[must_use]
     pub fn of(path: &Path) -> Self {
-        let disk = Self { path: path.to_owned(), settled: AtomicBool::new(false) };
+        let counts_inodes = inodes::are_counted(path);
+        if counts_inodes {
+            inodes::free_for_start(path);
+        }
+        let disk = Self {
+            path: path.to_owned(),
+            settled: AtomicBool::new(false),
+            counts_inodes,
+            wants_inodes: AtomicBool::new(true),
+        };
         let full = disk.free_bytes().is_ok_and(|free| free < RESERVE_BYTES);
         if full && std::fs::remove_file(disk.reserve()).is_ok() {
             log::warn!(
@@ -69,6 +82,21 @@ impl FreeSpace for FileSystem {
         self.settled.store(true, Ordering::Relaxed);
         if let Err(error) = self.make_reserve() {
             log::info!("disk: cannot reserve emergency space in {}: {error}", self.path.display());
+        }
+    }
+
+    fn inodes(&self) -> Option<Inodes> {
+        let found = inodes::count(&self.path).filter(|_| self.counts_inodes)?;
+        self.wants_inodes.fetch_or(found.free < inodes::RESERVED, Ordering::Relaxed);
+        Some(found)
+    }
+
+    fn keep_inodes(&self, spare: u64) {
+        if spare > inodes::RESERVED
+            && self.wants_inodes.swap(false, Ordering::Relaxed)
+            && let Err(error) = inodes::reserve(&self.path)
+        {
+            log::info!("disk: cannot reserve inodes in {}: {error}", self.path.display());
         }
     }
 

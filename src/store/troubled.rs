@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_core::store::FreeSpace;
+use quorate_core::store::{FreeSpace, Inodes};
 use quorate_core::store::{Fetched, LogStore, StoreError};
 use quorate_core::types::{Entry, HardState, Index, Position};
 
@@ -110,6 +110,14 @@ impl FreeSpace for TroubledSpace {
 
     fn keep_reserve(&self, spare: u64) {
         self.space.keep_reserve(spare);
+    }
+
+    fn inodes(&self) -> Option<Inodes> {
+        self.space.inodes()
+    }
+
+    fn keep_inodes(&self, spare: u64) {
+        self.space.keep_inodes(spare);
     }
 
     fn place(&self) -> String {

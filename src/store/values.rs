@@ -16,6 +16,7 @@ use quorate_core::store::StoreError;
 
 use self::file::{Folder, StoredFile};
 use crate::disk::make_dir;
+use crate::inodes::with_reserve;
 use crate::presence::{Inode, inode};
 use crate::sled_db::io_error;
 
@@ -116,7 +117,8 @@ impl ValueFiles {
             make_dir(&self.folder.path)?;
         }
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        let file = Arc::new(File::create_new(self.folder.file(number))?);
+        let path = self.folder.file(number);
+        let file = Arc::new(with_reserve(&path, || File::create_new(&path))?);
         self.has_new_names.store(true, Ordering::Release);
         let stored = Arc::new(StoredFile::new(&self.folder, number, 0));
         stored.is_head.store(true, Ordering::Release);

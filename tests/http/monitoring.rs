@@ -90,7 +90,11 @@ async fn metrics_of_a_leader() -> String {
 async fn a_leader_exports_every_metric_of_the_alerts_and_the_dashboard() {
     let text = metrics_of_a_leader().await;
     let samples = text.lines().filter(|line| !line.starts_with('#'));
-    let exported: BTreeSet<&str> = samples.flat_map(metric_names).collect();
+    let mut exported: BTreeSet<&str> = samples.flat_map(metric_names).collect();
+    // Some file systems, such as btrfs, do not count inodes.
+    if rustix::fs::statvfs(std::env::temp_dir()).unwrap().f_files == 0 {
+        exported.extend(["quorate_disk_free_inodes", "quorate_disk_min_free_inodes"]);
+    }
     serde_json::from_str::<Value>(DASHBOARD).unwrap();
     for file in [ALERTS, DASHBOARD] {
         assert_eq!(&metric_names(file) - &exported, BTreeSet::new());

@@ -1,5 +1,7 @@
 use std::io;
 
+use quorate_core::store::Inodes;
+
 use super::*;
 
 #[derive(Debug)]
@@ -65,4 +67,51 @@ fn a_checkpoint_may_take_half_of_what_is_kept_free() {
     space.found(700, 0);
     assert!(space.has_room_for(300));
     assert!(!space.has_room_for(301));
+}
+
+#[test]
+fn few_inodes_count_as_low_space() {
+    let space = gauge(800);
+    space.found(1 << 40, 0);
+    // The free inodes, and then: writes are refused, a leader steps aside, a checkpoint fits.
+    for (free, expected) in [
+        (384, [false, false, true]),
+        (256, [false, true, true]),
+        (255, [true, true, true]),
+        (127, [true, true, false]),
+        (287, [true, true, true]),
+        (288, [false, true, true]),
+    ] {
+        space.inodes.found(Some(Inodes { free, total: 1_000_000 }));
+        assert_eq!([space.is_low(0), space.is_short(0), space.has_room_for(0)], expected, "{free}");
+        assert_eq!(space.cause(0).is_some(), space.is_low(0));
+    }
+}
+
+#[test]
+fn a_small_file_system_keeps_a_tenth_of_its_inodes_free() {
+    let is_low = |least, inodes| {
+        let space = gauge(least);
+        space.inodes.found(inodes);
+        space.is_low(0)
+    };
+    assert!(!is_low(800, Some(Inodes { free: 30, total: 300 })));
+    assert!(is_low(800, Some(Inodes { free: 29, total: 300 })));
+    assert!(!is_low(800, None), "the file system has no count");
+    assert!(!is_low(0, Some(Inodes { free: 0, total: 300 })), "the check is off");
+}
+
+#[test]
+fn a_refusal_names_what_is_low() {
+    let space = gauge(800);
+    let names = || {
+        let (text, _) = space.shortage(0).unwrap();
+        ["inodes", "storage.min_free_bytes"].map(|word| text.contains(word))
+    };
+    space.inodes.found(Some(Inodes { free: 0, total: 300 }));
+    assert_eq!(names(), [true, false]);
+    space.found(700, 0);
+    assert_eq!(names(), [true, true]);
+    space.inodes.found(Some(Inodes { free: 200, total: 300 }));
+    assert_eq!(names(), [false, true]);
 }

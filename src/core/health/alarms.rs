@@ -34,7 +34,8 @@ pub fn alarms(status: &Status) -> Vec<String> {
              --renew"
         )
     });
-    let low = has(LOW_SPACE).then(|| {
+    // The node gives the cause itself if it is short of inodes.
+    let low = (has(LOW_SPACE) && !status.causes.contains_key(LOW_SPACE)).then(|| {
         let left = status.free_bytes >> 20;
         let means = if status.role == "leader" {
             "it refuses writes unless another voter takes over (quorate leader transfer): free some space there"

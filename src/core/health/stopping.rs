@@ -50,7 +50,7 @@ impl Health {
             }
             let is_worse = reports.iter().any(|it| it.node == next.0 && is_full(it));
             (is_worse && !is_full(leader))
-                .then(|| format!("node {next} may take over, and has too little disk space"))
+                .then(|| format!("node {next} may take over, and has too little disk space or too few inodes"))
         })
     }
 }

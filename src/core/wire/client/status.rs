@@ -18,7 +18,7 @@ pub struct MemberInfo {
     pub role: String,
 }
 
-/// Alarm: the node has too little disk space. As leader, it refuses writes.
+/// Alarm: the node has too little disk space, or too few inodes. As leader, it refuses writes.
 pub const LOW_SPACE: &str = "low_space";
 
 /// Alarm: the store has reached its quota, and refuses writes that add data.
