@@ -118,6 +118,10 @@ impl Scrape<'_> {
         let times = self.view.round_trips.all();
         let times = times.iter().map(|(id, time)| (id, time.as_secs_f64()));
         self.each("peer_round_trip_seconds", "The round trip to a member", "peer", times);
+        let clocks = self.view.findings.lock().clocks.clone();
+        let offsets = clocks.iter().map(|(id, offset)| (id, offset.millis() as f64 / 1_000.0));
+        let help = "How far a member's clock is ahead of this node's";
+        self.each("peer_clock_offset_seconds", help, "peer", offsets);
         let stored = status.peers.iter().map(|peer| (peer.id, peer.match_index));
         let entries =
             stored.clone().map(|(id, index)| (id, status.last_index.saturating_sub(index) as f64));

@@ -1,12 +1,13 @@
 //! Measures the round trip of one connection with websocket pings, which every version answers.
 //! Nothing in Raft depends on the result. After its number, a ping carries the node's [`Capacity`].
+//! The answer repeats the ping and adds the peer's wall clock; versions before 0.5.0 add nothing.
 
 use std::collections::VecDeque;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
 use quorate_core::capacity::Capacity;
-use quorate_core::health::too_far;
+use quorate_core::health::{Offset, Offsets, too_far};
 use quorate_core::types::NodeId;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
@@ -30,7 +31,10 @@ pub(super) struct Pings<'a> {
     number: u64,
     /// When the unanswered ping was sent.
     sent: Option<Instant>,
+    /// The wall clock when the latest ping was sent, and that ping's length.
+    asked: (i64, usize),
     samples: VecDeque<Duration>,
+    offsets: Offsets,
     warned: Option<Instant>,
     pub(super) traffic: PeerTraffic,
 }
@@ -40,8 +44,18 @@ impl<'a> Pings<'a> {
         let mut timer = interval(TIMEOUT);
         timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let traffic = view.traffic.of(peer);
-        let samples = VecDeque::new();
-        Self { peer, view, timer, number: 0, sent: None, samples, warned: None, traffic }
+        Self {
+            peer,
+            view,
+            timer,
+            number: 0,
+            sent: None,
+            asked: (0, 0),
+            samples: VecDeque::new(),
+            offsets: Offsets::default(),
+            warned: None,
+            traffic,
+        }
     }
 
     /// Waits until a ping is due, and returns its payload. Safe to cancel.
@@ -50,9 +64,12 @@ impl<'a> Pings<'a> {
         if self.sent.replace(Instant::now()).is_some() {
             self.samples.clear();
             self.view.round_trips.set_silent(self.peer);
+            self.view.findings.lock().clocks.remove(&self.peer);
         }
         self.number += 1;
-        [&self.number.to_be_bytes()[..], &self.view.quota.own().encode()].concat().into()
+        let payload = [&self.number.to_be_bytes()[..], &self.view.quota.own().encode()].concat();
+        self.asked = (unix_ms(), payload.len());
+        payload.into()
     }
 
     /// Records a pong.
@@ -62,6 +79,7 @@ impl<'a> Pings<'a> {
             return;
         };
         let latest = sent.elapsed();
+        self.compare_clocks(payload);
         self.traffic.round_trip_seconds.observe(latest.as_secs_f64());
         self.samples.push_front(latest);
         self.samples.truncate(SAMPLES);
@@ -72,6 +90,14 @@ impl<'a> Pings<'a> {
         let shortest = self.samples.iter().copied().fold(latest, Duration::min);
         self.warn_if_slow(shortest);
         self.view.round_trips.set(self.peer, shortest);
+    }
+
+    fn compare_clocks(&mut self, answer: &[u8]) {
+        let (asked, length) = self.asked;
+        if let Some(time) = answer.get(length..).and_then(<[u8]>::first_chunk) {
+            let offset = Offset::measured(asked, i64::from_be_bytes(*time), unix_ms());
+            self.view.findings.lock().clocks.insert(self.peer, self.offsets.add(offset));
+        }
     }
 
     fn warn_if_slow(&mut self, round_trip: Duration) {
@@ -87,15 +113,25 @@ impl<'a> Pings<'a> {
     }
 }
 
-/// Records the capacity in a peer's ping. Versions before 0.4.0 send none.
-pub fn note_ping(view: &View, peer: NodeId, payload: &[u8]) {
+/// Records the capacity in a peer's ping, and returns the answer. Versions before 0.4.0 send no
+/// capacity, and accept only an exact copy.
+pub fn answer_ping(view: &View, peer: NodeId, payload: &[u8]) -> Vec<u8> {
+    let mut answer = payload.to_vec();
     if let Some(capacity) = payload.get(size_of::<u64>()..).and_then(Capacity::decode) {
         view.quota.learn(peer, capacity);
+        answer.extend(unix_ms().to_be_bytes());
     }
+    answer
+}
+
+/// Milliseconds since 1970 by this machine's clock.
+fn unix_ms() -> i64 {
+    i64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
 }
 
 impl Drop for Pings<'_> {
     fn drop(&mut self) {
         self.view.round_trips.forget(self.peer);
+        self.view.findings.lock().clocks.remove(&self.peer);
     }
 }

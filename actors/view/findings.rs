@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_core::health::names;
+use quorate_core::health::{Offset, differing_clocks, names};
 use quorate_core::raft::Trouble;
 use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::client::{
-    CANNOT_RECONNECT, CANNOT_RESTART, DIRECTORY_LOST, DUPLICATE_MEMBER, NOT_MEMBERS, SLOW_DISK,
+    CANNOT_RECONNECT, CANNOT_RESTART, CLOCKS_DIFFER, DIRECTORY_LOST, DUPLICATE_MEMBER, NOT_MEMBERS, SLOW_DISK,
 };
 
 use super::View;
@@ -40,6 +40,8 @@ pub(crate) struct Found {
     pub(crate) never_met: Vec<NodeId>,
     directory: Option<String>,
     unreachable: BTreeMap<NodeId, String>,
+    /// The clocks of the peers that answer pings with their time.
+    pub(crate) clocks: BTreeMap<NodeId, Offset>,
     /// The latest slow syncs in a row, and their time.
     slow_run: (u32, Duration),
     /// The last sync that showed a slow disk.
@@ -121,6 +123,7 @@ impl View {
             (CANNOT_RECONNECT, found.unreachable.first_key_value().map(|(peer, why)| format!(
                 "is connected to n{peer}, but could not connect again: {why}"
             ))),
+            (CLOCKS_DIFFER, differing_clocks(&found.clocks)),
             (NOT_MEMBERS, strangers.map(|names| format!(
                 "has {names} in its configuration, but the cluster has no such member: run quorate member \
                  add, or remove the [[node]] entry"

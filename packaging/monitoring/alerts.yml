@@ -202,6 +202,14 @@ groups:
           summary: 'Two processes claim to be one member of {{ $labels.job }}'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateduplicatemember'
 
+      - alert: QuorateClocksDiffer
+        expr: max by (job) (quorate_alarm_active{alarm="clocks_differ"}) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The clocks of the members of {{ $labels.job }} differ by over a second'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateclocksdiffer'
+
       # A node forgets its last backup when it restarts. A new cluster has a day to get its first.
       - alert: QuorateNoBackup
         expr: |

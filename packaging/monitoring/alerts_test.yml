@@ -773,6 +773,25 @@ tests:
         exp_samples:
           - {labels: '{severity="critical"}', value: 1}
 
+  - name: 'QuorateClocksDiffer: a clock jumps, and is set again'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="clocks_differ"}
+        values: 0 1x9 0x9
+      - series: quorate_alarm_active{job="quorate",instance="b",alarm="clocks_differ"}
+        values: 0 1x9 0x9
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateClocksDiffer",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateClocksDiffer",alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}
+      - expr: count by (severity) (ALERTS{alertname="QuorateClocksDiffer",alertstate="firing"})
+        eval_time: 12m
+        exp_samples: []
+
   - name: 'QuorateSlowDisk: the alarm stays'
     interval: 1m
     input_series:

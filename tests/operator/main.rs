@@ -15,6 +15,7 @@ use rustix::fs::OFlags;
 use rustix::process::{Pid, Signal, kill_process};
 
 mod certificates;
+mod clocks;
 mod looking_back;
 mod panic;
 mod recovery;

@@ -16,6 +16,7 @@ use crate::wire::client::{
 };
 
 mod alarms;
+mod clocks;
 mod distance;
 mod report;
 mod split;
@@ -25,6 +26,7 @@ mod tests;
 mod words;
 
 pub use alarms::alarms;
+pub use clocks::{Offset, Offsets, differing_clocks};
 pub use distance::too_far;
 pub use report::{member_rows, report};
 pub use words::names;

@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
 use quorate_actors::peer::complaints::plain_end;
 use quorate_actors::peer::link::LONGEST_HANDSHAKE;
-use quorate_actors::peer::pings::note_ping;
+use quorate_actors::peer::pings::answer_ping;
 use quorate_actors::raft::RaftActor;
 use quorate_actors::runtime::logging::Repeated;
 use quorate_actors::runtime::tasks;
@@ -219,9 +219,8 @@ impl Acceptor {
                     }
                 }
                 Ok(AggregatedMessage::Ping(bytes)) => {
-                    note_ping(&self.view, peer, &bytes);
                     self.view.twins.pinged(self.view.clock.now(), peer, from);
-                    drop(session.pong(&bytes).await);
+                    drop(session.pong(&answer_ping(&self.view, peer, &bytes)).await);
                 }
                 Ok(AggregatedMessage::Pong(_)) => {}
                 Ok(AggregatedMessage::Text(_)) => return "a text frame".to_owned(),

@@ -34,6 +34,9 @@ pub const LACKS_STATE: &str = "lacks_state";
 /// Alarm: one of the node's certificates expires within 30 days.
 pub const CERTIFICATE_ENDS: &str = "certificate_ends";
 
+/// Alarm: the node's wall clock and a peer's differ by over a second.
+pub const CLOCKS_DIFFER: &str = "clocks_differ";
+
 /// Alarm: one sync of the node's log after another is slow.
 pub const SLOW_DISK: &str = "slow_disk";
 
@@ -53,12 +56,13 @@ pub const NOT_MEMBERS: &str = "not_members";
 pub const DUPLICATE_MEMBER: &str = "duplicate_member";
 
 /// Every alarm.
-pub const ALARMS: [&str; 11] = [
+pub const ALARMS: [&str; 12] = [
     LOW_SPACE,
     QUOTA_REACHED,
     DISK_HANGS,
     LACKS_STATE,
     CERTIFICATE_ENDS,
+    CLOCKS_DIFFER,
     SLOW_DISK,
     DIRECTORY_LOST,
     CANNOT_RESTART,
