@@ -9,7 +9,8 @@ use quorate_core::health::{Offset, differing_clocks, names};
 use quorate_core::raft::Trouble;
 use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::client::{
-    CANNOT_RECONNECT, CANNOT_RESTART, CLOCKS_DIFFER, DIRECTORY_LOST, DUPLICATE_MEMBER, NOT_MEMBERS, SLOW_DISK,
+    CANNOT_RECONNECT, CANNOT_RESTART, CLOCKS_DIFFER, DIRECTORY_LOST, DUPLICATE_MEMBER, NOT_MEMBERS,
+    SLOW_DISK,
 };
 
 use super::View;

@@ -57,7 +57,9 @@ pub(crate) fn free_for_start(dir: &Path) {
     let lacking = count(dir).map_or(0, |inodes| FOR_START.saturating_sub(inodes.free));
     let freed = (0..lacking).filter(|_| release(dir)).count();
     if freed > 0 {
-        log::warn!("disk: it is out of inodes, so the node frees {freed} of its own in order to start");
+        log::warn!(
+            "disk: it is out of inodes, so the node frees {freed} of its own in order to start"
+        );
     }
 }
 

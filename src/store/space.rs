@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use quorate_core::store::{FreeSpace, Inodes};
 use rustix::fs::FallocateFlags;
 
-use super::{aside, inodes};
 use super::sled_db::SEGMENT_BYTES;
+use super::{aside, inodes};
 
 /// A segment for sled, and one for the log.
 const RESERVE_BYTES: u64 = 2 * SEGMENT_BYTES as u64;

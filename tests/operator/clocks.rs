@@ -29,7 +29,9 @@ async fn a_wrong_clock_is_named_and_moves_no_leadership() {
         let said = await_problem(&cluster, &finding);
         assert!(said.contains(&format!("n{wrong} has a clock that is ")), "{said}");
         let is_near = |seconds: f64| (seconds - shift as f64 / 1_000.0).abs() < 0.5;
-        wait_until("the metric", || seconds(&cluster, "clock_offset", other, wrong).is_some_and(is_near));
+        wait_until("the metric", || {
+            seconds(&cluster, "clock_offset", other, wrong).is_some_and(is_near)
+        });
         cluster.client().await.put("key", "value").await.unwrap();
     }
     let log = || cluster.last_lines(wrong, 1_000);

@@ -18,6 +18,7 @@ use quorate_harness::Cluster;
 
 mod version_0_2_0;
 mod version_0_3_0;
+mod version_0_4_0;
 
 const SOON: Duration = Duration::from_secs(20);
 

@@ -18,6 +18,7 @@ mod top;
 mod upgrades;
 mod version_0_2_0;
 mod version_0_3_0;
+mod version_0_4_0;
 
 /// Describes one archived cluster.
 struct Stored {
@@ -43,10 +44,15 @@ const LAST_WRITE: u64 = 490;
 
 /// Extracts a directory or file from the archive into `to`.
 fn unpack(version: &str, name: &str, to: &Path) {
-    let archive =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{version}.tar.gz"));
+    unpack_all(version, &[name], to);
+}
+
+fn unpack_all(version: &str, names: &[&str], to: &Path) {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
+    let archives = ["gz", "xz"].map(|kind| folder.join(format!("{version}.tar.{kind}")));
+    let archive = archives.iter().find(|archive| archive.exists()).unwrap();
     let mut tar = Command::new("tar");
-    let done = tar.arg("-xzf").arg(archive).arg("-C").arg(to).arg(name).status().unwrap();
+    let done = tar.arg("-xf").arg(archive).arg("-C").arg(to).args(names).status().unwrap();
     assert!(done.success(), "tar: {done}");
 }
 

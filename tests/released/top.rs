@@ -2,12 +2,12 @@
 
 use quorate_harness::Setup;
 
-use super::upgrades::{TODAY, binary};
+use super::upgrades::{TODAY, VERSION_0_4_0, binary};
 
 #[tokio::test]
 #[ignore = "needs the binaries that tests/released/build makes"]
 async fn top_names_a_node_of_an_older_version_and_does_not_disturb_it() {
-    for level in 0..TODAY {
+    for level in 0..VERSION_0_4_0 {
         let mut cluster = Setup::new(&binary(TODAY), 3).prepare();
         cluster.start_node_with(1, &binary(level));
         (2..=3).for_each(|id| cluster.start_node(id));

@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorate_core::levels::LEVEL;
+use quorate_harness::disk::Shim;
 use quorate_harness::json::Gateway;
 use quorate_harness::load::Load;
 use quorate_harness::{Cluster, Setup, run, wait_for};
@@ -12,8 +14,10 @@ use super::etcd_load::{EtcdLoad, lock_and_unlock};
 use super::path;
 
 /// The released commits. A commit's position is its level.
-const COMMITS: [&str; 3] = ["764dd5a", "e00ce1b", "327b7e1"];
+const COMMITS: [&str; 4] = ["764dd5a", "e00ce1b", "327b7e1", "d37b82d"];
+/// Stands for this version, whose level may be that of the last release.
 pub(super) const TODAY: usize = COMMITS.len();
+pub(super) const VERSION_0_4_0: usize = 3;
 /// The level of the first version with etcd's API.
 const WITH_ETCD: usize = 2;
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -81,10 +85,11 @@ impl Upgrade {
     }
 
     async fn check_level(&self) {
-        let old = (1..).zip(self.levels).filter(|(_, level)| *level < TODAY);
+        let levels = self.levels.map(|level| LEVEL.min(level as u64));
+        let old = (1..).zip(levels).filter(|(_, level)| *level < LEVEL);
         let old: Vec<u64> = old.map(|(id, _)| id).collect();
-        let lowest = self.levels.iter().min();
-        let expected = json!({"cluster": lowest, "newest": TODAY, "held_back_by": old});
+        let lowest = levels.iter().min();
+        let expected = json!({"cluster": lowest, "newest": LEVEL, "held_back_by": old});
         wait_for(&expected.to_string(), PATIENCE, async || {
             let status = self.cluster.quorate(&["status", "--json"]).out;
             (serde_json::from_str::<Value>(&status).unwrap()["level"] == expected).then_some(())
@@ -165,6 +170,47 @@ async fn no_write_fails_in_any_order_of_upgrading_0_3_0() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binaries that tests/released/build makes"]
+async fn no_write_fails_in_upgrading_0_4_0_under_leaders_of_both_versions() {
+    let mut upgrade = Upgrade::start(VERSION_0_4_0).await;
+    upgrade.replace(1, TODAY).await;
+    upgrade.replace(2, TODAY).await;
+    for leader in [3, 2] {
+        if upgrade.cluster.leader().await != leader {
+            upgrade.cluster.quorate(&["leader", "transfer", "--to", &leader.to_string()]).success();
+        }
+        upgrade.check_level().await;
+    }
+    // The way back is open while one member is old.
+    upgrade.cluster.quorate(&["snapshot"]).success();
+    upgrade.replace(2, VERSION_0_4_0).await;
+    upgrade.replace(2, TODAY).await;
+    upgrade.replace(3, TODAY).await;
+    upgrade.finish().await;
+}
+
+#[tokio::test]
+#[ignore = "needs the binaries that tests/released/build makes"]
+async fn version_0_4_0_has_no_clock_to_compare_and_its_doctor_reports_those_of_newer_nodes() {
+    let mut cluster = Setup::new(&binary(TODAY), 3).disk_faults(Shim::compile().unwrap()).prepare();
+    cluster.disk(1).clock_ms(-60_000);
+    cluster.start_node_with(1, &binary(VERSION_0_4_0));
+    (2..=3).for_each(|id| cluster.start_node(id));
+    for id in 1..=3 {
+        let measured = async || cluster.status(id).await.filter(|it| it.round_trips.len() == 2);
+        assert!(!wait_for("round trips", PATIENCE, measured).await.has_alarm("clocks_differ"));
+    }
+    cluster.disk(2).clock_ms(60_000);
+    wait_for("the alarm", PATIENCE, async || {
+        let mut doctor = std::process::Command::new(binary(VERSION_0_4_0));
+        doctor.arg("--config").arg(&cluster.config).arg("doctor");
+        let (code, said) = run(doctor).code_and_text();
+        (code == Some(1) && said.contains("s ahead of that of n3")).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries that tests/released/build makes"]
 async fn three_versions_work_together_and_each_reads_the_status() {
     let mut upgrade = Upgrade::start(0).await;
     upgrade.replace(2, 1).await;
@@ -239,7 +285,7 @@ async fn old_versions_refuse_the_directory_after_the_level_is_used() {
 #[tokio::test]
 #[ignore = "needs the binaries that tests/released/build makes"]
 async fn old_versions_refuse_a_restored_directory_and_leave_it_intact() {
-    let old: Vec<_> = (0..TODAY).map(binary).collect();
+    let old: Vec<_> = (0..VERSION_0_4_0).map(binary).collect();
     let mut cluster = Cluster::start(&binary(TODAY), 1, "");
     cluster.client().await.put("kept", "value").await.unwrap();
     let backup = cluster.dir.path().join("all.backup");

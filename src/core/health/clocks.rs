@@ -76,7 +76,9 @@ pub fn differing_clocks(peers: &BTreeMap<NodeId, Offset>) -> Option<String> {
     let (nearest, offset) = differing().min_by_key(|(_, offset)| offset.gap(own))?;
     let own_lead = lead(offset.millis().saturating_neg());
     if is_outvoted(own) {
-        return Some(format!("has a clock that is {own_lead} the others: set it, and keep it in sync"));
+        return Some(format!(
+            "has a clock that is {own_lead} the others: set it, and keep it in sync"
+        ));
     }
     let wrong: Vec<_> = differing().filter(|(_, offset)| is_outvoted(**offset)).collect();
     Some(match wrong.as_slice() {
@@ -138,7 +140,9 @@ mod tests {
         assert_eq!(cause(&[]), "");
         assert_eq!(cause(&[900, -900]), "");
         assert_eq!(cause(&[0, 1_100]), "finds that the clock of n3 is 1.1 s ahead of the others");
-        assert!(cause(&[20_000, 20_100]).starts_with("has a clock that is 20.0 s behind the others"));
+        assert!(
+            cause(&[20_000, 20_100]).starts_with("has a clock that is 20.0 s behind the others")
+        );
         assert_eq!(cause(&[0, 0, 5_000, -9_000]), "finds that the clocks of n4, n5 are wrong");
         for peers in [&[-3_000][..], &[3_000, -3_000], &[600, 1_200], &[0, 3_000, 3_000]] {
             assert!(cause(peers).contains("either may be wrong"), "{peers:?}");

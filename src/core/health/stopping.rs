@@ -49,8 +49,11 @@ impl Health {
                 return Some(format!("node {next} would not reach a quorum"));
             }
             let is_worse = reports.iter().any(|it| it.node == next.0 && is_full(it));
-            (is_worse && !is_full(leader))
-                .then(|| format!("node {next} may take over, and has too little disk space or too few inodes"))
+            (is_worse && !is_full(leader)).then(|| {
+                format!(
+                    "node {next} may take over, and has too little disk space or too few inodes"
+                )
+            })
         })
     }
 }

@@ -37,9 +37,10 @@ pub use lease::{Lease, LeaseOp, Resolved};
 pub use range::{DeleteRange, KeyRange, Range};
 pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success, told_store};
 pub use status::{
-    ALARMS, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER, Conflict, CopyStatus,
-    DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE, LOW_SPACE, MemberInfo, MemberLevel,
-    NOT_MEMBERS, PeerStatus, QUOTA_REACHED, RoundTrip, SLOW_DISK, StateHash, Status, Successor,
+    ALARMS, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER, Conflict,
+    CopyStatus, DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE, LOW_SPACE, MemberInfo,
+    MemberLevel, NOT_MEMBERS, PeerStatus, QUOTA_REACHED, RoundTrip, SLOW_DISK, StateHash, Status,
+    Successor,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};

@@ -1,0 +1,88 @@
+//! Data that version 0.4.0 stored at level 3: large values in files, a history with times, a delete
+//! of 11,000 keys, and a key with a time to live.
+
+use std::path::Path;
+
+use quorate_harness::json::{Gateway, b64};
+use quorate_harness::{Cluster, Setup};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use tempfile::TempDir;
+
+use super::{move_members, on_copies, path, unpack_all};
+
+const VERSION: &str = "0.4.0";
+
+/// The number and the digest of all keys at a revision; 0 is the newest.
+fn digest(node: &Gateway, revision: &Value) -> Value {
+    let request = json!({"key": b64([0]), "range_end": b64([0]), "revision": revision});
+    let answer = node.ok("/kv/range", &request);
+    let keys = answer["kvs"].as_array().unwrap();
+    let line = |key: &Value| {
+        let fields = ["key", "value", "create_revision", "mod_revision", "version"];
+        fields.map(|field| key[field].as_str().unwrap_or_default()).join(" ")
+    };
+    let lines: Vec<String> = keys.iter().map(line).collect();
+    json!({"count": keys.len(), "sha256": format!("{:x}", Sha256::digest(lines.join("\n")))})
+}
+
+fn assert_keys_and_lease(cluster: &Cluster, id: u64, expected: &Value) -> Gateway {
+    let node = Gateway::at(cluster.endpoint(id));
+    node.wait_until_healthy();
+    assert_eq!(digest(&node, &json!(0)), expected["keys"]);
+    let leases = node.ok("/lease/leases", &json!({}));
+    let leases: Vec<_> = leases["leases"].as_array().unwrap().iter().map(|it| &it["ID"]).collect();
+    assert_eq!(json!(leases), expected["leases"]);
+    node
+}
+
+fn assert_everything(cluster: &Cluster, id: u64, expected: &Value) {
+    let node = assert_keys_and_lease(cluster, id, expected);
+    assert_eq!(digest(&node, &json!(30)), expected["keys at revision 30"]);
+    let before = digest(&node, &expected["revision before the delete"]);
+    assert_eq!(before, expected["keys at the revision before the delete"]);
+}
+
+fn assert_times(cluster: &Cluster, expected: &Value) {
+    let history = cluster.quorate(&["--json", "history", "large/07"]).success();
+    let time = |line| serde_json::from_str::<Value>(line).unwrap()["time"].to_string();
+    let times: Vec<String> = history.lines().map(time).collect();
+    assert_eq!(json!(times), expected["times of the revisions of large/07"]);
+}
+
+async fn the_store_and_its_backup_open_whole(log: &str) {
+    let dir = TempDir::new().unwrap();
+    let [backup, described] = ["backup", "json"].map(|kind| format!("{log}.{kind}"));
+    unpack_all(VERSION, &[&backup, &described], dir.path());
+    let expected = std::fs::read(dir.path().join(described)).unwrap();
+    let expected: Value = serde_json::from_slice(&expected).unwrap();
+
+    let mut cluster = on_copies(VERSION, "fixture", log);
+    (1..=3).for_each(|id| cluster.start_node(id));
+    (1..=3).for_each(|id| assert_everything(&cluster, id, &expected));
+    move_members(&cluster, &[]).await;
+    assert_times(&cluster, &expected);
+    // This version's checkpoint refers to the old files of values.
+    cluster.quorate(&["snapshot"]).success();
+    cluster.restart_all();
+    assert_everything(&cluster, 1, &expected);
+    assert_times(&cluster, &expected);
+    cluster.client().await.put("written/now", "more").await.unwrap();
+    cluster.settled().await;
+    drop(cluster);
+
+    let mut restored = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
+    restored.quorate(&["restore", path(&dir.path().join(backup))]).success();
+    restored.start_node(1);
+    assert_keys_and_lease(&restored, 1, &expected);
+}
+
+#[tokio::test]
+async fn what_0_4_0_stored_and_its_backup_open_whole() {
+    the_store_and_its_backup_open_whole("segments").await;
+}
+
+#[tokio::test]
+async fn what_0_4_0_stored_with_its_log_in_sled_and_its_backup_open_whole() {
+    the_store_and_its_backup_open_whole("sled").await;
+}
