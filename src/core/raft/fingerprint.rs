@@ -33,7 +33,7 @@ impl Node {
             (id, &question.tickets, &question.replies).hash(into);
         }
         self.hears_a_leader(now).hash(into);
-        self.has_newer_log.hash(into);
+        (self.has_newer_log, &self.open_ballot).hash(into);
         self.connected.hash(into);
         self.log.base().hash(into);
         self.log.durable().hash(into);

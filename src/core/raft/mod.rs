@@ -42,6 +42,7 @@
 //! | `election/` | pre-votes and votes; leadership transfer; priorities |
 //! | `leader/` | proposals, commits and stepping down; appends; heartbeats; each follower's progress |
 //! | `log/` | the entries in memory; writing and applying them; checkpoints, trimming, and what lagging members get |
+//! | `slowness` | telling a delay that all nodes share from the failure of one |
 //! | `reads` | ReadIndex on leaders and followers; the read lease |
 //! | `shortcut/` | followers that count a majority themselves, for commits and for reads |
 //! | `members` | membership changes |
@@ -114,6 +115,8 @@
 //! | rejection hint | conflicting term and its first index | last entry at or below `prev` in index and term | skips terms on both sides |
 //! | pre-vote, check-quorum | optional | always on, both | no disruption by returning members |
 //! | broken connection of the leader | not considered | the election timeout shrinks to one or two heartbeats | a killed leader is replaced in a fraction of the timeout; pre-vote guards against false alarms |
+//! | a late vote | the candidate has started the next election | it counts while the candidate only asks for pre-votes | an election ends even if syncs take longer than its timeout |
+//! | a stalled disk | not considered | a leader steps down for a voter that stores entries far faster | a delay that all disks share causes no election |
 //! | a cluster of one | waits for an election timeout | campaigns as soon as it starts | there is no other node to hear from |
 //! | the leader's append | written before replicating | written and replicated in parallel | a write waits for one sync, not two; the leader counts itself after its sync (dissertation §10.2.1) |
 //! | apply | when committed | when committed *and* locally durable | a slow local disk delays answers; an applied entry cannot vanish from the local log |
@@ -147,6 +150,7 @@ mod random;
 mod reads;
 mod rest;
 mod shortcut;
+mod slowness;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -162,4 +166,5 @@ pub use notes::{NoVote, Note, StepDownReason, TransferCause};
 pub(crate) use quorum::reached;
 pub use random::Random;
 pub use shortcut::{Offer, Shortcut};
+pub use slowness::Inability;
 pub use status::{Follower, RoleKind, Status};

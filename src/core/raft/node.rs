@@ -21,6 +21,7 @@ use super::notes::Note;
 use super::random::Random;
 use super::reads::Asking;
 use super::shortcut::early_commit::Reports;
+use super::slowness::Slowness;
 use super::status::Status;
 use crate::types::{HardState, Index, Membership, Moment, NodeId, Position, Term, Ticket};
 
@@ -48,7 +49,10 @@ pub struct Node {
     pub(super) reports: Reports,
     pub(super) caught_up: CaughtUp,
     pub(super) priorities: Priorities,
+    pub(super) slowness: Slowness,
     pub(super) role: Role,
+    /// The votes of this term, if the node's election has timed out and it now asks for pre-votes.
+    pub(super) open_ballot: Option<Votes>,
     pub(super) leader: Option<NodeId>,
     /// When this node last heard from the leader.
     pub(super) leader_contact: Option<Moment>,
@@ -136,7 +140,9 @@ impl Node {
             reports: Reports::default(),
             caught_up: CaughtUp::default(),
             priorities: Priorities::default(),
+            slowness: Slowness::new(now, boot.hard_state.term, log.last().index),
             role: Role::Follower,
+            open_ballot: None,
             leader: None,
             leader_contact: None,
             bytes_arrived: BTreeMap::new(),
@@ -335,6 +341,7 @@ impl Node {
     fn check_deadlines(&mut self, now: Moment) {
         let absent = now.since(self.last_drain) > self.config.election_timeout / 2;
         self.last_drain = now;
+        self.measure_delays(now, absent);
         if absent {
             let grace = now + self.config.heartbeat;
             self.election_deadline = self.election_deadline.max(grace);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::election::priority::Trouble;
 use super::leader::progress::ProgressState;
 use super::node::{Node, Role};
+use super::slowness::{HANGS, Inability};
 use crate::types::{Index, Membership, Moment, NodeId, Term};
 
 /// A node's state, for people, metrics and tests.
@@ -36,6 +37,11 @@ pub struct Status {
     pub durable_index: Index,
     /// Since when the disk has had pending writes without completing one; `None` if it has none.
     pub disk_silent_since: Option<Moment>,
+    /// How long the latest entry took until this node could apply it, or the latest election took.
+    /// Zero if that was less than half an election timeout.
+    pub write_delay: Duration,
+    /// Why the node sends its clients to other nodes, if it does.
+    pub inability: Option<Inability>,
     /// The members.
     pub membership: Membership,
     /// The index of the entry that added this node. It is 0 for a founding member or a non-member,
@@ -121,15 +127,20 @@ pub struct Follower {
 /// The most terms in [`Status::newest_terms`].
 const NEWEST: usize = 14;
 
-/// A disk counts as hung if it completes no write for this long.
-const HANGS: Duration = Duration::from_secs(1);
-
 impl Status {
-    /// Whether the node's disk is hung. The leader limits unacknowledged entries, so new writes
-    /// stop reaching such a node even though it hears the leader.
+    /// Whether the node's disk has been silent for far longer than it or the others usually need.
+    /// New writes stop reaching such a node, even though it hears the leader.
     #[must_use]
     pub fn disk_hangs(&self, now: Moment) -> bool {
-        self.disk_silent_since.is_some_and(|since| now.since(since) >= HANGS)
+        let longest = HANGS + self.write_delay * 2;
+        self.inability == Some(Inability::DiskHangs)
+            || self.disk_silent_since.is_some_and(|since| now.since(since) >= longest)
+    }
+
+    /// Whether the other voters are a quorum, leaving out those for which `is_down` holds.
+    #[must_use]
+    pub fn others_may_serve(&self, is_down: impl Fn(NodeId) -> bool) -> bool {
+        self.membership.reached(|id| id != self.id && !is_down(id))
     }
 
     /// Whether new writes can reach this node's state: it knows a leader, it has a state, and its
@@ -164,6 +175,8 @@ impl Status {
             newest_terms: node.log.newest_terms(NEWEST),
             durable_index: node.log.durable(),
             disk_silent_since: node.disk.silent_since(),
+            write_delay: node.slowness.write_delay,
+            inability: node.inability(node.last_drain),
             membership: node.membership.clone(),
             added: node.added(),
             membership_committed: node.log.membership_index() <= node.commit,

@@ -4,8 +4,9 @@
 //! |---|---|---|
 //! | a voter asks for pre-votes | an election timeout without its leader | two of them |
 //! | the same after its leader's sockets closed | one heartbeat | two heartbeats |
-//! | a leader steps down | an election timeout without a quorum, or without a sync | the same |
-//! | a leader gives up a transfer | an election timeout | the same |
+//! | a leader steps down | an election timeout without a quorum | the same, or three write delays |
+//! | the same for its disk | an election timeout, and a voter has stored more | four times what the others took |
+//! | a leader gives up a transfer | an election timeout | the same and three write delays |
 //! | a leader sends heartbeats | | one heartbeat |
 //! | a learner is promoted | `promote_after` | a second more, without faults |
 //! | a voter of higher priority takes over | three election timeouts | a second more, likewise |
@@ -33,6 +34,8 @@ pub(super) struct Timers {
     last_drain: Moment,
     /// A process that stood still reads its sockets until then, and suspects nobody.
     grace: Moment,
+    /// The write delay after the previous drain.
+    write_delay: Duration,
     earliest_election: Moment,
     latest_election: Moment,
     leading: Option<Leading>,
@@ -47,8 +50,13 @@ struct Leading {
     since: Moment,
     last_heartbeat: Moment,
     members_changed: Moment,
-    /// The target and the start of a transfer.
-    transfer: Option<(NodeId, Moment)>,
+    /// The target, the start and the latest end of a transfer.
+    transfer: Option<(NodeId, Moment, Moment)>,
+    /// The last entry that a follower has stored.
+    stored_elsewhere: Index,
+    /// While the others have committed the whole log, the durable and the last index, and when this
+    /// node must have stepped down.
+    outrun: Option<([Index; 2], Moment)>,
     /// Since when this leader has had each learner.
     learners: BTreeMap<NodeId, Moment>,
 }
@@ -59,6 +67,7 @@ impl Timers {
             config: config.clone(),
             last_drain: now,
             grace: now,
+            write_delay: Duration::ZERO,
             earliest_election: now + config.election_timeout,
             latest_election: now + config.election_timeout * 2,
             leading: None,
@@ -69,6 +78,11 @@ impl Timers {
 
     pub(super) fn received(&mut self, now: Moment, from: NodeId, message: &Message, own: &Status) {
         self.heard.insert(from, now);
+        if let Message::AppendEntriesReply { outcome: AppendOutcome::Accepted(index), .. } = message
+            && let Some(leading) = &mut self.leading
+        {
+            leading.stored_elsewhere = leading.stored_elsewhere.max(*index);
+        }
         match message {
             Message::AppendEntries { term, .. } | Message::Heartbeat { term, .. }
                 if *term >= own.term =>
@@ -109,20 +123,24 @@ impl Timers {
         let now = scene.now;
         if now.since(self.last_drain) > STEP {
             self.grace = now + self.config.heartbeat;
+            self.leading.iter_mut().for_each(|leading| leading.outrun = None);
+        }
+        // A slow write of the term or vote restarts the election timer when it ends.
+        if disk_waits + STEP >= self.config.election_timeout / 2 && status.leader.is_none() {
+            self.extend_wait(now + STEP);
         }
         let mut notes = effects.notes.iter();
         let judged = notes.try_for_each(|note| self.noted(now, note, status, disk_waits));
         let judged = judged.and_then(|()| match status.role {
-            RoleKind::Leader if disk_waits >= self.config.election_timeout => {
-                Err("leads with a stalled disk")
-            }
             RoleKind::Leader => {
+                self.check_disk(now, status, disk_waits)?;
                 self.check_leader(now, effects, status)?;
                 self.check_waits(now, status, scene.faults)
             }
             _ => self.check_election(now, effects, status, disk_waits),
         });
         self.last_drain = now;
+        self.write_delay = status.write_delay;
         judged.or_else(|what| violated("T1", format!("node {} {what}", status.id)))
     }
 
@@ -139,12 +157,16 @@ impl Timers {
             (Note::Follows { .. } | Note::Voted { .. } | Note::Campaigns { .. }, _) => {
                 self.extend_wait(now);
             }
-            (Note::Leads { .. }, leading) => *leading = Some(Leading::new(self.last_drain, now)),
-            (Note::SteppedDown { why, .. }, Some(Leading { since, .. })) => {
+            (Note::Leads { .. }, leading) => {
+                *leading = Some(Leading::new(self.last_drain, now));
+                self.grace = self.grace.max(now + status.write_delay * 3);
+            }
+            (Note::SteppedDown { why, .. }, Some(Leading { since, stored_elsewhere, .. })) => {
+                let is_outrun = disk_waits >= timeout && *stored_elsewhere > status.durable_index;
                 let is_answered = now.since(*since) < timeout
                     || hears_quorum(&self.answered, now, timeout, status);
                 if *why == StepDownReason::NoQuorum && is_answered
-                    || *why == StepDownReason::DiskStalled && disk_waits < timeout
+                    || *why == StepDownReason::DiskStalled && !is_outrun
                 {
                     return Err("steps down early");
                 }
@@ -156,10 +178,11 @@ impl Timers {
                 if *cause != TransferCause::Asked && now.since(leading.since) < timeout * 3 {
                     return Err("hands over early");
                 }
-                leading.transfer = Some((*to, now));
+                let delay = status.write_delay.max(self.write_delay);
+                leading.transfer = Some((*to, now, now + timeout + delay * 3));
             }
             (Note::TransferFailed { .. }, Some(leading)) => {
-                if let Some((to, since)) = leading.transfer.take()
+                if let Some((to, since, _)) = leading.transfer.take()
                     && status.membership.voters().any(|voter| voter == to)
                     && now.since(since) < timeout
                 {
@@ -189,6 +212,20 @@ impl Timers {
         if now >= self.latest_election { Err("asks for no pre-votes") } else { Ok(()) }
     }
 
+    fn check_disk(&mut self, now: Moment, status: &Status, disk_waits: Duration) -> Judged {
+        let timeout = self.config.election_timeout;
+        let Some(leading) = &mut self.leading else { return Ok(()) };
+        let ends = [status.durable_index, status.last_index];
+        let is_heard = |id| self.answered.get(&id).is_some_and(|at| now.since(*at) < timeout);
+        let is_outrun = status.commit == status.last_index
+            && status.durable_index < status.last_index
+            && is_quorum(&status.membership, is_heard);
+        let known = leading.outrun.filter(|(known, _)| *known == ends);
+        let outrun = known.unwrap_or((ends, now + timeout.max(disk_waits * 4) + STEP));
+        leading.outrun = is_outrun.then_some(outrun);
+        if is_outrun && now > outrun.1 { Err("leads with a stalled disk") } else { Ok(()) }
+    }
+
     fn check_leader(&mut self, now: Moment, effects: &Effects, status: &Status) -> Judged {
         let Config { election_timeout: timeout, heartbeat, .. } = self.config;
         let Some(leading) = &mut self.leading else { return Ok(()) };
@@ -200,7 +237,7 @@ impl Timers {
         if now.since(leading.last_heartbeat) >= heartbeat {
             return Err("sends no heartbeats");
         }
-        if leading.transfer.is_some_and(|(_, since)| now.since(since) >= timeout) {
+        if leading.transfer.is_some_and(|(.., end)| now >= end) {
             return Err("does not give up a transfer");
         }
         let is_excused = now < self.grace || now.since(leading.members_changed) < timeout;
@@ -242,6 +279,8 @@ impl Leading {
             last_heartbeat: now,
             members_changed: now,
             transfer: None,
+            stored_elsewhere: Index(0),
+            outrun: None,
             learners: BTreeMap::new(),
         }
     }

@@ -38,7 +38,10 @@ impl Node {
         self.campaign_asked = false;
         let term = self.term().next();
         self.note(Note::AsksPreVotes { term });
-        self.role = Role::PreCandidate(Votes::from([(self.config.id, true)]));
+        let asking = Role::PreCandidate(Votes::from([(self.config.id, true)]));
+        if let Role::Candidate(votes) = std::mem::replace(&mut self.role, asking) {
+            self.open_ballot = Some(votes);
+        }
         for peer in self.other_voters() {
             self.ask_for_vote(peer);
         }
@@ -93,6 +96,8 @@ impl Node {
         self.leader = None;
         self.stop_asking();
         self.reset_election_deadline(now);
+        self.open_ballot = None;
+        self.slowness.campaigned = now;
         self.note(Note::Campaigns { term: self.term() });
         // The node's own vote is added once it is durable.
         self.role = Role::Candidate(Votes::new());
@@ -277,10 +282,28 @@ impl Node {
     }
 
     /// Counts a vote. `received` has already dropped replies from other terms.
+    ///
+    /// A new vote after the timeout resumes the election. Each election would otherwise be given up
+    /// for the next one, if a vote takes longer than the timeout to be stored or to arrive.
     pub(super) fn vote_answered(&mut self, now: Moment, from: NodeId, granted: bool) {
-        if let Role::Candidate(votes) = &mut self.role {
+        if let Some(mut votes) = self.open_ballot.take_if(|it| granted && !it.contains_key(&from)) {
+            votes.insert(from, true);
+            self.role = Role::Candidate(votes);
+            self.own_vote_durable(now);
+        } else if let Role::Candidate(votes) = &mut self.role {
             votes.entry(from).or_insert(granted);
             self.count_votes(now);
+        }
+    }
+
+    /// Restarts the election timer after a slow write of the term or vote. The messages that waited
+    /// for that write leave only now.
+    pub(super) fn hard_state_stored(&mut self, now: Moment, took: Duration) {
+        if self.is_slow(took) {
+            self.set_write_delay(took);
+            if self.leader.is_none() {
+                self.reset_election_deadline(now);
+            }
         }
     }
 
@@ -309,6 +332,7 @@ impl Node {
             self.keep_promise();
         }
         self.role = Role::Follower;
+        self.open_ballot = None;
         self.leader = leader;
         self.has_newer_log &= leader.is_none();
         if changed {

@@ -60,7 +60,7 @@ impl Node {
         cause: TransferCause,
     ) {
         self.note(Note::Transfers { to, cause });
-        let deadline = now + self.config.election_timeout + self.travel_time(to);
+        let deadline = now + self.patience() + self.travel_time(to);
         let Role::Leader(leader) = &mut self.role else { return };
         leader.transfer = Some(Transfer { to, ticket, deadline, sent_at: None });
     }
@@ -129,7 +129,7 @@ impl Node {
     /// from any other node, so the result is open until the new leader is known.
     pub(in crate::raft) fn await_successor(&mut self, transfer: Transfer, why: StepDownReason) {
         if why == StepDownReason::HigherTerm {
-            let deadline = transfer.deadline + self.config.election_timeout;
+            let deadline = transfer.deadline + self.patience();
             self.handed_over = Some(Transfer { deadline, ..transfer });
         } else {
             self.out.refused.extend(transfer.refusal());

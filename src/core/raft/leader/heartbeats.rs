@@ -81,7 +81,7 @@ impl Node {
         round: u64,
         last: Option<Index>,
     ) {
-        let timeout = self.config.election_timeout;
+        let timeout = self.patience();
         let Role::Leader(leader) = &self.role else { return };
         let newest = leader.round;
         // A round that is too old to be found gives no read lease.

@@ -71,7 +71,7 @@ impl Node {
     /// A leader compares what each follower has stored with its own log.
     pub(super) fn check_follower_pace(&mut self, now: Moment) {
         let ends = Ends { commit: self.commit, last: self.log.last().index };
-        let longest = longest_lag(self.config.election_timeout);
+        let longest = longest_lag(self.config.election_timeout) + self.slowness.write_delay * 2;
         let Role::Leader(leader) = &mut self.role else { return };
         for progress in leader.progress.values_mut() {
             progress.keeping_up.sample(now, progress.match_index, ends, longest);

@@ -39,7 +39,8 @@ pub(super) struct Leader {
     pub(super) heartbeat_due: Moment,
     /// Where the log ended at the last two heartbeats, the older one first.
     pub(super) ends: [Index; 2],
-    /// Check-quorum is suspended until this moment, after a pause or on a congested link.
+    /// Check-quorum is suspended until this moment, after a pause or a slow election, or on a
+    /// congested link.
     pub(super) grace: Moment,
     /// The leadership transfer in progress.
     pub(super) transfer: Option<Transfer>,
@@ -75,6 +76,9 @@ impl Node {
     /// also commits the entries of earlier terms.
     pub(super) fn become_leader(&mut self, now: Moment) {
         let last = self.log.last().index;
+        self.set_write_delay(now.since(self.slowness.campaigned));
+        // The first replies take as long as the votes did.
+        let grace = now + (self.patience() - self.config.election_timeout);
         let others = self.others();
         let progress = others.iter().map(|id| {
             // Assume that a peer is connected unless the caller has reported otherwise.
@@ -91,7 +95,7 @@ impl Node {
             round: 0,
             heartbeat_due: now,
             ends: [Index(u64::MAX); 2],
-            grace: now,
+            grace,
             transfer: None,
             change: None,
             sent: VecDeque::new(),
@@ -235,7 +239,7 @@ impl Node {
     /// §6.2).
     pub(super) fn check_leadership(&mut self, now: Moment, absent: bool) {
         let timeout = self.config.election_timeout;
-        if self.disk_waits(now) >= timeout {
+        if matches!(&self.role, Role::Leader(leader) if self.disk_has_stalled(now, leader)) {
             self.step_down(now, StepDownReason::DiskStalled);
             return;
         }

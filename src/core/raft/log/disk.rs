@@ -22,8 +22,8 @@ pub(in crate::raft) struct Disk {
     /// The last entry that was handed out.
     pub(in crate::raft) handed_last: Index,
     pub(in crate::raft) outstanding: VecDeque<Outstanding>,
-    /// When the disk last completed a write.
-    answered: Moment,
+    /// When the disk last completed a write, or this process went on after standing still.
+    pub(in crate::raft) answered: Moment,
 }
 
 /// A `Persist` that is not durable yet.
@@ -36,6 +36,8 @@ pub(in crate::raft) struct Outstanding {
     /// The last entry that this write makes durable. A truncation lowers it, so that a late
     /// completion never marks the replacement entries as durable.
     pub(in crate::raft) last: Index,
+    /// How long it took until another voter was known to have these entries.
+    others_took: Option<Duration>,
 }
 
 impl Disk {
@@ -60,6 +62,28 @@ impl Disk {
     pub(in crate::raft) fn silent_since(&self) -> Option<Moment> {
         let oldest = self.outstanding.front()?;
         Some(oldest.since.max(self.answered))
+    }
+
+    /// For how long that has been so.
+    pub(in crate::raft) fn silence(&self, now: Moment) -> Duration {
+        self.silent_since().map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// Notes that another voter has stored the entries up to `index`.
+    pub(in crate::raft) fn note_stored_elsewhere(&mut self, now: Moment, index: Index) {
+        let known = self.outstanding.partition_point(|write| write.others_took.is_some());
+        for write in self.outstanding.range_mut(known..).take_while(|write| write.last <= index) {
+            write.others_took = Some(now.since(write.since));
+        }
+    }
+
+    /// How long the other voters need to store an entry; `None` if none has stored the first one
+    /// after `durable`. A later entry that they still lack shows that they have become slow too.
+    pub(in crate::raft) fn others_need(&self, now: Moment, durable: Index) -> Option<Duration> {
+        let first = self.outstanding.partition_point(|write| write.last <= durable);
+        let took = self.outstanding.get(first)?.others_took?;
+        let known = self.outstanding.partition_point(|write| write.others_took.is_some());
+        Some(self.outstanding.get(known).map_or(took, |write| took.max(now.since(write.since))))
     }
 
     /// Restarts the log after `base`, which is durable. Outstanding writes count only up to `base`.
@@ -89,7 +113,8 @@ impl Node {
         self.disk.handed = self.hard_state;
         self.disk.handed_last = last;
         let hard_state = self.hard_state;
-        self.disk.outstanding.push_back(Outstanding { seq, since: now, hard_state, last });
+        let write = Outstanding { seq, since: now, hard_state, last, others_took: None };
+        self.disk.outstanding.push_back(write);
         Some(Persist {
             seq,
             hard_state: changed.then_some(hard_state),
@@ -106,7 +131,9 @@ impl Node {
         self.disk.answered = now;
         while self.disk.outstanding.front().is_some_and(|oldest| oldest.seq <= seq) {
             let done = self.disk.outstanding.pop_front().expect("the front was just looked at");
-            self.disk.durable = done.hard_state;
+            if std::mem::replace(&mut self.disk.durable, done.hard_state) != done.hard_state {
+                self.hard_state_stored(now, now.since(done.since));
+            }
             self.log.set_durable(done.last);
         }
         match &self.role {
@@ -132,9 +159,8 @@ impl Node {
         self.adopt_membership();
     }
 
-    /// How long the oldest pending `Persist` or `Fetch` has been waiting.
+    /// How long the oldest pending `Persist` has been waiting.
     pub(in crate::raft) fn disk_waits(&self, now: Moment) -> Duration {
-        let writes = self.disk.outstanding.front().map(|oldest| now.since(oldest.since));
-        writes.unwrap_or_default().max(self.fetches_wait(now))
+        self.disk.outstanding.front().map_or(Duration::ZERO, |oldest| now.since(oldest.since))
     }
 }

@@ -25,5 +25,6 @@ mod replication;
 mod reported;
 mod rest;
 mod shortcuts;
+mod slowness;
 mod solo;
 mod view;

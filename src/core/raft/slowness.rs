@@ -1,0 +1,167 @@
+//! Tells a delay that all nodes share from the failure of one.
+//!
+//! A fixed limit on a delay would stop every node at once when all disks or links are slow. So:
+//!
+//! * A disk has *stalled* only if another node has stored the same entries in a fraction of the
+//!   time. That cannot be true of all nodes.
+//! * Each node measures the *write delay*: how long an entry takes until the node may apply it.
+//!   Every wait for a write grows with it.
+//!
+//! Safety depends on none of this. It decides only when a leader gives way, when a wait ends, and
+//! when a node sends its clients to other nodes.
+
+use std::time::Duration;
+
+use super::leader::Leader;
+use super::leader::progress::Progress;
+use super::node::{Node, Role};
+use crate::types::{Index, Moment, NodeId, Term};
+
+/// The longest write delay that counts: two syncs of 3 s. An outage must not make waits endless.
+const LONGEST_WRITE_DELAY: Duration = Duration::from_secs(6);
+
+/// How many times faster another node must be. On equal disks a write may wait for the sync before
+/// it, and a new segment takes a second sync.
+const FASTER_BY: u32 = 4;
+
+/// The shortest silence of a disk that counts as a hang.
+pub(super) const HANGS: Duration = Duration::from_secs(1);
+
+/// How long a node waits for a leader or a snapshot before it sends its clients on.
+const SHORT_OUTAGE: Duration = Duration::from_millis(2_500);
+
+/// Why a node cannot serve its clients, although other nodes may.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Inability {
+    /// Its disk does not store what other nodes have stored long ago.
+    DiskHangs,
+    /// It has waited for a snapshot for seconds.
+    NeedsSnapshot,
+    /// For seconds it has reached no leader, and seen no election.
+    CutOff,
+}
+
+/// What a node has measured.
+#[derive(Debug)]
+#[cfg_attr(feature = "search", derive(Clone))]
+pub(super) struct Slowness {
+    /// See [`Status::write_delay`](super::Status::write_delay).
+    pub(super) write_delay: Duration,
+    /// The entry that is being timed, and when it arrived.
+    timed: Option<(Index, Moment)>,
+    /// The term and the last index at the previous drain.
+    seen: (Term, Index),
+    /// When this node last began to campaign.
+    pub(super) campaigned: Moment,
+    /// When the node last could serve, or had a reason to expect it soon.
+    able_at: Moment,
+}
+
+impl Slowness {
+    pub(super) fn new(now: Moment, term: Term, last: Index) -> Self {
+        let write_delay = Duration::ZERO;
+        Self { write_delay, timed: None, seen: (term, last), campaigned: now, able_at: now }
+    }
+}
+
+impl Node {
+    /// Takes the measurements of one drain. `absent` says that this process has stood still.
+    pub(super) fn measure_delays(&mut self, now: Moment, absent: bool) {
+        let last = self.log.last().index;
+        let current = (self.term(), last);
+        let (term, earlier_last) = std::mem::replace(&mut self.slowness.seen, current);
+        let is_new_term = term != self.term();
+        if is_new_term {
+            self.slowness.timed = None;
+        }
+        let ready = self.commit.min(self.log.durable());
+        if let Some((_, since)) = self.slowness.timed.take_if(|(index, _)| *index <= ready) {
+            self.set_write_delay(now.since(since));
+        }
+        // An older entry may be part of a sync that is about to end.
+        if last > earlier_last {
+            self.slowness.timed.get_or_insert((last, now));
+        }
+        self.disk.note_stored_elsewhere(now, self.stored_elsewhere());
+        if absent {
+            self.disk.answered = now;
+        }
+        let elects = self.leader.is_none() && (is_new_term || !self.disk.holds(self.hard_state));
+        if absent || elects || (self.reaches_leader() && !self.waits_for_snapshot(now)) {
+            self.slowness.able_at = now;
+        }
+    }
+
+    /// Records how long a write or an election took. A short time counts as no delay.
+    pub(super) fn set_write_delay(&mut self, took: Duration) {
+        let delay = if self.is_slow(took) { took.min(LONGEST_WRITE_DELAY) } else { Duration::ZERO };
+        self.slowness.write_delay = delay;
+    }
+
+    /// Whether a step took so long that two of them would outlast an election timeout.
+    pub(super) fn is_slow(&self, took: Duration) -> bool {
+        took >= self.config.election_timeout / 2
+    }
+
+    /// How long to wait for a step that needs a disk, or a round trip. That is one election timeout,
+    /// unless writes are slow.
+    pub(super) fn patience(&self) -> Duration {
+        self.config.election_timeout + self.slowness.write_delay * 3
+    }
+
+    /// The last entry that another voter is known to have stored.
+    fn stored_elsewhere(&self) -> Index {
+        let Role::Leader(leader) = &self.role else { return self.caught_up.known() };
+        let voters = leader.progress.iter().filter(|(id, _)| self.membership.votes(**id));
+        voters.map(|(_, progress)| progress.match_index).max().unwrap_or_default()
+    }
+
+    /// Whether the disk has been silent for `least`, and far longer than another node has needed.
+    fn is_outrun(&self, now: Moment, least: Duration) -> bool {
+        let silent = self.disk.silence(now);
+        let others = || self.disk.others_need(now, self.log.durable());
+        silent >= least && others().is_some_and(|needed| silent >= needed * FASTER_BY)
+    }
+
+    /// Whether a leader should give way because of its disk. The others must be able to go on
+    /// without it, since this node could not even store a vote.
+    pub(super) fn disk_has_stalled(&self, now: Moment, leader: &Leader) -> bool {
+        let timeout = self.config.election_timeout;
+        let heard =
+            |id: NodeId| leader.progress.get(&id).filter(|it| now.since(it.last_contact) < timeout);
+        // Voters that wait for a read from this disk cannot show how fast they are.
+        let cannot_compare = || {
+            let waits = |it: &Progress| it.fetching.is_some();
+            self.disk.outstanding.is_empty()
+                || self.membership.voters().filter_map(heard).all(waits)
+        };
+        let read_waits = self.fetches_wait(now).min(now.since(self.disk.answered));
+        let read_hangs = read_waits >= self.patience() && cannot_compare();
+        (read_hangs || self.is_outrun(now, timeout))
+            && self.membership.reached(|id| heard(id).is_some())
+    }
+
+    fn reaches_leader(&self) -> bool {
+        self.leader.is_some_and(|leader| self.connected.get(&leader) != Some(&false))
+    }
+
+    fn waits_for_snapshot(&self, now: Moment) -> bool {
+        self.awaits_state() || self.expects_state(now)
+    }
+
+    /// Why this node cannot serve now. A node that the others cannot do without keeps its clients.
+    pub(super) fn inability(&self, now: Moment) -> Option<Inability> {
+        // A quorum has stored this leader's term. Until this node has too, it sends no message.
+        let lacks_term = self.leader.is_some() && self.disk.durable.term < self.term();
+        let outage = SHORT_OUTAGE.max(self.config.election_timeout * 2);
+        let is_overdue = now.since(self.slowness.able_at) >= outage + self.slowness.write_delay * 2;
+        let inability = match is_overdue {
+            _ if self.is_outrun(now, HANGS) => Inability::DiskHangs,
+            _ if lacks_term && self.disk.silence(now) >= HANGS => Inability::DiskHangs,
+            true if self.reaches_leader() => Inability::NeedsSnapshot,
+            true => Inability::CutOff,
+            false => return None,
+        };
+        self.membership.reached(|id| id != self.config.id).then_some(inability)
+    }
+}
