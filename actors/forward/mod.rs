@@ -113,6 +113,7 @@ impl ForwardActor {
         }
         let now = self.local.view.clock.now();
         let route = self.links.route(now, || self.forwarder.needs_leader());
+        self.forwarder.observe(&self.local.view.lock());
         let effects = self.forwarder.drain(now, route, || session_number(&self.local.view));
         self.gathering.drained(effects.finished.len());
         match route.filter(|_| !effects.requests.is_empty()) {

@@ -11,6 +11,9 @@ use tokio_tungstenite::tungstenite::http::StatusCode;
 use super::dial::Dial;
 use crate::runtime::logging::Repeated;
 
+/// The reason if nothing listens at a peer's address.
+pub(super) const REFUSED: &str = "connection refused";
+
 /// Why there is no connection.
 pub struct NoConnection {
     /// The reason, for the log.
@@ -81,7 +84,7 @@ pub(super) fn not_upgraded(error: tungstenite::Error) -> NoConnection {
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub(super) fn plain(error: io::Error) -> NoConnection {
     match error.kind() {
-        io::ErrorKind::ConnectionRefused => NoConnection::silent("connection refused".to_owned()),
+        io::ErrorKind::ConnectionRefused => NoConnection::silent(REFUSED.to_owned()),
         // tokio-rustls reports failures of TLS itself with this kind.
         io::ErrorKind::InvalidData => NoConnection::unverified(tls::plain(&error)),
         _ => NoConnection::silent(tls::plain(&error)),

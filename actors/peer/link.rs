@@ -17,9 +17,10 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_tungstenite::client_async_with_config;
 use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::handshake::client::Response;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 
-use super::complaints::{Complaints, NoConnection, not_upgraded, plain, plain_end};
+use super::complaints::{Complaints, NoConnection, REFUSED, not_upgraded, plain, plain_end};
 use super::dial::{Dial, Socket};
 use super::greeting::shake_hands;
 use super::handshake::judge_certificate;
@@ -49,7 +50,7 @@ const FIRST_START_PAUSE: Duration = Duration::from_millis(80);
 /// The first handshake timeout. A proxy can lose a message, so the handshake is then restarted.
 /// Later attempts get more time, for slow links.
 const SHORTEST_HANDSHAKE: Duration = Duration::from_secs(1);
-/// How long a handshake may take.
+/// How long it may take to open a websocket, and again to shake hands on it.
 pub const LONGEST_HANDSHAKE: Duration = Duration::from_secs(4);
 
 /// Keeps a connection to the peer open, dialling again after each failure.
@@ -109,22 +110,28 @@ pub(crate) async fn keep_connected(
     }
 }
 
-/// Connects and completes the handshake within `patience`.
+/// Opens a websocket within `patience`, and then completes the handshake within as much again. On a
+/// slow link the two together take five round trips.
 ///
 /// # Errors
 /// If the peer cannot be reached in time, or refuses this node.
 pub async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoConnection> {
     dial.begin();
-    match timeout(patience, connect_now(dial)).await {
-        Ok(result) => result,
-        Err(_) => {
-            let why = format!("no answer within {} s", patience.as_secs_f64());
-            Err(NoConnection { why, answer: Answer::Silent, is_late: true })
-        }
-    }
+    let late = |_| {
+        let why = format!("no answer within {} s", patience.as_secs_f64());
+        NoConnection { why, answer: Answer::Silent, is_late: true }
+    };
+    let opened = timeout(patience, open(dial)).await.map_err(late).flatten();
+    let is_down = opened.as_ref().is_err_and(|error| error.why == REFUSED);
+    dial.view.traffic.of(dial.peer).is_down.store(is_down, Ordering::Relaxed);
+    let (mut socket, response) = opened?;
+    timeout(patience, shake_hands(dial, &mut socket)).await.map_err(late)??;
+    dial.reached();
+    dial.view.levels.learn(dial.peer, levels::level_header(&response));
+    Ok(socket)
 }
 
-async fn connect_now(dial: &mut Dial) -> Result<Socket, NoConnection> {
+async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
     let security = to_peers(&dial.settings.tls);
     let dialled = quorate_net::tls::dial(&dial.way.address, dial.way.turn, &security).await;
     let stream = dialled.map_err(plain)?;
@@ -157,11 +164,7 @@ async fn connect_now(dial: &mut Dial) -> Result<Socket, NoConnection> {
     }
     let stream = BufWriter::with_capacity(WRITE_BYTES, stream);
     let upgraded = client_async_with_config(request, stream, Some(config)).await;
-    let (mut socket, response) = upgraded.map_err(no_peer)?;
-    shake_hands(dial, &mut socket).await?;
-    dial.reached();
-    dial.view.levels.learn(dial.peer, levels::level_header(&response));
-    Ok(socket)
+    upgraded.map_err(no_peer)
 }
 
 /// Keeps a backlog in this process. The kernel would go on sending it after a crash, and the

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use quorate_core::raft::{Message, Note, RoleKind, Status, StepDownReason};
 use quorate_core::types::{Moment, NodeId};
+use quorate_core::wire::client::DISK_HANGS;
 
 use crate::view::View;
 use crate::view::events::{Event, EventKind};
@@ -24,6 +25,8 @@ pub(super) struct Witness {
     quorum_heard: Option<Moment>,
     followers: BTreeMap<NodeId, Contact>,
     last_tick: Option<Moment>,
+    /// Whether the log says that the disk hangs.
+    disk_hangs: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -37,7 +40,14 @@ enum Contact {
 impl Witness {
     pub(super) fn new(view: Arc<View>) -> Self {
         view.events.add(view.clock.now(), Event::about(EventKind::Starts, NodeId(0)));
-        Self { view, leader: None, quorum_heard: None, followers: BTreeMap::new(), last_tick: None }
+        Self {
+            view,
+            leader: None,
+            quorum_heard: None,
+            followers: BTreeMap::new(),
+            last_tick: None,
+            disk_hangs: false,
+        }
     }
 
     pub(super) fn received(&mut self, from: NodeId, messages: &[Message]) {
@@ -83,6 +93,7 @@ impl Witness {
             // The silence was this node's own.
             self.followers.retain(|_, contact| matches!(contact, Contact::Missed(_)));
         }
+        self.log_disk(status.disk_hangs(now) && !self.view.findings.is_directory_lost());
         if status.role != RoleKind::Leader {
             return;
         }
@@ -95,6 +106,18 @@ impl Witness {
                 *contact = Contact::Missed(since);
                 self.add(EventKind::Misses, follower.id, Some(since));
             }
+        }
+    }
+
+    /// The thread that logs the other alarms reads files, so it may hang with the disk.
+    fn log_disk(&mut self, hangs: bool) {
+        match (std::mem::replace(&mut self.disk_hangs, hangs), hangs) {
+            (false, true) => log::warn!(
+                "alarm: {DISK_HANGS}: this node has waited for its disk for more than a second: look \
+                 at that disk"
+            ),
+            (true, false) => log::info!("alarm: {DISK_HANGS} has ended"),
+            (false, false) | (true, true) => {}
         }
     }
 

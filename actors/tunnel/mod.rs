@@ -97,7 +97,8 @@ impl TunnelActor {
     }
 
     fn follow_leader(&mut self, now: Moment) {
-        if self.tunnels.is_stuck(now) {
+        let write_delay = self.local.view.lock().write_delay;
+        if self.tunnels.is_stuck(now, write_delay) {
             log::warn!("forward: relayed requests take too long: their clients are sent elsewhere");
             self.suspended_until = now + TIMEOUT;
         }

@@ -250,6 +250,12 @@ impl View {
         self.lock().is_kept_up(now)
     }
 
+    /// Whether a quorum may be at work without this node. A silent peer may be cut off or down, so
+    /// only one whose machine refuses connections counts as down.
+    pub fn others_may_serve(&self) -> bool {
+        self.lock().others_may_serve(|peer| self.traffic.of(peer).is_down.load(Ordering::Relaxed))
+    }
+
     /// The time since this node heard from the leader, or, on the leader, from a quorum.
     pub fn contact_age(&self) -> Option<Duration> {
         let now = self.clock.now();

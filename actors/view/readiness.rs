@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use quorate_core::raft::RoleKind;
+use quorate_core::raft::{Inability, RoleKind};
 
 use super::View;
 
@@ -21,6 +21,9 @@ impl View {
         }
         if raft.lacks_state {
             return Some("the state was lost, and a snapshot has not come yet".to_owned());
+        }
+        if raft.inability == Some(Inability::DiskHangs) {
+            return Some("the disk does not answer".to_owned());
         }
         if raft.leader.is_none() {
             return Some(format!("no leader is known ({})", raft.role.as_str()));

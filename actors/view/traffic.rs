@@ -1,7 +1,8 @@
 //! Counts what the Raft connections to each peer carry.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
@@ -20,6 +21,8 @@ pub struct PeerTraffic {
     pub received_bytes: Counter,
     /// Connections to the peer that broke, or could not be opened.
     pub failures: Counter,
+    /// Whether the peer's machine refused the latest connection, so that no node runs there.
+    pub is_down: Arc<AtomicBool>,
     /// The round trips of pings.
     pub round_trip_seconds: Histogram,
 }
@@ -31,6 +34,7 @@ impl Traffic {
             sent_bytes: Counter::default(),
             received_bytes: Counter::default(),
             failures: Counter::default(),
+            is_down: Arc::default(),
             round_trip_seconds: Histogram::new(exponential_buckets(0.000_1, 2.0, 16)),
         };
         self.0

@@ -13,12 +13,6 @@ name = "kubernetes-example"
 [tls]
 mode = "require"
 client_certificates = true
-
-# Seven servers share this machine. A pause of the leader must not start an election, because
-# requests may fail in one. Nodes with machines of their own do not need these two keys.
-[raft]
-election_timeout_ms = 2_000
-transfer_on_stop_ms = 10_000
 """
 
 NODE_CONFIG = """

@@ -7,6 +7,7 @@ use std::path::Path;
 use quorate_harness::Cluster;
 use quorate_harness::json::{Gateway, b64};
 
+mod bad_days;
 mod calls;
 mod chunks;
 mod forwarding;

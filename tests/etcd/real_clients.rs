@@ -3,7 +3,7 @@
 //! They come from Debian's packages `etcd-client`, `golang-go` and `golang-etcd-server-dev`.
 
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use quorate_harness::{Cluster, Finished, Running, Setup, free_addresses, run, run_with_input};
 use serde_json::Value;
 
+use crate::bad_days::{faulty_cluster, follower_and_others, wait_for_refusal};
 use crate::{Gateway, quorate, start};
 
 /// Where Debian installs the sources of Go libraries.
@@ -55,17 +56,45 @@ fn saved_in(snapshot: &Path) -> String {
     restored.quorate(&["get", "saved"]).trimmed().success()
 }
 
-#[tokio::test]
-#[ignore = "needs Go and etcd's client for it"]
-async fn the_go_client_works_through_a_failover() {
+/// Builds `go_client/`. Tests run side by side, so each has its own `name` for the program.
+fn go_client(name: &str) -> PathBuf {
     let sources = format!("{GOPATH}/src/go.etcd.io/etcd/clientv3");
     assert!(Path::new(&sources).exists(), "this test needs etcd's Go client in {sources}");
-    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("go_client");
+    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let mut build = Command::new("go");
     build.args(["build", "-o"]).arg(&program).envs([("GO111MODULE", "off"), ("GOPATH", GOPATH)]);
     build.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/etcd/go_client"));
     assert!(build.status().expect("this test needs go").success());
+    program
+}
 
+#[tokio::test]
+#[ignore = "needs Go and etcd's client for it"]
+async fn the_go_client_has_no_failed_call_while_one_of_its_nodes_cannot_serve() {
+    let program = go_client("go_elsewhere");
+    for fault in ["hung disk", "cut off"] {
+        let cluster = faulty_cluster();
+        let (broken, others) = follower_and_others(&cluster).await;
+        let mut command = Command::new(&program);
+        command.arg("--elsewhere").arg(cluster.endpoint(broken));
+        command.args(others.iter().map(|id| cluster.endpoint(*id)));
+        let client = Printing::start(command);
+        assert_eq!(client.next(1), "break the first node");
+        match fault {
+            "hung disk" => cluster.disk(broken).stall(true),
+            _ => cluster.net().split(&[broken], &others),
+        }
+        wait_for_refusal(&cluster, broken);
+        writeln!(client.running.stdin.as_ref().unwrap(), "{fault}").unwrap();
+        assert_eq!(client.next(1), "all passed", "{fault}");
+        cluster.disk(broken).heal();
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Go and etcd's client for it"]
+async fn the_go_client_works_through_a_failover() {
+    let program = go_client("go_client");
     let mut cluster = start(3, CALM);
     let snapshot = cluster.dir.path().join("snapshot");
     let mut command = Command::new(program);

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use crate::gateway::is_out_of_space;
 use crate::kv::{Command, ReadOp, WriteOp};
+use crate::raft::Inability;
 use crate::types::Moment;
 use crate::wire::client::{Admin, ErrorCode, Failure};
 
-/// How long a call is tried.
+/// How long a call is tried, unless writes are slow.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long the leader may work on an operator's command.
@@ -92,6 +93,21 @@ impl<W> Pending<W> {
         let latest = self.arrived + if is_running { ADMIN_TIMEOUT } else { TIMEOUT };
         // A former leader answers soon or never.
         self.route_ended.map_or(latest, |ended| latest.min(ended + TIMEOUT))
+    }
+
+    /// The refusal of a call that this node cannot complete, and that has had no effect. A call that
+    /// needs only the leader is passed on for as long as there is one.
+    pub(super) fn sent_on(&self, inability: Option<Inability>) -> Option<Failure> {
+        let is_read = matches!(self.call, Call::Read(_));
+        let needs_state = is_read || self.call.write().is_some();
+        let why = match inability.filter(|_| is_read || self.unsettled == 0)? {
+            Inability::CutOff => "reaches no leader",
+            Inability::DiskHangs if needs_state => "waits for its disk",
+            Inability::NeedsSnapshot if needs_state => "waits for a snapshot",
+            Inability::DiskHangs | Inability::NeedsSnapshot => return None,
+        };
+        let text = format!("this node {why}: nothing was done, use another node");
+        Some(Failure::new(ErrorCode::NoLeader, text))
     }
 
     /// The failure to report at the deadline.

@@ -17,6 +17,9 @@
 //! read or new watch on this node then comes after its write. If the node lags until the deadline,
 //! the write ends as unknown.
 //!
+//! A call gets more time while writes are slow. A node that [cannot serve](Inability) refuses at once
+//! what it has not sent, so that the client can ask another node.
+//!
 //! Give the [`Forwarder`] any number of inputs, then call [`Forwarder::drain`]. Links may lose,
 //! delay and reorder requests and answers, but must not duplicate them.
 
@@ -24,6 +27,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::kv::{ReadOp, WriteOp};
+use crate::raft::{Inability, Status};
 use crate::types::{Index, Moment, NodeId, Position, Term};
 use crate::wire::client::{ErrorCode, Failure, OpResult};
 use crate::wire::forward::Request;
@@ -134,6 +138,9 @@ struct Opening {
 pub struct Forwarder<W> {
     config: Config,
     route: Option<Route>,
+    /// See [`Status::write_delay`].
+    write_delay: Duration,
+    inability: Option<Inability>,
     last_tag: u64,
     calls: BTreeMap<u64, Box<Pending<W>>>,
     bytes: usize,
@@ -156,6 +163,8 @@ impl<W> Forwarder<W> {
         Self {
             config,
             route: None,
+            write_delay: Duration::ZERO,
+            inability: None,
             last_tag: 0,
             calls: BTreeMap::new(),
             bytes: 0,
@@ -200,6 +209,12 @@ impl<W> Forwarder<W> {
     pub fn applied(&mut self, index: Index) {
         let released = self.held.extract_if(.., |(_, finished)| finished.index <= index);
         self.out.finished.extend(released.map(|(_, finished)| finished));
+    }
+
+    /// Notes how this node is doing. Call it before each drain.
+    pub fn observe(&mut self, status: &Status) {
+        self.write_delay = status.write_delay;
+        self.inability = status.inability;
     }
 
     /// Acts on the inputs and the time. `route` is `None` while no leader can be reached.
@@ -257,21 +272,30 @@ impl<W> Forwarder<W> {
 
     /// Ends what has waited too long, and collects the calls that are due for an attempt.
     fn check(&mut self, now: Moment) {
-        let late = self.calls.iter().filter(|(_, pending)| now >= pending.deadline());
-        let late: Vec<_> = late.map(|(tag, pending)| (*tag, pending.timed_out())).collect();
-        for (tag, failure) in late {
+        // A write may wait for an election, for its session, for its entry, and for this node.
+        let extra = self.write_delay * 4;
+        let ended = self.calls.iter().filter_map(|(tag, pending)| {
+            let late = || (now >= pending.deadline() + extra).then(|| pending.timed_out());
+            Some((*tag, pending.sent_on(self.inability).or_else(late)?))
+        });
+        for (tag, failure) in ended.collect::<Vec<_>>() {
             self.fail(now, tag, failure);
         }
-        let overdue = self.held.extract_if(.., |(deadline, _)| now >= *deadline);
+        let overdue = self.held.extract_if(.., |(deadline, _)| now >= *deadline + extra);
         self.out.finished.extend(overdue.map(|(_, finished)| finished.not_applied()));
         self.openings.retain(|_, opening| {
-            let is_lost = now.since(opening.sent) >= TIMEOUT;
+            let is_lost = now.since(opening.sent) >= TIMEOUT + extra;
             self.closing.extend(is_lost.then_some(opening.number));
             !is_lost
         });
         self.sessions.remove_idle(now, &mut self.closing);
         let due = self.calls.iter().filter(|(_, pending)| now >= pending.due);
         self.ready = due.map(|(tag, _)| *tag).collect();
+    }
+
+    /// How long an attempt may go unanswered.
+    fn silence(&self) -> Duration {
+        SILENCE + self.write_delay * 2
     }
 
     fn next_tag(&mut self) -> u64 {

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 
-use super::{Call, Config, Forwarder, Opening, SILENCE};
+use super::{Call, Config, Forwarder, Opening};
 use crate::kv::Command;
 use crate::types::Moment;
 use crate::wire::forward::Request;
@@ -10,7 +10,11 @@ use crate::wire::forward::Request;
 impl<W> Forwarder<W> {
     /// Sends a call if that is possible now. Otherwise it stays due.
     pub(super) fn attempt(&mut self, now: Moment, tag: u64, session_number: impl FnOnce() -> u64) {
+        let silence = self.silence();
         let Some(pending) = self.calls.get_mut(&tag) else { return };
+        if let Some(failure) = pending.sent_on(self.inability) {
+            return self.fail(now, tag, failure);
+        }
         let is_local = matches!(pending.call, Call::Read(_));
         if !pending.may_send() || (self.route.is_none() && !is_local) {
             return;
@@ -38,15 +42,16 @@ impl<W> Forwarder<W> {
             Call::Read(op) => self.out.reads.push((tag, op)),
         }
         pending.unsettled += 1;
-        pending.due = now + SILENCE;
+        pending.due = now + silence;
         pending.route_ended = None;
     }
 
     /// Asks for a session, unless the token has one or is about to get one.
     fn open_session(&mut self, now: Moment, token: u64, session_number: impl FnOnce() -> u64) {
         let route = self.route;
+        let silence = self.silence();
         let is_awaited = |opening: &Opening| {
-            opening.token == token && opening.route == route && now.since(opening.sent) < SILENCE
+            opening.token == token && opening.route == route && now.since(opening.sent) < silence
         };
         if self.sessions.has(token) || self.openings.values().any(is_awaited) {
             return;

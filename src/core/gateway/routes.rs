@@ -174,6 +174,7 @@ impl Way {
         let route = match consistency {
             Consistency::Stale => node.stale_route(max_age_ms),
             _ if needs_leader && node.raft.role != RoleKind::Leader => ReadRoute::Elsewhere,
+            _ if node.raft.inability.is_some() => ReadRoute::Elsewhere,
             Consistency::Lease => ReadRoute::Leased,
             Consistency::Linearizable => ReadRoute::Confirmed,
         };

@@ -154,10 +154,12 @@ impl<W> Tunnels<W> {
         }
     }
 
-    /// Whether the tunnel should be given up, because nothing finishes or this node lags.
+    /// Whether the tunnel should be given up, because nothing finishes or this node lags. A
+    /// [write delay](crate::raft::Status::write_delay) would be the same at another node.
     #[must_use]
-    pub fn is_stuck(&self, now: Moment) -> bool {
-        let is_over = |since, limit| now.since(since) >= limit + transfer_time(self.bytes);
+    pub fn is_stuck(&self, now: Moment, write_delay: Duration) -> bool {
+        let extra = transfer_time(self.bytes) + write_delay * 2;
+        let is_over = |since, limit| now.since(since) >= limit + extra;
         let lags = self.held.first().is_some_and(|(since, ..)| is_over(*since, LONGEST_LAG));
         lags || (self.waiting() > 0 && is_over(self.progress, TIMEOUT))
     }

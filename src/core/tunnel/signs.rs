@@ -34,8 +34,8 @@ impl SignsOfLife {
     }
 
     /// Whether to send a sign now. On a relayed connection, `relayed_bytes` are in the tunnel.
-    pub fn is_due(&mut self, relayed_bytes: Option<usize>) -> bool {
-        let relayed = |bytes| RELAYED_PATIENCE + transfer_time(bytes);
+    pub fn is_due(&mut self, relayed_bytes: Option<usize>, write_delay: Duration) -> bool {
+        let relayed = |bytes| RELAYED_PATIENCE + transfer_time(bytes) + write_delay * 2;
         self.stalled += Self::CHECK_EVERY;
         let is_due =
             self.is_quiet && self.stalled <= relayed_bytes.map_or(DIRECT_PATIENCE, relayed);

@@ -36,7 +36,10 @@ fn a_result_waits_until_its_entry_is_applied() {
     commit(&mut tunnels, WRITE);
     tunnels.applied(NOW, Index(6));
     assert_eq!(codes(&mut tunnels), []);
-    assert!(!tunnels.is_stuck(NOW) && tunnels.is_stuck(NOW + LONGEST_LAG));
+    assert!(
+        !tunnels.is_stuck(NOW, Duration::ZERO)
+            && tunnels.is_stuck(NOW + LONGEST_LAG, Duration::ZERO)
+    );
     tunnels.applied(NOW, Index(7));
     assert_eq!(codes(&mut tunnels), [None]);
 }
@@ -57,11 +60,11 @@ fn an_ended_tunnel_acknowledges_nothing_unapplied_and_never_reopens() {
 #[test]
 fn large_requests_get_more_time() {
     let mut tunnels = opened();
-    assert!(!tunnels.is_stuck(NOW + TIMEOUT));
+    assert!(!tunnels.is_stuck(NOW + TIMEOUT, Duration::ZERO));
     send(&mut tunnels, WRITE, 1);
-    assert!(tunnels.is_stuck(NOW + TIMEOUT));
+    assert!(tunnels.is_stuck(NOW + TIMEOUT, Duration::ZERO));
     send(&mut tunnels, WRITE, 1 << 20);
-    assert!(!tunnels.is_stuck(NOW + TIMEOUT * 2));
+    assert!(!tunnels.is_stuck(NOW + TIMEOUT * 2, Duration::ZERO));
 }
 
 #[test]
@@ -95,7 +98,7 @@ fn a_client_stays_only_if_that_is_faster_or_it_has_no_choice() {
 #[test]
 fn signs_of_life_end_without_progress() {
     let mut signs = SignsOfLife::default();
-    assert_eq!((0..1_000).filter(|_| signs.is_due(Some(0))).count(), 8);
+    assert_eq!((0..1_000).filter(|_| signs.is_due(Some(0), Duration::ZERO)).count(), 8);
     signs.answered();
-    assert_eq!((0..1_000).filter(|_| signs.is_due(None)).count(), 120);
+    assert_eq!((0..1_000).filter(|_| signs.is_due(None, Duration::ZERO)).count(), 120);
 }

@@ -9,9 +9,19 @@ use super::Api;
 
 const INTERVAL: Duration = Duration::from_millis(10);
 /// A node lacks a leader after this many election timeouts. An ordinary failover takes fewer.
-pub(super) const ELECTION_TIMEOUTS: u32 = 3;
+const ELECTION_TIMEOUTS: u32 = 3;
+/// The longest that a stream lasts without a leader on etcd, in election timeouts of Quorate and in
+/// time. By default etcd's timeout is twice as long: a follower waits up to two, and the stream three.
+const AS_ON_ETCD: (u32, Duration) = (10, Duration::from_secs(5));
 
 impl Api {
+    /// How long a stream stays open while no write reaches this node.
+    pub(super) fn stream_patience(&self) -> Duration {
+        let timeout = self.settings.raft.election_timeout;
+        let usual = (timeout * AS_ON_ETCD.0).min(AS_ON_ETCD.1).max(timeout * ELECTION_TIMEOUTS);
+        usual + self.gateway.view.lock().write_delay * 2
+    }
+
     /// Waits out a transfer of leadership. etcd's clients give a watch up for good after `no leader`.
     /// They never hear that from an etcd that starts, because it takes no calls until it has a leader.
     /// So a starting node holds a stream for a while, and then gives an error that they retry.

@@ -12,7 +12,7 @@ use quorate_etcd::{Error, lease};
 use super::Call;
 use super::encoding::{Encoding, Messages};
 use super::outgoing::Responses;
-use super::streams::supervised;
+use super::streams::{Source, supervised};
 
 pub(super) async fn grant(
     call: &Call,
@@ -78,5 +78,5 @@ pub(super) fn keep_alive(call: Call, encoding: Encoding, requests: Messages) -> 
         });
         renewal.map(|renewed| renewed.unwrap_or(Err(Error::STOPPED)))
     });
-    supervised(call, renewals.buffered(RENEWALS).boxed_local())
+    supervised(call, Source::Leader, renewals.buffered(RENEWALS).boxed_local())
 }

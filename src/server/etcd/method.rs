@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use quorate_actors::metrics::Timer;
 use quorate_actors::runtime::logging::or_unknown;
+use quorate_core::raft::Inability;
 use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::{Code, Error};
 
@@ -15,6 +16,8 @@ use super::methods::METHODS;
 use super::outgoing::{Outgoing, Responses};
 use super::series::Handled;
 use super::{Api, Call, Credentials, Encoding};
+
+const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
 
 /// Answers an encoded request with an encoded response.
 pub(super) type Unary =
@@ -136,6 +139,9 @@ impl Method {
         if credentials.requires_leader {
             api.require_leader(matches!(self.handler, Handler::Stream(_))).await?;
         }
+        if self.would_wait_in_vain(api) {
+            return Err(Error::NO_LEADER);
+        }
         let call = Call::new(api, &credentials);
         call.client.count_at_least(self.operation);
         if self.is_open {
@@ -149,6 +155,26 @@ impl Method {
             }
             Ok(()) | Err(_) => Ok(call),
         }
+    }
+
+    /// Whether a lock or a watch is better refused at once. Other calls are refused by the forwarder,
+    /// unless they need no leader. A watch without a leader is allowed, as in etcd.
+    fn would_wait_in_vain(&self, api: &Api) -> bool {
+        let inability = || api.gateway.view.lock().inability;
+        match self.handler {
+            Handler::Unary(_) => self.waits && !self.is_open && inability().is_some(),
+            Handler::Stream(_) => {
+                self.grpc_path == WATCH_PATH && inability() == Some(Inability::DiskHangs)
+            }
+        }
+    }
+
+    /// Whether `no leader` always means that the whole call has had no effect. Locks and changes of
+    /// members take several steps.
+    pub(super) fn is_one_step(&self) -> bool {
+        let services =
+            ["/etcdserverpb.KV/", "/etcdserverpb.Lease/", "/etcdserverpb.Auth/Authenticate"];
+        self.grpc_path == WATCH_PATH || services.iter().any(|it| self.grpc_path.starts_with(it))
     }
 
     /// Refuses an `Idempotency-Key` that the call cannot honor, and a retry that lacks one.

@@ -26,6 +26,8 @@ const MAX_AGE_MS: u64 = 200;
 
 #[derive(Default)]
 pub(super) struct Checks {
+    /// The longest write delay that a node has measured. A call may take four of them longer.
+    write_delay: Duration,
     /// When each index was first seen applied on any node.
     applied: BTreeMap<Index, Moment>,
     calls: u64,
@@ -76,6 +78,9 @@ pub(super) fn answered(
             }
         }
         Err(_) if spared_since.is_some() => return wrong("F1", "fails although a quorum works"),
+        Err(ErrorCode::NoLeader) if replica.status.inability.is_some() => {
+            checks.promised.insert(call, 0);
+        }
         Err(ErrorCode::Timeout | ErrorCode::NoLeader) if is_in_time => {
             return wrong("T1", "is given up early");
         }
@@ -119,13 +124,19 @@ impl Checks {
         self.calls
     }
 
+    pub(super) fn note_write_delay(&mut self, delay: Duration) {
+        self.write_delay = self.write_delay.max(delay);
+    }
+
     pub(super) fn crashed(&mut self, node: NodeId) {
         self.waiting.retain(|_, (at, _)| *at != node);
     }
 
     pub(super) fn nothing_is_late(&self, now: Moment, node: NodeId) -> Checked {
         match self.waiting.iter().find(|(_, (at, _))| *at == node) {
-            Some((call, (_, start))) if now.since(*start) > TIMEOUT + SLACK => {
+            Some((call, (_, start)))
+                if now.since(*start) > TIMEOUT + self.write_delay * 4 + SLACK =>
+            {
                 violated("T1", format!("call {call} on node {node} is past its deadline"))
             }
             Some(_) | None => Ok(()),

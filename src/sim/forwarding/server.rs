@@ -174,6 +174,8 @@ impl Server {
             self.route_changed = now;
         }
         self.forwarder.applied(self.replica.state.applied());
+        self.forwarder.observe(&self.replica.status);
+        scene.checks.note_write_delay(self.replica.status.write_delay);
         let effects = self.forwarder.drain(now, route, || drawn(scene.chance.draw()));
         for (tag, request) in effects.requests {
             let Some(leader) = leader else {

@@ -119,7 +119,10 @@ impl World {
         let now = Moment(self.now);
         let Some(process) = &mut self.machine_mut(node).process else { return };
         let relays = &mut process.relays;
-        if relays.tunnels.is_stuck(now) || process.incoming.is_some() || process.installs {
+        if relays.tunnels.is_stuck(now, process.status.write_delay)
+            || process.incoming.is_some()
+            || process.installs
+        {
             relays.suspended_until = now + TIMEOUT;
         }
         let current = relays.tunnels.route();
@@ -238,11 +241,12 @@ impl World {
 
     fn show_life(&mut self, node: NodeId) {
         let now = Moment(self.now);
+        let write_delay = self.machine(node).status().map(|it| it.write_delay).unwrap_or_default();
         let Some(relays) = self.relays(node).filter(|it| now >= it.next_signs) else { return };
         relays.next_signs = now + SignsOfLife::CHECK_EVERY;
         let bytes = relays.tunnels.bytes();
         let due = relays.guests.iter_mut().filter_map(|(conn, guest)| {
-            (guest.unanswered > 0 && guest.signs.is_due(guest.tunnel.map(|_| bytes)))
+            (guest.unanswered > 0 && guest.signs.is_due(guest.tunnel.map(|_| bytes), write_delay))
                 .then_some(*conn)
         });
         for conn in due.collect::<Vec<u64>>() {

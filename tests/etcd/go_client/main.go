@@ -1,6 +1,6 @@
 // Uses a cluster of three nodes through etcd's Go client, and exits with 1 at the first wrong answer.
 //
-// Usage: go_client SNAPSHOT_FILE ENDPOINT...
+// Usage: go_client SNAPSHOT_FILE ENDPOINT..., or --elsewhere in place of the file (see elsewhere.go).
 //
 // It prints "kill the leader" once, and goes on when it has read a line.
 package main
@@ -26,6 +26,10 @@ func main() {
 	ctx, cancel = context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	endpoints = os.Args[2:]
+	if os.Args[1] == "--elsewhere" {
+		elsewhere()
+		return
+	}
 	client := connect("", endpoints...)
 	keys(client)
 	transactions(client)

@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::authority::AnyAuthority;
 use super::backlog::Backlog;
+use super::elsewhere::Elsewhere;
 use super::exchange::{Client, exchange};
 use super::liveness::{FIRST_PATIENCE, Liveness};
 use super::requests::{Intake, STREAM_WINDOW};
@@ -82,6 +83,7 @@ async fn open(api: Rc<Api>, web: Web, socket: Observed) {
         surplus: data.get().and_then(Counted::surplus),
         backlog: Backlog::new(&api),
         intake: Intake::new(&api),
+        elsewhere: Elsewhere::default(),
         api,
         web,
     };

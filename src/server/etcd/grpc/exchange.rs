@@ -16,6 +16,7 @@ use quorate_etcd::{Code, Error};
 use tokio::time::{Instant, sleep_until};
 
 use super::backlog::Backlog;
+use super::elsewhere::Elsewhere;
 use super::metadata::{Metadata, is_grpc};
 use super::requests::{Intake, Requests};
 use super::responses::{Piece, Responses};
@@ -34,6 +35,7 @@ pub(super) struct Client {
     pub(super) surplus: Option<String>,
     pub(super) backlog: Rc<Backlog>,
     pub(super) intake: Rc<Intake>,
+    pub(super) elsewhere: Elsewhere,
     pub(super) web: Web,
 }
 
@@ -70,6 +72,8 @@ struct Exchange<'a> {
     responses: Responses<'a>,
     /// Times the call for the metrics; a stream only until it is open.
     timer: Option<Timer>,
+    /// Whether the call has reached its handler.
+    has_begun: bool,
     /// A request that runs to its end even if its client gives up. It must reach the audit log, and
     /// must keep its slot, or a client could pile up work by canceling calls.
     executing: Option<(Work, Rc<gateway::Client>)>,
@@ -87,16 +91,28 @@ pub(super) async fn exchange(
     }
     let metadata = Metadata::of(&request, &client.credentials);
     let body = request.into_body();
-    let mut exchange = Exchange { client, responses, timer: None, executing: None };
+    let mut exchange =
+        Exchange { client, responses, timer: None, has_begun: false, executing: None };
     let result = match metadata {
         Ok(metadata) => {
-            let deadline = metadata.deadline;
-            let mut handled = metadata.method.count(&client.api);
-            let result = tokio::select! {
+            let Metadata { method, deadline, .. } = metadata;
+            let requires_leader = metadata.credentials.requires_leader;
+            // A caller with an `Idempotency-Key` repeats its calls by itself.
+            let may_send_on = metadata.is_from_go && metadata.credentials.idempotency.is_none();
+            let mut handled = method.count(&client.api);
+            let mut result = tokio::select! {
                 biased;
                 result = exchange.answer(metadata, body) => result,
                 error = expiry(deadline) => Err(error),
             };
+            if let Err(error) = &mut result
+                && *error == Error::NO_LEADER
+                && may_send_on
+                && (!exchange.has_begun || method.is_one_step())
+            {
+                let view = &client.api.gateway.view;
+                *error = Box::pin(client.elsewhere.refusal(view, requires_leader)).await;
+            }
             handled.set(result.as_ref().err());
             result
         }
@@ -133,6 +149,7 @@ impl Exchange<'_> {
             Ok(call)
         };
         let call = self.responses.unless_canceled(client.among_few(admitted)).await?;
+        self.has_begun = true;
         let handler = match method.handler {
             Handler::Unary(handler) => handler,
             Handler::Stream(handler) => {

@@ -24,6 +24,8 @@ pub(super) struct Metadata {
     pub(super) deadline: Option<Instant>,
     /// Whether the call's requests may be compressed.
     pub(super) takes_gzip: bool,
+    /// Whether the caller is a Go program, which probably uses etcd's own client.
+    pub(super) is_from_go: bool,
 }
 
 impl Metadata {
@@ -38,7 +40,10 @@ impl Metadata {
             Some(_) => return Err(Error::COMPRESSED),
         };
         let credentials = credentials(headers, known)?;
-        Ok(Self { method, credentials, deadline: deadline(headers)?, takes_gzip })
+        // A program may put its own name first.
+        let names = headers.get(USER_AGENT).map(HeaderValue::as_bytes).unwrap_or_default();
+        let is_from_go = names.split(|byte| *byte == b' ').any(|it| it.starts_with(b"grpc-go/"));
+        Ok(Self { method, credentials, deadline: deadline(headers)?, takes_gzip, is_from_go })
     }
 }
 

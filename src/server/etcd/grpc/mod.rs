@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicUsize;
 mod authority;
 mod backlog;
 mod connection;
+mod elsewhere;
 mod exchange;
 mod gzip;
 pub(super) mod health;

@@ -76,7 +76,7 @@ pub(in crate::etcd) fn observe(
             Ok(Some((encoding.encode(&observer.next().await?), observer)))
         }))
     });
-    streams::supervised(call, responses.try_flatten().boxed_local())
+    streams::supervised(call, streams::Source::State, responses.try_flatten().boxed_local())
 }
 
 struct Observer {

@@ -6,18 +6,21 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_actors::runtime::tasks;
+use quorate_core::raft::Inability;
 use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::{Instant, sleep};
 
 use crate::etcd::Api;
-use crate::etcd::leader::ELECTION_TIMEOUTS;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Conditions {
     pub(super) is_stopping: bool,
+    /// No write has reached this node for a long time.
     pub(super) lacks_leader: bool,
+    /// The cause is this node's disk, and other nodes are known to go on.
+    pub(super) is_left_behind: bool,
     token_changes: u64,
 }
 
@@ -37,6 +40,7 @@ pub(super) fn subscribe(api: &Rc<Api>) -> Receiver<Conditions> {
     monitor.sender.send_if_modified(|conditions| {
         conditions.is_stopping = false;
         conditions.lacks_leader = false;
+        conditions.is_left_behind = false;
         false
     });
     monitor.sender.subscribe()
@@ -45,15 +49,17 @@ pub(super) fn subscribe(api: &Rc<Api>) -> Receiver<Conditions> {
 async fn run(api: Rc<Api>) {
     let monitor = &api.monitor;
     let view = &api.gateway.view;
-    let patience = api.settings.raft.election_timeout * ELECTION_TIMEOUTS;
     let mut had_leader = Instant::now();
     while monitor.sender.receiver_count() > 0 {
         if view.is_kept_up() {
             had_leader = Instant::now();
         }
+        let lacks_leader = had_leader.elapsed() >= api.stream_patience();
+        let is_left_behind = lacks_leader && view.lock().inability == Some(Inability::DiskHangs);
         let now = Conditions {
             is_stopping: view.departure.is_leaving(),
-            lacks_leader: had_leader.elapsed() >= patience,
+            lacks_leader,
+            is_left_behind,
             token_changes: view.access.changes(),
         };
         monitor.sender.send_if_modified(|known| std::mem::replace(known, now) != now);

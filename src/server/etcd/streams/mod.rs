@@ -24,6 +24,8 @@ pub(super) use watch::watch;
 pub(super) struct OpenStream {
     pub(super) call: Call,
     is_stranger: bool,
+    /// Whether the stream needs this node's state to advance, and not only a leader.
+    follows_state: bool,
     conditions: tokio::sync::watch::Receiver<Conditions>,
 }
 
@@ -40,7 +42,12 @@ impl OpenStream {
             return Err(Error::new(Code::ResourceExhausted, text));
         }
         call.client.release_slot();
-        Ok(Self { conditions: conditions::subscribe(&call.api), call, is_stranger })
+        Ok(Self {
+            conditions: conditions::subscribe(&call.api),
+            call,
+            is_stranger,
+            follows_state: true,
+        })
     }
 
     /// Waits until the tokens may have changed. Fails when the stream must end for another reason.
@@ -50,17 +57,20 @@ impl OpenStream {
         if conditions.is_stopping {
             return Err(Error::STOPPED);
         }
-        if conditions.lacks_leader && self.call.requires_leader {
-            // Clients give a watch up after `no leader`, although another node could serve it.
-            let text = "quorate: this node cannot keep up with its leader";
-            let has_leader = self.call.gateway().view.leader().is_some();
-            return Err(if has_leader {
-                Error::new(Code::Unavailable, text)
-            } else {
-                Error::NO_LEADER
-            });
-        }
-        Ok(())
+        let must_end = (conditions.lacks_leader && self.call.requires_leader)
+            || (conditions.is_left_behind && self.follows_state);
+        if must_end { Err(self.cannot_serve()) } else { Ok(()) }
+    }
+
+    /// Clients give a watch up after `no leader`, so they get that only if no node could serve it.
+    fn cannot_serve(&self) -> Error {
+        let view = &self.call.gateway().view;
+        let text = match view.leader() {
+            Some(_) => "quorate: this node cannot keep up with its leader",
+            None if view.others_may_serve() => "quorate: this node is cut off: use another node",
+            None => return Error::NO_LEADER,
+        };
+        Error::new(Code::Unavailable, text)
     }
 
     /// Runs `work`, unless the stream must end first or its token is revoked.
@@ -101,9 +111,19 @@ where
     }
 }
 
+/// Where the responses of a stream come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// This node's state.
+    State,
+    /// The leader, even if this node's disk hangs.
+    Leader,
+}
+
 /// Passes `responses` on until the first error, or until the stream must end.
-pub(super) fn supervised(call: Call, responses: Messages) -> Responses {
-    open(call, |open| {
+pub(super) fn supervised(call: Call, source: Source, responses: Messages) -> Responses {
+    open(call, |mut open| {
+        open.follows_state = source == Source::State;
         stream::try_unfold((open, responses), async |(mut open, mut responses)| {
             let next = open.run(async { responses.next().await.transpose() }).await?;
             Ok(next.map(|response| (response.into(), (open, responses))))

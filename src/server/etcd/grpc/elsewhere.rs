@@ -1,0 +1,77 @@
+//! Makes etcd's Go client repeat a refused call at the next of its addresses.
+//!
+//! That client takes its nodes in turn, whatever their health. It repeats a write only after an error
+//! with one of two texts (`isSafeRetryMutableRPC` in etcd's `clientv3/retry.go`), and it gives a watch
+//! up after `no leader`. Closing the connection would move it too, but would also lock out `status`
+//! and serializable reads, which are needed most at a node in trouble.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::time::Duration;
+
+use quorate_actors::view::View;
+use quorate_etcd::{Code, Error};
+use tokio::time::{Instant, sleep};
+
+const TRY_ANOTHER: Error =
+    Error { code: Code::Unavailable, message: Cow::Borrowed("there is no connection available") };
+
+/// The client tries a hundred times, with 25 ms between. With this pause, one that has no other
+/// address outlasts an outage of 7 s, which is how long etcd holds a call.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// A client that comes back for this long has no better node.
+const INSISTS: Duration = Duration::from_secs(1);
+/// A longer gap between two refusals shows that the client was served elsewhere.
+const GAP: Duration = Duration::from_millis(500);
+
+/// The refusals on one connection.
+#[derive(Default)]
+pub(super) struct Elsewhere {
+    /// The first and the latest refusal of a call that requires a leader, without a gap between.
+    run: Cell<Option<(Instant, Instant)>>,
+}
+
+impl Elsewhere {
+    /// The error for a call that was refused with `no leader`, and has had no effect.
+    pub(super) async fn refusal(&self, view: &View, requires_leader: bool) -> Error {
+        let (is_unable, has_leader) = {
+            let raft = view.lock();
+            (raft.inability.is_some(), raft.leader.is_some())
+        };
+        // A program that requires a leader wants to learn that there is none.
+        let is_sent_on = if requires_leader && !has_leader {
+            view.others_may_serve() && !self.insists(Instant::now())
+        } else {
+            is_unable
+        };
+        if !is_sent_on {
+            return Error::NO_LEADER;
+        }
+        sleep(PAUSE).await;
+        TRY_ANOTHER
+    }
+
+    fn insists(&self, now: Instant) -> bool {
+        let run = self.run.get().filter(|(_, latest)| now - *latest < GAP);
+        let first = run.map_or(now, |(first, _)| first);
+        self.run.set(Some((first, now)));
+        now - first >= INSISTS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_client_that_keeps_coming_back_insists() {
+        let start = Instant::now();
+        let first_to_insist = |every_ms| {
+            let elsewhere = Elsewhere::default();
+            (0..100).find(|n| elsewhere.insists(start + Duration::from_millis(n * every_ms)))
+        };
+        assert_eq!(first_to_insist(100), Some(10));
+        assert_eq!(first_to_insist(600), None);
+    }
+}
