@@ -114,6 +114,8 @@ pub enum Fact<'a> {
         /// The request.
         ticket: Ticket,
     },
+    /// All nodes are going to be slow for a while.
+    AllSlow(crate::plan::Slowness),
     /// Links are narrow, but nothing else is wrong.
     OnlyNarrow {
         /// The true time of the first fault.

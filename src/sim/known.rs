@@ -339,6 +339,7 @@ impl Known {
             | Fact::Ordered { .. }
             | Fact::Done { .. }
             | Fact::Recalled { .. }
+            | Fact::AllSlow(_)
             | Fact::OnlyNarrow { .. }
             | Fact::PowerFailed { .. }
             | Fact::Served { .. }

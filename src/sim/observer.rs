@@ -398,6 +398,7 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::Clock { node, rate, jumped_us } => join(26, node.0, rate ^ (jumped_us << 24)),
         Fact::Ordered { node, ticket, .. } => join(18, node.0, ticket.0),
         Fact::Recalled { node, ticket } => join(60, node.0, ticket.0),
+        Fact::AllSlow(slowness) => join(61, 1, slowness.until_ms),
         Fact::OnlyNarrow { until } => join(61, 0, *until),
         Fact::PowerFailed { node } => join(70, node.0, 0),
         Fact::Served { node, index } => join(71, node.0, index.0),

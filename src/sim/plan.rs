@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 mod faults;
 mod generate;
 mod members;
+mod slowness;
 mod storage;
 mod text;
 mod themes;
@@ -14,6 +15,7 @@ mod themes;
 pub use faults::{Fault, Point, Power, Shape, Target, Timed};
 pub use generate::Wish;
 pub use members::{Members, Order};
+pub use slowness::Slowness;
 pub use storage::Storage;
 pub use text::PlanError;
 pub use themes::Theme;
@@ -65,6 +67,9 @@ pub struct Plan {
     /// Small limits for the data and the history. Without them, no leader proposes a retention.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<Storage>,
+    /// A period in which all nodes are slow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slowness: Option<Slowness>,
     /// The faults, in time order.
     pub faults: Vec<Timed>,
 }

@@ -103,6 +103,7 @@ fn subject(fact: &Fact<'_>) -> String {
         Fact::Weighed { status, .. } => format!("n{}          ", status.id),
         Fact::TooNew { .. }
         | Fact::Kept { .. }
+        | Fact::AllSlow(_)
         | Fact::OnlyNarrow { .. }
         | Fact::StoreRecreated
         | Fact::StoreRestored { .. } => String::new(),
@@ -155,6 +156,7 @@ fn fact_words(fact: &Fact<'_>) -> String {
             format!("is asked to {what}, ticket {}", number(ticket.0))
         }
         Fact::Recalled { ticket, .. } => format!("answers repeated write {}", number(ticket.0)),
+        Fact::AllSlow(slowness) => format!("all nodes will be slow: {slowness:?}"),
         Fact::OnlyNarrow { until } => format!("links are narrow, without faults until {until} µs"),
         Fact::Done { ticket, .. } => format!("completes operator request {}", number(ticket.0)),
         Fact::Members { membership, .. } => format!("has members {}", members_words(membership)),

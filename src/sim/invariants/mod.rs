@@ -53,6 +53,7 @@ mod i44_transfers_wait;
 mod i45_no_revision_twice;
 mod i46_quota;
 mod i47_retention;
+mod i48_slow_is_not_dead;
 mod renewals;
 mod rounds;
 #[cfg(test)]
@@ -227,5 +228,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i45_no_revision_twice::NoRevisionTwice::default()),
         Box::new(i46_quota::Quota::default()),
         Box::new(i47_retention::Retention::default()),
+        Box::new(i48_slow_is_not_dead::SlowIsNotDead::default()),
     ]
 }

@@ -54,6 +54,7 @@ impl Plan {
             etcd_percent: 0,
             idle_ms: 0,
             storage: None,
+            slowness: None,
         };
         plan.faults.extend(orders);
         plan.keep_little(&mut Chance::stream(seed, "memory", 0, 0));

@@ -46,7 +46,10 @@ pub struct Storage {
 impl Plan {
     /// Gives some plans small limits, and the watches that meet them.
     pub(super) fn draw_storage(&mut self, chance: &mut Chance) {
-        if !chance.percent(SHARE_PERCENT) || RECORDED.contains(&self.seed) {
+        if !chance.percent(SHARE_PERCENT)
+            || RECORDED.contains(&self.seed)
+            || self.slowness.is_some()
+        {
             return;
         }
         self.storage = Some(Storage {

@@ -51,7 +51,9 @@ impl Plan {
         let numbers = numbers.iter().filter(|(_, number)| *number > 0);
         let numbers = numbers.map(|(key, number)| (*key, inline(number)));
         let storage = self.storage.map(|storage| ("storage", inline(&storage)));
-        for (key, value) in lines.into_iter().chain(upgrade).chain(numbers).chain(storage) {
+        let slowness = self.slowness.map(|slowness| ("slowness", inline(&slowness)));
+        let optional = upgrade.into_iter().chain(numbers).chain(storage).chain(slowness);
+        for (key, value) in lines.into_iter().chain(optional) {
             writeln!(text, "{key} = {value}").expect("writes into memory cannot fail");
         }
         if self.made_anew {

@@ -18,6 +18,8 @@ pub enum Theme {
     Idle,
     /// An append may take longer than an election timeout.
     Narrow,
+    /// All disks, links or processors are slow at once.
+    Slow,
 }
 
 impl Theme {
@@ -29,6 +31,7 @@ impl Theme {
             10..19 => Some(Self::Tokens),
             19..28 => Some(Self::Leaders),
             28..34 => Some(Self::Idle),
+            88..92 => Some(Self::Slow),
             92..100 => Some(Self::Narrow),
             _ => None,
         }
@@ -45,6 +48,7 @@ impl Plan {
             Some(Theme::Leaders) => self.restless_leaders(chance),
             Some(Theme::Idle) => self.idle_clients(chance),
             Some(Theme::Narrow) => self.narrow_links(chance),
+            Some(Theme::Slow) => self.slow_everywhere(chance),
             None if Chance::stream(self.seed, "strangers", 0, 0).percent(10) => {
                 self.workload.stranger_percent = 20;
             }
@@ -156,7 +160,7 @@ impl Plan {
         at_ms + ms + 500
     }
 
-    fn add_fault(&mut self, at_ms: u64, fault: Fault) {
+    pub(super) fn add_fault(&mut self, at_ms: u64, fault: Fault) {
         let id = self.faults.iter().map(|timed| timed.id).max().unwrap_or(0) + 1;
         self.faults.push(Timed { at_ms, id, fault });
     }

@@ -203,11 +203,12 @@ impl World {
     fn begin_sync(&mut self, id: NodeId) {
         let now = self.now;
         let disks = self.plan.disks.clone();
+        let (extra, _) = self.plan.extra_delays_us(now);
         let machine = self.machine_mut(id);
         let slow = machine.chance.millionths(disks.slow_millionths);
         let takes = disks.sync_us + machine.chance.around(disks.jitter_us);
         let takes = if slow { takes * 100 } else { takes };
-        let at = (now + takes).max(machine.stalled_until);
+        let at = (now + takes + extra).max(machine.stalled_until);
         let epoch = machine.epoch;
         let Some(process) = &mut machine.process else { return };
         if process.syncing.is_empty() && !process.handed.is_empty() {

@@ -195,6 +195,9 @@ impl World {
         if let until @ 1.. = world.plan.network.only_narrow_ms * 1_000 {
             world.observer.tell(0, &Fact::OnlyNarrow { until });
         }
+        if let Some(slowness) = world.plan.slowness {
+            world.observer.tell(0, &Fact::AllSlow(slowness));
+        }
         world.plan_upgrades();
         for (place, timed) in world.plan.faults.iter().enumerate() {
             world.queue.push(timed.at_ms * 1_000, Event::Fault(place));

@@ -154,6 +154,7 @@ impl World {
         let plan = self.plan.network.clone();
         let calm = self.network.calm;
         let (loss, double) = self.network.storm;
+        let (_, extra) = self.plan.extra_delays_us(now);
         let Some(link) = self.network.link(from, to) else { return (Fate::Lost, 0) };
         let connection = if plan.streams { link.connection } else { 0 };
         let chance = &mut link.chance;
@@ -161,7 +162,7 @@ impl World {
         let lost = chance.millionths(plan.loss_millionths) | chance.percent(loss);
         let twice = chance.millionths(plan.duplicate_millionths) | chance.percent(double);
         let late = chance.millionths(plan.late_millionths);
-        let delay = plan.delay_us + chance.around(plan.jitter_us);
+        let delay = plan.delay_us + extra + chance.around(plan.jitter_us);
         let after = now + if late && !calm { delay * 100 } else { delay };
         let again = now + delay + chance.around(20 * plan.jitter_us + 10_000);
         if !link.connected {

@@ -1,8 +1,9 @@
-//! The claims about narrow links.
+//! The claims about narrow links, and about delays that all nodes share.
 
 use quorate_core::raft::AppendOutcome;
 
 use super::*;
+use crate::plan::Slowness;
 
 #[test]
 fn a_narrow_link_excuses_no_resend_and_no_election_until_the_first_fault() {
@@ -41,4 +42,26 @@ fn a_repeat_from_the_leaders_earlier_term_may_get_a_second_entry() {
     feed.stage(1, &entries(vec![write(4, 2, &put(7, 1, "a"))])).unwrap();
     feed.stage(1, &entries(vec![write(5, 2, &put(7, 2, "a"))])).unwrap();
     feed.stage(1, &entries(vec![write(6, 2, &put(7, 2, "a"))])).unwrap_err();
+}
+
+#[test]
+fn slow_disks_excuse_no_election_and_no_long_time_without_a_write() {
+    let slowness =
+        Slowness { from_ms: 0, until_ms: 60_000, sync_ms: 1_000, link_ms: 0, pause_ms: 0 };
+    let pre_vote = Message::PreVote { term: Term(3), last: at(1, 1) };
+    let leader = status(1, RoleKind::Leader, 2, [1; 4]);
+    let entry = &write(2, 2, &put(7, 1, "a"));
+    let waiter = Some(Ticket(1));
+    let mut feed = Feed::of("I48");
+    feed.tell(&Fact::AllSlow(slowness)).unwrap();
+    feed.send(2, 1, &pre_vote).unwrap();
+    feed.known.now = 10_000_000;
+    feed.tell(&Fact::Applied { node: NodeId(1), entry, waiter, result: None, hash: 0 }).unwrap();
+    feed.send(2, 1, &pre_vote).unwrap_err();
+    feed.known.now = 28_000_000;
+    feed.drain(&leader).unwrap();
+    feed.known.now = 29_000_000;
+    feed.drain(&leader).unwrap_err();
+    feed.known.now = 60_000_000;
+    feed.drain(&leader).unwrap();
 }

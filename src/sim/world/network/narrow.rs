@@ -46,8 +46,10 @@ impl World {
             return;
         }
         let disks = self.disks(from, to);
+        let (_, extra) = self.plan.extra_delays_us(self.now);
         let Some(link) = self.network.link(from, to) else { return };
-        let delay = self.plan.network.delay_us + link.chance.around(self.plan.network.jitter_us);
+        let delay =
+            extra + self.plan.network.delay_us + link.chance.around(self.plan.network.jitter_us);
         let packet =
             Packet { from, to, connection: link.connection, disks, message, is_part: false };
         self.observer.sometimes(Sometimes::HeartbeatOvertook);
