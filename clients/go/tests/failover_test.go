@@ -148,3 +148,13 @@ func TestTheExample(t *testing.T) {
 	equal(t, "output", string(output), "200 calls used 200 numbers\n")
 	check(t, err)
 }
+
+func TestAProgramForTheReleasedModule(t *testing.T) {
+	t.Parallel()
+	command := exec.Command(program(t, "QUORATE_OLD_PROGRAM"), start(t, 1, "").endpoints...)
+	output, err := command.CombinedOutput()
+	equal(t, "output", string(output), "unknown: true\ncanceled: true\n"+
+		"quorate: the session has expired: false\n"+
+		"quorate: the session has forgotten the reply: false\nwrites: 2\n")
+	check(t, err)
+}
