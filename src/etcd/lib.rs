@@ -18,4 +18,4 @@ pub mod watch;
 
 pub use errors::{Code, Error};
 pub use keys::key_range;
-pub use store::Store;
+pub use store::{Store, mismatch};

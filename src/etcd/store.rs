@@ -69,7 +69,8 @@ pub(crate) async fn write(store: &impl Store, op: WriteOp) -> Result<OpResult, E
 
 /// The error for an id that was used for another request. A result that does not fit its request
 /// means the same: a session does not know the requests whose replies came from an older version.
-pub(crate) fn mismatch() -> Error {
+#[must_use]
+pub fn mismatch() -> Error {
     let message = "this Idempotency-Key was used for another request, and nothing was done: use each \
                    Idempotency-Key for one request";
     Error::new(Code::FailedPrecondition, message)

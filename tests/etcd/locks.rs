@@ -242,3 +242,83 @@ async fn abandoned_calls_that_arrive_late_neither_take_nor_release_a_lock() {
     let all = gateway.ok("/kv/range", &json!({"key": b64("m/"), "range_end": b64("n0")}));
     assert_eq!((&all["count"], &all["kvs"][0]["key"]), (&json!("1"), &held["key"]));
 }
+
+/// Opens a session, and returns a function that gives its `Idempotency-Key` for an id.
+fn keys(gateway: &Gateway) -> impl Fn(u64) -> String + use<> {
+    let session = gateway.send("POST", "/v1/session", "").unwrap().1["session"].take();
+    move |id| format!("{session}/{id}")
+}
+
+/// The remedies of docs/locks.md. The first unlock waits at a frozen node, and its connection stays.
+#[tokio::test]
+async fn an_unanswered_unlock_releases_no_later_lock_after_either_remedy() {
+    for has_key in [true, false] {
+        let (cluster, gateway, follower, held) = held_by_another().await;
+        let key = keys(&gateway)(1);
+        let header = if has_key { format!("Idempotency-Key: {key}\r\n") } else { String::new() };
+        cluster.pause(follower);
+        let mut unanswered = Chunks::open(cluster.endpoint(follower), "/lock/unlock", &header);
+        unanswered.send(&held);
+        unanswered.send("");
+        let request = if has_key {
+            gateway.with("Idempotency-Key", &key).ok("/lock/unlock", &held);
+            json!({"name": b64("n"), "lease": 1})
+        } else {
+            gateway.ok("/lease/revoke", &json!({"ID": 1}));
+            contender(&gateway, 2)
+        };
+        let again = gateway.ok("/lock/lock", &request);
+        cluster.resume(follower);
+        unanswered.wait_for_success();
+        assert_eq!(gateway.ok("/kv/range", &json!({"key": again["key"]}))["count"], "1");
+    }
+}
+
+#[test]
+fn the_attempts_under_one_key_take_one_place_and_none_after_its_release() {
+    let (_cluster, gateway) = start(1, "");
+    let key = keys(&gateway);
+    let keyed = |id| gateway.with("Idempotency-Key", &key(id));
+    let all = json!({"key": b64("n/"), "range_end": b64("n0")});
+    let with_lease = contender(&gateway, 1);
+    let without = json!({"name": b64("n")});
+    for (id, request) in [(10, &with_lease), (20, &without)] {
+        let held = keyed(id).ok("/lock/lock", request);
+        assert_eq!(keyed(id).ok("/lock/lock", request)["key"], held["key"]);
+        keyed(id + 1).ok("/lock/unlock", &held);
+        let (_, late) = keyed(id).post("/lock/lock", request);
+        assert!(late["message"].as_str().unwrap().ends_with("[place_gone]"), "{late}");
+        assert_eq!(gateway.ok("/kv/range", &all)["kvs"], Value::Null);
+    }
+    let elected = keyed(30).ok("/election/campaign", &with_lease);
+    assert_eq!(keyed(30).ok("/election/campaign", &with_lease)["leader"], elected["leader"]);
+    let proclamation = |value| json!({"leader": elected["leader"], "value": b64(value)});
+    for (id, value) in [(31, "old"), (32, "new"), (31, "old")] {
+        keyed(id).ok("/election/proclaim", &proclamation(value));
+    }
+    assert_eq!(gateway.ok("/kv/range", &all)["kvs"][0]["value"], b64("new"));
+    let resigned = keyed(33).ok("/election/resign", &elected);
+    assert_eq!(keyed(33).ok("/election/resign", &elected), resigned);
+}
+
+#[test]
+fn an_attempt_that_is_given_up_leaves_the_place_to_its_retry_under_the_same_key() {
+    let (cluster, gateway) = start(1, "");
+    let held = gateway.ok("/lock/lock", &contender(&gateway, 1));
+    let header = format!("Idempotency-Key: {}\r\n", keys(&gateway)(1));
+    let attempt = |watches| {
+        let mut call = Chunks::open(cluster.endpoint(1), "/lock/lock", &header);
+        call.send(json!({"name": b64("n")}));
+        call.send("");
+        wait_for_watches(&gateway, watches);
+        call
+    };
+    let first = attempt(2);
+    let mut retry = attempt(4);
+    drop(first);
+    wait_for_watches(&gateway, 2);
+    gateway.ok("/lock/unlock", &held);
+    retry.wait_for_success();
+    wait_until_abandoned(&gateway);
+    wait_for_contenders(&gateway, "1");
+}

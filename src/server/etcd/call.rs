@@ -44,6 +44,11 @@ impl Call {
         }
     }
 
+    /// The same call, for the writes that its `Idempotency-Key` does not cover.
+    pub(super) fn without_key(&self) -> Self {
+        Self { idempotency: None, ..self.clone() }
+    }
+
     pub(super) fn gateway(&self) -> &Gateway {
         &self.api.gateway
     }

@@ -182,9 +182,8 @@ impl Method {
         let is_retry = self.grpc_path.starts_with("/quorate.Retry/");
         let text = if is_retry && !has_key {
             "quorate: a retry needs the `Idempotency-Key` of its first attempt"
-        } else if has_key && !is_retry && !self.grpc_path.starts_with("/etcdserverpb.") {
-            "quorate: `Idempotency-Key` covers one write, so it cannot be used for locks and \
-             elections, which make several"
+        } else if has_key && !is_retry && self.grpc_path.starts_with("/quorate.") {
+            "quorate: this call cannot have an `Idempotency-Key`"
         } else {
             return Ok(());
         };

@@ -130,4 +130,9 @@ pub(super) static METHODS: &[Method] = &[
     unary!("", "/quorate.Retry/DeleteRange", kv::delete_range).counted("delete_range"),
     unary!("", "/quorate.Retry/LeaseGrant", leases::grant).counted("lease_grant"),
     unary!("", "/quorate.Retry/LeaseRevoke", leases::revoke).counted("lease_revoke"),
+    unary!("", "/quorate.Retry/Lock", locks::lock).counted("lock").waiting(),
+    unary!("", "/quorate.Retry/Unlock", locks::unlock).counted("lock").waiting(),
+    unary!("", "/quorate.Retry/Campaign", elections::campaign).counted("election").waiting(),
+    unary!("", "/quorate.Retry/Proclaim", elections::proclaim).counted("election"),
+    unary!("", "/quorate.Retry/Resign", elections::resign).counted("election"),
 ];

@@ -1,8 +1,8 @@
 //! The service `quorate.Session`, which gives a gRPC client the session for its `Idempotency-Key`.
 //!
-//! Its companion `quorate.Retry` is etcd's five writes under other paths. etcd would ignore the key
-//! and execute a repeated write again, but it refuses these paths. So a retry is safe even if etcd
-//! has taken over the cluster's addresses since the first attempt.
+//! Its companion `quorate.Retry` is etcd's writes, locks and elections under other paths. etcd and its
+//! gRPC proxy would drop the key and execute a write without recording it, but they refuse these
+//! paths. So an attempt that is sent there is never executed without its key.
 
 use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::messages::{Empty, Session, SessionRequest};

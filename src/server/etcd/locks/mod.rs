@@ -5,13 +5,16 @@
 //! other keys.
 
 use quorate_etcd::Error;
-use quorate_etcd::messages::{LeaderKey, LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use quorate_etcd::messages::{
+    DeleteRangeRequest, LeaderKey, LockRequest, LockResponse, UnlockRequest, UnlockResponse,
+};
 
 use super::call::Call;
 use super::kv;
 
 mod changes;
 pub(super) mod elections;
+mod once;
 mod queue;
 mod requests;
 mod sharing;
@@ -24,10 +27,15 @@ pub(super) async fn lock(call: &Call, request: LockRequest) -> Result<LockRespon
 
 /// Removes the key that exists now. An unlock that was held up on its way must not remove the key of
 /// a later lock: it is dropped during the read if its client has left, and its delete names the
-/// revision that created the key.
+/// revision that created the key. With an `Idempotency-Key` the session sees to that instead, for which
+/// every attempt must make the same write.
 pub(super) async fn unlock(call: &Call, request: UnlockRequest) -> Result<UnlockResponse, Error> {
     requests::permit_write(call, &request.key).await?;
     let mut found = kv::range(call, requests::get(&request.key)).await?;
+    if call.idempotency.is_some() {
+        let delete = DeleteRangeRequest { key: request.key, ..DeleteRangeRequest::default() };
+        return Ok(UnlockResponse { header: kv::delete_range(call, delete).await?.header });
+    }
     let Some(held) = found.kvs.pop() else { return Ok(UnlockResponse { header: found.header }) };
     let place = LeaderKey { key: held.key, rev: held.create_revision, ..LeaderKey::default() };
     let delete = requests::if_created(&place, requests::delete(&place));

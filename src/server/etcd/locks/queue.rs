@@ -3,6 +3,7 @@
 //! A call and its retries use one key, and no node can tell which of them the client still waits
 //! for: a call that was given up may arrive last. So the key [counts its calls](super::sharing).
 //! A call that gives up takes back only its own share, and the last one removes the key.
+//! Of the attempts under one `Idempotency-Key`, [only one may create the key](super::once).
 
 use bytes::Bytes;
 use quorate_actors::runtime::tasks;
@@ -16,7 +17,7 @@ use quorate_etcd::{Code, Error, Store};
 use tokio::sync::oneshot;
 
 use super::changes::Changes;
-use super::{requests, sharing};
+use super::{once, requests, sharing};
 use crate::etcd::call::Call;
 use crate::etcd::streams::OpenStream;
 use crate::etcd::{kv, leases};
@@ -36,8 +37,14 @@ pub(super) async fn wait(
     let open = OpenStream::new(call.clone())?;
     let place = LeaderKey { name, lease, ..LeaderKey::default() };
     let (reply, answer) = oneshot::channel();
-    let waiter =
-        Waiter { call: call.clone(), place, reply: Some(reply), share: Share::None, waited_at: 0 };
+    let waiter = Waiter {
+        call: call.without_key(),
+        keyed: call.idempotency.map(|_| call.clone()),
+        place,
+        reply: Some(reply),
+        share: Share::None,
+        waited_at: 0,
+    };
     // The task outlives a caller that goes away, in order to remove its key.
     tasks::spawn(waiter.run(open, value));
     answer.await.unwrap_or(Err(Error::STOPPED))
@@ -45,6 +52,8 @@ pub(super) async fn wait(
 
 struct Waiter {
     call: Call,
+    /// The call with its `Idempotency-Key`, if it has one.
+    keyed: Option<Call>,
     place: LeaderKey,
     reply: Option<Reply>,
     share: Share,
@@ -79,7 +88,12 @@ impl Waiter {
         open: &mut OpenStream,
         value: Option<&Bytes>,
     ) -> Result<CampaignResponse, Error> {
-        if self.place.lease == 0 {
+        if let (0, Some(key)) =
+            (self.place.lease, self.keyed.as_ref().and_then(|it| it.idempotency))
+        {
+            // Other attempts may hold the lock with this lease, so it is never revoked.
+            self.place.lease = once::lease(&self.call, key, LEASE_SECONDS).await?;
+        } else if self.place.lease == 0 {
             let grant = LeaseGrantRequest { ttl: LEASE_SECONDS, id: 0 };
             self.place.lease = leases::grant(&self.call, grant).await?.id;
             self.share = Share::Lease;
@@ -106,9 +120,19 @@ impl Waiter {
 
     /// Creates the key, or adds this call to its count. Returns whether the key existed.
     async fn join(&mut self, value: Option<&Bytes>) -> Result<bool, Error> {
+        if let Some(keyed) = &self.keyed {
+            self.read_for_write().await?;
+            if let Some(revision) = once::create(keyed, &self.place, value).await? {
+                self.joined(revision);
+                return Ok(false);
+            }
+        }
         loop {
             let (_, found) = self.read_for_write().await?;
             let Some(existing) = found else {
+                if self.keyed.is_some() {
+                    return Err(once::place_is_gone(&self.call, self.place.lease).await);
+                }
                 let put = requests::put(&self.place, value.cloned().unwrap_or_default());
                 let create = requests::if_created(&self.place, put);
                 let response = kv::txn(&self.call, create).await?;
