@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -20,26 +21,38 @@ type client struct {
 	lifetime context.Context
 	// opening is a lock that a caller can stop waiting for.
 	opening chan struct{}
+	// isStrict says that no write may go without a key.
+	isStrict bool
 
 	mutex sync.Mutex
 	// A session belongs to the token that opened it.
 	sessions map[login]*session
 	askAfter time.Time
+	// linesAfter is when locks and elections get keys again, after no server has taken one.
+	linesAfter time.Time
+	// lineRefusals counts the refusals in a row, over all calls: each may have time for only a few.
+	lineRefusals int
+	// doubts has the keys of the unlocks and resignations whose outcome is unknown.
+	doubts map[string]login
 }
 
-func newClient(lifetime context.Context, conn *grpc.ClientConn) *client {
+func newClient(lifetime context.Context, conn *grpc.ClientConn, isStrict bool) *client {
 	return &client{
 		conn:     conn,
 		lifetime: lifetime,
 		opening:  make(chan struct{}, 1),
 		sessions: map[login]*session{},
+		doubts:   map[string]login{},
+		isStrict: isStrict,
 	}
 }
 
-// session returns the caller's session, and opens it if necessary. It is nil if there can be none.
+// session returns the caller's session, and opens it if necessary. If there can be none, it returns
+// nil, and an error unless the write may go without a key.
 func (c *client) session(ctx context.Context, sender *sender) (*session, error) {
 	login := loginOf(ctx)
-	for {
+	hasRefused := map[string]bool{}
+	for odd := new(oddAnswers); ; {
 		if session, isKnown := c.known(login); isKnown {
 			return session, nil
 		}
@@ -47,12 +60,54 @@ func (c *client) session(ctx context.Context, sender *sender) (*session, error) 
 		if result == loggedOut {
 			return nil, err
 		}
-		if result == busy || result == lost {
-			if err := sender.pause(ctx, err); err != nil {
-				return nil, err
-			}
+		if result == answered {
+			continue
+		}
+		// Once the servers repeat, a client that can do without a session does not keep etcd waiting.
+		hasAskedAll := result == unserved && hasRefused[sender.server] && !c.isStrict
+		hasRefused[sender.server] = result == unserved
+		if hasAskedAll || !odd.allowAnother(result) {
+			return nil, c.doWithoutSession(err)
+		}
+		if err := sender.pauseAfter(ctx, result, err); err != nil {
+			return nil, err
 		}
 	}
+}
+
+// doWithoutSession returns an error if no write may go without a key.
+func (c *client) doWithoutSession(cause error) error {
+	if c.isStrict {
+		return unprotected{cause}
+	}
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	c.askAfter = time.Now().Add(askAgainAfter)
+	return nil
+}
+
+// noteLineAttempt returns false once locks and elections should go without a key.
+func (c *client) noteLineAttempt(result verdict) bool {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	if result == answered {
+		c.lineRefusals = 0
+	}
+	if result != unserved || c.isStrict {
+		return true
+	}
+	if c.lineRefusals++; c.lineRefusals < mostOddAnswers {
+		return true
+	}
+	c.linesAfter = time.Now().Add(askAgainAfter)
+	return false
+}
+
+// hasKeysForLines returns false for a while after no server has taken the key of a lock.
+func (c *client) hasKeysForLines() bool {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	return !time.Now().Before(c.linesAfter)
 }
 
 // known returns false if the server must be asked for a session.
@@ -78,14 +133,19 @@ func (c *client) open(ctx context.Context, sender *sender, login login) (verdict
 	}
 	var opened message
 	result, err := sender.attempt(ctx, openMethod, &message{}, &opened)
+	if err == nil && (opened.ID == 0 || opened.TTLMs == 0 || opened.Window == 0) {
+		return refused, errors.New("the server has not described its session")
+	}
+	if err != nil {
+		if result == answered {
+			result = refused
+		}
+		return result, err
+	}
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	if err == nil && opened.ID != 0 && opened.TTLMs != 0 && opened.Window != 0 {
-		c.sessions[login] = c.start(opened, login)
-	} else if result != busy && result != lost && result != loggedOut {
-		c.askAfter = time.Now().Add(askAgainAfter)
-	}
-	return result, err
+	c.sessions[login] = c.start(opened, login)
+	return answered, nil
 }
 
 func (c *client) start(opened message, login login) *session {
@@ -108,7 +168,8 @@ func (c *client) start(opened message, login login) *session {
 	return s
 }
 
-// closeSessions makes one attempt for each session. One that it misses expires by itself.
+// closeSessions makes one attempt for each session at a server that has sessions. One that it misses
+// expires by itself.
 func (c *client) closeSessions(ctx context.Context, sender *sender) (failure error) {
 	c.mutex.Lock()
 	sessions := c.sessions
@@ -117,7 +178,11 @@ func (c *client) closeSessions(ctx context.Context, sender *sender) (failure err
 	for login, session := range sessions {
 		session.abandon()
 		request := &message{ID: session.id}
-		if _, err := sender.attempt(login.attach(ctx), closeMethod, request, &message{}); err != nil {
+		result, err := unserved, error(nil)
+		for attempts := 0; result == unserved && attempts < mostOddAnswers; attempts++ {
+			result, err = sender.attempt(login.attach(ctx), closeMethod, request, &message{})
+		}
+		if err != nil {
 			failure = err
 		}
 	}

@@ -19,9 +19,25 @@ var (
 	ErrSessionExpired = errors.New("quorate: the session has expired")
 	// ErrReplyForgotten is a cause of ErrUnknownOutcome: the session no longer has the reply.
 	ErrReplyForgotten = errors.New("quorate: the session has forgotten the reply")
+	// ErrUnprotected means that the write was not executed, because it cannot have a key. Only a
+	// client with RequireProtection returns it.
+	ErrUnprotected = errors.New("quorate: the write was not executed, because it cannot be protected")
 )
 
-type unknownOutcome struct{ cause error }
+type unprotected struct{ cause error }
+
+func (e unprotected) Error() string        { return ErrUnprotected.Error() + ": " + textOf(e.cause) }
+func (e unprotected) Is(target error) bool { return target == ErrUnprotected }
+
+// GRPCStatus has a code after which etcd's client does not try again.
+func (e unprotected) GRPCStatus() *status.Status {
+	return status.New(codes.FailedPrecondition, e.Error())
+}
+
+type unknownOutcome struct {
+	cause error
+	code  codes.Code
+}
 
 func (e unknownOutcome) Error() string {
 	return ErrUnknownOutcome.Error() + ": " + textOf(e.cause)
@@ -57,10 +73,10 @@ func (e unknownOutcome) Is(target error) bool {
 	return false
 }
 
-// GRPCStatus hides the code of the cause. After Unavailable, Canceled or DeadlineExceeded, etcd's
-// client would send the write again under a new key, or replace the error with the context's.
+// GRPCStatus usually hides the code of the cause. After Unavailable, Canceled or DeadlineExceeded,
+// etcd's client would send the write again under a new key, or replace the error with the context's.
 func (e unknownOutcome) GRPCStatus() *status.Status {
-	return status.New(codes.Unknown, e.Error())
+	return status.New(e.code, e.Error())
 }
 
 func textOf(err error) string { return status.Convert(err).Message() }

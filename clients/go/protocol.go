@@ -1,30 +1,91 @@
 package quorate
 
-import "fmt"
+import (
+	"fmt"
+	"reflect"
+)
 
 const (
-	openMethod  = "/quorate.Session/Open"
-	renewMethod = "/quorate.Session/Renew"
-	closeMethod = "/quorate.Session/Close"
+	openMethod   = "/quorate.Session/Open"
+	renewMethod  = "/quorate.Session/Renew"
+	closeMethod  = "/quorate.Session/Close"
+	revokeMethod = "/quorate.Retry/LeaseRevoke"
 
 	keyHeader = "idempotency-key"
 )
 
 // writeKind describes a call that can carry a key.
 type writeKind struct {
-	// retryMethod is the same call under a name that only Quorate serves. etcd ignores the key, so
-	// a retry must fail there, should etcd have taken over the cluster's addresses.
-	retryMethod string
+	// keyedMethod is the same call under a name that only Quorate serves. etcd and its proxy would
+	// execute the call and drop its key, so every attempt with a key must fail there.
+	keyedMethod string
 	// isRepeatable says that etcd's client repeats the call by itself after an error.
 	isRepeatable bool
+	// isOfLine marks the calls of locks and elections, whose keys version 0.4.0 does not take.
+	isOfLine bool
+	// waits says that the call joins a line, and is answered when it is first.
+	waits bool
+	// releases says that the call leaves a line.
+	releases bool
 }
 
 var writes = map[string]writeKind{
-	"/etcdserverpb.KV/Put":            {"/quorate.Retry/Put", false},
-	"/etcdserverpb.KV/Txn":            {"/quorate.Retry/Txn", false},
-	"/etcdserverpb.KV/DeleteRange":    {"/quorate.Retry/DeleteRange", false},
-	"/etcdserverpb.Lease/LeaseGrant":  {"/quorate.Retry/LeaseGrant", true},
-	"/etcdserverpb.Lease/LeaseRevoke": {"/quorate.Retry/LeaseRevoke", true},
+	"/etcdserverpb.KV/Put":            {keyedMethod: "/quorate.Retry/Put"},
+	"/etcdserverpb.KV/Txn":            {keyedMethod: "/quorate.Retry/Txn"},
+	"/etcdserverpb.KV/DeleteRange":    {keyedMethod: "/quorate.Retry/DeleteRange"},
+	"/etcdserverpb.Lease/LeaseGrant":  {keyedMethod: "/quorate.Retry/LeaseGrant", isRepeatable: true},
+	"/etcdserverpb.Lease/LeaseRevoke": {keyedMethod: revokeMethod, isRepeatable: true},
+
+	"/v3lockpb.Lock/Lock":   {keyedMethod: "/quorate.Retry/Lock", isOfLine: true, waits: true},
+	"/v3lockpb.Lock/Unlock": {keyedMethod: "/quorate.Retry/Unlock", isOfLine: true, releases: true},
+
+	"/v3electionpb.Election/Campaign": {
+		keyedMethod: "/quorate.Retry/Campaign", isOfLine: true, waits: true,
+	},
+	"/v3electionpb.Election/Proclaim": {keyedMethod: "/quorate.Retry/Proclaim", isOfLine: true},
+	"/v3electionpb.Election/Resign": {
+		keyedMethod: "/quorate.Retry/Resign", isOfLine: true, releases: true,
+	},
+}
+
+// onlyReads recognizes a transaction without a write at any depth. It uses the getters that every
+// version of etcd's messages has. A request without them counts as a write.
+func onlyReads(txn reflect.Value) bool {
+	if !txn.IsValid() {
+		return false
+	}
+	for _, getter := range []reflect.Value{
+		txn.MethodByName("GetSuccess"), txn.MethodByName("GetFailure"),
+	} {
+		ops, isThere := get(getter, reflect.Slice)
+		if !isThere {
+			return false
+		}
+		for i := 0; i < ops.Len(); i++ {
+			if !isRead(ops.Index(i)) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func isRead(op reflect.Value) bool {
+	read, isThere := get(op.MethodByName("GetRequestRange"), reflect.Pointer)
+	if isThere && !read.IsNil() {
+		return true
+	}
+	nested, isThere := get(op.MethodByName("GetRequestTxn"), reflect.Pointer)
+	return isThere && !nested.IsNil() && onlyReads(nested)
+}
+
+// get calls a getter, if it exists and returns this kind of value.
+func get(getter reflect.Value, kind reflect.Kind) (reflect.Value, bool) {
+	if !getter.IsValid() || getter.Type().NumIn() != 0 || getter.Type().NumOut() != 1 {
+		return reflect.Value{}, false
+	}
+	value := getter.Call(nil)[0]
+	return value, value.Kind() == kind
 }
 
 // message is every request and response of quorate.Session. Generated code would tie the package

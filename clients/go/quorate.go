@@ -2,15 +2,16 @@
 //
 //	config.DialOptions = append(config.DialOptions, quorate.ExactlyOnce())
 //
-// Each Put, Delete, Txn, Grant and Revoke gets a key of its own, and is sent again under that key
-// until a node answers or the context ends. The cluster executes a key at most once.
+// Each write, lock and unlock gets a key of its own, and is sent again under that key until a node
+// answers or the context ends. The cluster executes a key at most once.
 //
-// A server without sessions, such as etcd, gets each write once. The package changes no other call,
-// and does not import etcd's client, so it works with any version of it.
+// A server without sessions, such as etcd, gets each write once, or never with RequireProtection. The
+// package changes no read, and does not import etcd's client, so it works with any version of it.
 package quorate
 
 import (
 	"context"
+	"reflect"
 	"sync"
 	"time"
 
@@ -44,6 +45,12 @@ func AttemptTimeout(timeout time.Duration) Option {
 	}
 }
 
+// RequireProtection makes a write fail with ErrUnprotected if it cannot have a key. Without this
+// option, such a write is sent once.
+func RequireProtection() Option {
+	return func(i *interceptor) { i.isStrict = true }
+}
+
 // CloseSession ends the session of a client whose writes are done; pass its ActiveConnection().
 // Without this call, the session expires a minute after the client is closed. A later write opens
 // a new session.
@@ -56,6 +63,7 @@ type ownSessions struct{ message }
 
 type interceptor struct {
 	attemptTimeout time.Duration
+	isStrict       bool
 
 	mutex   sync.Mutex
 	clients map[*grpc.ClientConn]*client
@@ -67,7 +75,8 @@ func (i *interceptor) intercept(
 ) error {
 	_, isClosing := request.(*ownSessions)
 	kind, isWrite := writes[method]
-	if !isClosing && (!isWrite || len(outgoing(ctx, keyHeader)) > 0) {
+	isWrite = isWrite && len(outgoing(ctx, keyHeader)) == 0 && !onlyReads(reflect.ValueOf(request))
+	if !isClosing && !isWrite {
 		return invoker(ctx, method, request, reply, conn, options...)
 	}
 	sender := sender{conn: conn, invoker: invoker, options: options, step: i.attemptTimeout}
@@ -83,7 +92,7 @@ func (i *interceptor) clientOf(conn *grpc.ClientConn) *client {
 	defer i.mutex.Unlock()
 	if i.clients[conn] == nil {
 		lifetime, end := context.WithCancel(context.Background())
-		i.clients[conn] = newClient(lifetime, conn)
+		i.clients[conn] = newClient(lifetime, conn, i.isStrict)
 		go i.forgetWhenClosed(conn, end)
 	}
 	return i.clients[conn]

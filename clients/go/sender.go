@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"context"
+	"fmt"
 	"math/rand"
 	"time"
 
@@ -16,7 +17,7 @@ const (
 	firstPause   = 20 * time.Millisecond
 	longestPause = 500 * time.Millisecond
 	// mostOddAnswers bounds the attempts that fail in a way that may last. It is enough to find the
-	// one upgraded node of a cluster, although gRPC chooses the node.
+	// one node that serves a call among proxies and older nodes, although gRPC chooses the server.
 	mostOddAnswers = 20
 )
 
@@ -30,9 +31,12 @@ type sender struct {
 	invoker grpc.UnaryInvoker
 	options []grpc.CallOption
 	// step is the time limit of the first attempt, and what each timeout adds to it.
-	step      time.Duration
-	added     time.Duration
-	nextPause time.Duration
+	step            time.Duration
+	added           time.Duration
+	nextPause       time.Duration
+	hasMetOddAnswer bool
+	// server is the address that got the latest attempt.
+	server string
 }
 
 // send makes an attempt that lasts as long as ctx.
@@ -40,6 +44,7 @@ func (s *sender) send(ctx context.Context, method string, request, reply any) (v
 	var node peer.Peer
 	options := append([]grpc.CallOption{grpc.Peer(&node)}, s.options...)
 	err := s.invoker(ctx, method, request, reply, s.conn, options...)
+	s.server = fmt.Sprint(node.Addr)
 	return judge(err, node.Addr != nil, request), err
 }
 
@@ -52,6 +57,47 @@ func (s *sender) attempt(ctx context.Context, method string, request, reply any)
 		s.added += s.step
 	}
 	return result, err
+}
+
+// insist repeats a call that is safe to repeat, until a server that has it gives a lasting answer.
+func (s *sender) insist(ctx context.Context, method string, request any) (verdict, error) {
+	for odd := new(oddAnswers); ; {
+		result, err := s.attempt(ctx, method, request, &message{})
+		if !odd.allowAnother(result) {
+			return result, err
+		}
+		if err := s.pauseAfter(ctx, result, err); err != nil {
+			return busy, err
+		}
+	}
+}
+
+// oddAnswers counts the attempts in a row that have failed in a way that may last.
+type oddAnswers struct{ count int }
+
+// allowAnother notes an attempt, and says whether another can help.
+func (o *oddAnswers) allowAnother(result verdict) bool {
+	if result == busy || result == lost {
+		o.count = 0
+		return true
+	}
+	o.count++
+	return (result == garbled || result == unserved) && o.count < mostOddAnswers
+}
+
+// pauseAfter is like pause, but brief if the next server may simply be a better one.
+func (s *sender) pauseAfter(ctx context.Context, result verdict, failure error) error {
+	if result != garbled && result != unserved {
+		return s.pause(ctx, failure)
+	}
+	usual := s.nextPause
+	defer func() { s.nextPause = usual }()
+	// The first refusal costs no time, because each write meets a proxy in the list again and again.
+	if s.nextPause = firstPause; !s.hasMetOddAnswer {
+		s.nextPause = 0
+	}
+	s.hasMetOddAnswer = true
+	return s.pause(ctx, failure)
 }
 
 // pause waits before the attempt that follows failure. It returns an error if there must be none.

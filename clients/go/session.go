@@ -26,7 +26,7 @@ func (s *session) keepAlive() {
 	defer s.abandon()
 	timer := time.NewTimer(s.ttl / 3)
 	defer timer.Stop()
-	for oddAnswers := 0; oddAnswers < mostOddAnswers; {
+	for failures := 0; failures < mostOddAnswers; {
 		select {
 		case <-timer.C:
 		case <-s.lifetime.Done():
@@ -36,10 +36,10 @@ func (s *session) keepAlive() {
 		next := s.ttl / 100
 		switch result := judge(err, true, nil); {
 		case err == nil:
-			oddAnswers = 0
+			failures = 0
 			next = s.ttl / 3
 		case result == unserved, result == garbled:
-			oddAnswers++
+			failures++
 		case result != busy && result != lost:
 			return
 		}

@@ -27,6 +27,8 @@ const (
 	invalid
 	// unserved means not executed, because the server does not have the method.
 	unserved
+	// displaced means that the key has no place in the line of a lock, and will never get one.
+	displaced
 	// lost means perhaps executed, and that another attempt may get the answer.
 	lost
 	// garbled is like lost, but the failure may last.
@@ -46,10 +48,13 @@ var verdictsByText = map[string]verdict{
 	"etcdserver: lease already exists":                         answered,
 	"etcdserver: mvcc: required revision has been compacted":   answered,
 	"etcdserver: mvcc: required revision is a future revision": answered,
-	noLeader:                         busy,
-	"etcdserver: too many requests":  busy,
-	"etcdserver: invalid auth token": loggedOut,
-	"etcdserver: user name is empty": loggedOut,
+	"mutex: session is expired":                                answered,
+	"election: not leader":                                     answered,
+	`"leader" field must be provided`:                          answered,
+	noLeader:                                                   busy,
+	"etcdserver: too many requests":                            busy,
+	"etcdserver: invalid auth token":                           loggedOut,
+	"etcdserver: user name is empty":                           loggedOut,
 }
 
 // judge classifies the result of an attempt. wasSent is false if it got no connection.
@@ -76,6 +81,8 @@ func judge(err error, wasSent bool, request any) verdict {
 		return unserved
 	case isExpired(err):
 		return expired
+	case code == codes.FailedPrecondition && strings.HasSuffix(text, "[place_gone]"):
+		return displaced
 	case isForgotten(err), isAnswerLost(code, text, request):
 		return unanswerable
 	case code == codes.InvalidArgument && !strings.HasPrefix(text, "etcdserver: "):

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 )
 
 // A write is one call, from its first attempt to its result.
@@ -17,28 +19,44 @@ type write struct {
 	method    string
 	request   any
 	reply     any
+	key       string
 	isInDoubt bool
 }
 
 func (w *write) run(ctx context.Context, client *client) error {
+	if w.kind.waits {
+		if err := client.settleDoubts(ctx, &w.sender); err != nil {
+			return err
+		}
+	}
 	for {
 		session, err := client.session(ctx, &w.sender)
 		if err != nil {
 			return err
 		}
-		if session == nil {
+		if session == nil && client.isStrict {
+			return errClosed
+		}
+		if session == nil || w.kind.isOfLine && !client.hasKeysForLines() {
 			return w.withoutKey(ctx)
 		}
-		result, err := w.underKey(ctx, session)
-		if result == expired || result == unserved {
+		result, err := w.underKey(ctx, client, session)
+		if result == expired || result == unserved && !w.kind.isOfLine {
 			session.abandon()
 		}
 		switch {
 		case result == answered:
 			return err
+		case result == displaced:
+			w.isInDoubt = false
 		case w.isInDoubt:
-			return unknown(ctx, err)
-		case result == invalid:
+			if w.kind.releases {
+				client.addDoubt(w.key, session.login)
+			}
+			return w.unknown(ctx, err)
+		case (result == invalid || result == unserved) && client.isStrict:
+			return unprotected{err}
+		case result == invalid, result == unserved:
 			return w.withoutKey(ctx)
 		case result != expired:
 			return err
@@ -51,31 +69,33 @@ func (w *write) run(ctx context.Context, client *client) error {
 
 // underKey makes attempts under one key for as long as another can help. It returns the last
 // verdict, and the reason to stop.
-func (w *write) underKey(ctx context.Context, session *session) (verdict, error) {
+func (w *write) underKey(ctx context.Context, client *client, session *session) (verdict, error) {
 	id, err := session.window.enter(ctx)
 	if err != nil {
 		return refused, err
 	}
-	defer session.window.leave(id)
-	keyed := metadata.AppendToOutgoingContext(ctx, keyHeader, fmt.Sprintf("%d/%d", session.id, id))
-	for oddAnswers := 0; ; {
-		method := w.method
-		if w.isInDoubt {
-			method = w.kind.retryMethod
-		}
-		result, err := w.attempt(keyed, method, w.request, w.reply)
+	attempt := w.attempt
+	if w.kind.waits {
+		// A waiter has no time limit, and must not hold up other writes. It needs no kept reply.
+		attempt = w.send
+		session.window.leave(id)
+	} else {
+		defer session.window.leave(id)
+	}
+	w.key = fmt.Sprintf("%d/%d", session.id, id)
+	keyed := metadata.AppendToOutgoingContext(ctx, keyHeader, w.key)
+	for odd := new(oddAnswers); ; {
+		result, err := attempt(keyed, w.kind.keyedMethod, w.request, w.reply)
 		w.isInDoubt = w.isInDoubt || result.mayHaveExecuted()
-		switch {
-		case result == busy, result == lost:
-		case result == garbled, result == unserved && w.isInDoubt:
-			if oddAnswers++; oddAnswers == mostOddAnswers {
-				return result, err
-			}
-			w.nextPause = firstPause
-		default:
+		givesUpKey := w.kind.isOfLine && !w.isInDoubt && !client.noteLineAttempt(result)
+		if givesUpKey || !odd.allowAnother(result) {
 			return result, err
 		}
-		if err := w.pause(ctx, err); err != nil {
+		// Older nodes must not delay a write that can do without its key.
+		if result == unserved && !w.isInDoubt && !client.isStrict {
+			continue
+		}
+		if err := w.pauseAfter(ctx, result, err); err != nil {
 			return busy, err
 		}
 	}
@@ -84,17 +104,22 @@ func (w *write) underKey(ctx context.Context, session *session) (verdict, error)
 // withoutKey sends the write once.
 func (w *write) withoutKey(ctx context.Context) error {
 	result, err := w.send(ctx, w.method, w.request, w.reply)
-	// ErrUnknownOutcome would take away the retries that etcd's client makes for leases.
-	if result.mayHaveExecuted() && !w.kind.isRepeatable {
-		return unknown(ctx, err)
+	// ErrUnknownOutcome would take away the retries that etcd's client makes for leases. And etcd
+	// gives every error of a lock the code Unknown.
+	if !result.mayHaveExecuted() || w.kind.isRepeatable || w.kind.isOfLine && result == garbled {
+		return err
 	}
-	return err
+	return w.unknown(ctx, err)
 }
 
 // unknown prefers the context's error as the cause, as etcd's client does.
-func unknown(ctx context.Context, cause error) error {
-	if ctx.Err() != nil {
-		cause = ctx.Err()
+func (w *write) unknown(ctx context.Context, cause error) error {
+	if ctx.Err() == nil {
+		return unknownOutcome{cause, codes.Unknown}
 	}
-	return unknownOutcome{cause}
+	if w.kind.isOfLine {
+		// Programs try a lock with a deadline, and test the code.
+		return unknownOutcome{ctx.Err(), status.Code(ended(ctx))}
+	}
+	return unknownOutcome{ctx.Err(), codes.Unknown}
 }

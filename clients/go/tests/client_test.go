@@ -82,7 +82,10 @@ func (c *client) note(method, key string) (next fault) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	c.methods = append(c.methods, method)
-	for _, write := range []string{"/Put", "/Txn", "/DeleteRange", "/LeaseGrant", "/LeaseRevoke"} {
+	for _, write := range []string{
+		"/Put", "/Txn", "/DeleteRange", "/LeaseGrant", "/LeaseRevoke",
+		"/Lock", "/Unlock", "/Campaign", "/Proclaim", "/Resign",
+	} {
 		if strings.HasSuffix(method, write) {
 			c.keys = append(c.keys, key)
 			if len(c.faults) > 0 {
@@ -106,6 +109,20 @@ func (c *client) sent(part string) int {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	return strings.Count(strings.Join(c.methods, " "), part)
+}
+
+// retries counts the attempts under a key that was sent before.
+func (c *client) retries() (count int) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	wasSent := map[string]bool{}
+	for _, key := range c.keys {
+		if wasSent[key] && key != "" {
+			count++
+		}
+		wasSent[key] = true
+	}
+	return count
 }
 
 func (c *client) lastKey() string {
@@ -152,6 +169,13 @@ func isUnknown(t *testing.T, err error, causes ...error) {
 		if !errors.Is(err, want) {
 			t.Fatalf("got %v, want %v", err, want)
 		}
+	}
+}
+
+func isUnprotected(t *testing.T, err error) {
+	t.Helper()
+	if !errors.Is(err, quorate.ErrUnprotected) || errors.Is(err, quorate.ErrUnknownOutcome) {
+		t.Fatalf("got %v, want %v", err, quorate.ErrUnprotected)
 	}
 }
 

@@ -44,17 +44,17 @@ func program(t *testing.T, variable string) string {
 func current(t *testing.T) string  { return program(t, "QUORATE_BINARY") }
 func released(t *testing.T) string { return program(t, "QUORATE_OLD_BINARY") }
 
-// prepare writes the configuration, with more at its end.
+// prepare writes the configuration, with more at the end of its table `storage`.
 func prepare(t *testing.T, size int, more string) *cluster {
 	c := &cluster{t: t, folder: t.TempDir(), nodes: make([]*exec.Cmd, size)}
 	host := newHost()
-	config := "[cluster]\nname = \"test\"\n[storage]\npreallocate_bytes = 1_048_576\n"
+	config := "[cluster]\nname = \"test\"\n[storage]\npreallocate_bytes = 1_048_576\n" + more
 	for id := 1; id <= size; id++ {
 		c.endpoints = append(c.endpoints, fmt.Sprintf("%s:%d", host, 17100+id))
 		config += fmt.Sprintf("[[node]]\nid = %d\nclient = %q\npeer = \"%s:%d\"\ndata_dir = \"n%[1]d\"\n",
 			id, c.endpoints[id-1], host, 17200+id)
 	}
-	check(t, os.WriteFile(filepath.Join(c.folder, "config.toml"), []byte(config+more), 0o600))
+	check(t, os.WriteFile(filepath.Join(c.folder, "config.toml"), []byte(config), 0o600))
 	return c
 }
 

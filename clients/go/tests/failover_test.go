@@ -71,7 +71,7 @@ func (l *load) finish() (unknown int64) {
 		acknowledged += least
 		unknown += most - least
 	}
-	t.Logf("%d acknowledged, %d unknown, %d retries", acknowledged, unknown, l.client.sent("Retry/"))
+	t.Logf("%d acknowledged, %d unknown, %d retries", acknowledged, unknown, l.client.retries())
 	return unknown
 }
 
@@ -80,7 +80,7 @@ func TestWritesRunOnceThroughKilledLeaders(t *testing.T) {
 	cluster := start(t, 3, "")
 	c := cluster.connect()
 	load := startLoad(c)
-	for kills := 0; kills < 3 || c.sent("Retry/") == 0 && kills < 10; kills++ {
+	for kills := 0; kills < 3 || c.retries() == 0 && kills < 10; kills++ {
 		load.advance()
 		leader := cluster.leader()
 		cluster.kill(leader)
@@ -88,7 +88,7 @@ func TestWritesRunOnceThroughKilledLeaders(t *testing.T) {
 		cluster.start(leader, current(t))
 	}
 	equal(t, "unknown outcomes", load.finish(), 0)
-	equal(t, "has retried", c.sent("Retry/") > 0, true)
+	equal(t, "has retried", c.retries() > 0, true)
 }
 
 func TestWritesRunOnceAndGoOnWhileTheLeaderIsFrozen(t *testing.T) {
@@ -104,7 +104,7 @@ func TestWritesRunOnceAndGoOnWhileTheLeaderIsFrozen(t *testing.T) {
 	cluster.thaw(leader)
 	load.advance()
 	equal(t, "unknown outcomes", load.finish(), 0)
-	equal(t, "has retried", c.sent("Retry/") > 0, true)
+	equal(t, "has retried", c.retries() > 0, true)
 }
 
 func TestAWriteWaitsForTheQuorumUnlessItRequiresALeader(t *testing.T) {
@@ -152,7 +152,7 @@ func TestTheExample(t *testing.T) {
 func TestAProgramForTheReleasedModule(t *testing.T) {
 	t.Parallel()
 	command := exec.Command(program(t, "QUORATE_OLD_PROGRAM"), start(t, 1, "").endpoints...)
-	output, err := command.CombinedOutput()
+	output, err := command.Output()
 	equal(t, "output", string(output), "unknown: true\ncanceled: true\n"+
 		"quorate: the session has expired: false\n"+
 		"quorate: the session has forgotten the reply: false\nwrites: 2\n")

@@ -2,12 +2,19 @@ package tests
 
 import (
 	"errors"
+	"net"
+	"os/exec"
+	"strings"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"quorate"
 )
 
 func checkNoWriteIsRetried(t *testing.T, cluster *cluster) {
@@ -31,6 +38,12 @@ func checkNoWriteIsRetried(t *testing.T, cluster *cluster) {
 	c.inject(loseAnswer)
 	_, err = c.Grant(c.ctx, 600)
 	equal(t, "a grant, which etcd's client repeats", err, nil)
+
+	strict := cluster.connect(patient, quorate.RequireProtection())
+	isUnprotected(t, strict.put("a"))
+	_, err = strict.Grant(c.ctx, 600)
+	isUnprotected(t, err)
+	equal(t, "writes", strict.executed("a"), 4)
 }
 
 func TestEtcdGetsEachWriteOnce(t *testing.T) {
@@ -46,7 +59,7 @@ func TestAReleasedVersionGetsEachWriteOnce(t *testing.T) {
 	checkNoWriteIsRetried(t, cluster)
 }
 
-func TestEtcdGetsNoRetryAfterItHasTakenTheClustersPlace(t *testing.T) {
+func TestEtcdGetsNoWriteWithAKeyAfterItHasTakenTheClustersPlace(t *testing.T) {
 	t.Parallel()
 	etcd := startEtcd(t)
 	cluster := start(t, 1, "")
@@ -57,9 +70,70 @@ func TestEtcdGetsNoRetryAfterItHasTakenTheClustersPlace(t *testing.T) {
 	equal(t, "writes", c.executed("a"), 0)
 	c.inject(loseAnswer)
 	isUnknown(t, c.put("a"))
-	equal(t, "writes", c.executed("a"), 1)
+	equal(t, "writes", c.executed("a"), 0)
 	check(t, c.put("a"))
 	equal(t, "key", c.lastKey(), "")
+	equal(t, "writes", c.executed("a"), 1)
+}
+
+// startProxy starts etcd's gRPC proxy in front of a cluster. It drops the keys of writes.
+func startProxy(t *testing.T, behind *cluster) *cluster {
+	c := &cluster{t, t.TempDir(), []string{newHost() + ":17101"}, make([]*exec.Cmd, 1)}
+	c.spawn(0, "etcd", "grpc-proxy", "start", "--listen-addr", c.endpoints[0],
+		"--endpoints", strings.Join(behind.endpoints, ","))
+	until(t, "the proxy listens", func() bool {
+		socket, err := net.Dial("tcp", c.endpoints[0])
+		return err == nil && socket.Close() == nil
+	})
+	return c
+}
+
+func TestAProxyAloneGetsEachWriteOnce(t *testing.T) {
+	t.Parallel()
+	checkNoWriteIsRetried(t, startProxy(t, start(t, 1, "")))
+}
+
+func TestNoWriteIsDoubledWithAProxyAndANodeInOneList(t *testing.T) {
+	t.Parallel()
+	cluster := start(t, 1, "")
+	endpoints := append(startProxy(t, cluster).endpoints, cluster.endpoints...)
+	c := connect(t, clientv3.Config{Endpoints: endpoints}, patient, quorate.RequireProtection())
+	servers := map[string]bool{}
+	until(t, "both are connected", func() bool {
+		var server peer.Peer
+		check(t, c.ActiveConnection().Invoke(c.ctx, "/etcdserverpb.KV/Range",
+			&named{Name: []byte("a")}, &ignored{}, grpc.Peer(&server), grpc.WaitForReady(true)))
+		servers[server.Addr.String()] = true
+		return len(servers) == 2
+	})
+	for round := 1; round <= 10; round++ {
+		// One more call in every second round changes which server gets the first attempt.
+		for reads := 0; reads < round%2; reads++ {
+			c.executed("a")
+		}
+		c.inject(loseAnswer)
+		check(t, c.put("a"))
+	}
+	equal(t, "writes", c.executed("a"), 10)
+	check(t, quorate.CloseSession(c.ctx, c.ActiveConnection()))
+}
+
+func TestNodesThatTakeNoKeysForLocksGetEachLockOnce(t *testing.T) {
+	t.Parallel()
+	cluster := prepare(t, 1, "")
+	cluster.start(0, program(t, "QUORATE_0_4_BINARY"))
+	cluster.leader()
+	c := cluster.connect(patient)
+	held, err := c.lock(c.ctx, 0)
+	check(t, err)
+	c.inject(loseAnswer)
+	isUnknown(t, c.unlock(c.ctx, held))
+	equal(t, "unlocks", c.sent("/Unlock"), 1)
+	c.inject(loseAnswer)
+	check(t, c.put("a"))
+	equal(t, "writes", c.executed("a"), 1)
+	_, err = cluster.connect(patient, quorate.RequireProtection()).lock(c.ctx, 0)
+	isUnprotected(t, err)
 }
 
 func TestNoWriteIsDoubledDuringAnUpgrade(t *testing.T) {

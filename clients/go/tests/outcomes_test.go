@@ -10,7 +10,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/etcd/client/v3/concurrency"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -51,7 +50,7 @@ func TestEachKindOfWriteGetsItsFirstAnswer(t *testing.T) {
 	c.inject(loseAnswer)
 	_, err = c.Put(c.ctx, "a", "", clientv3.WithLease(lease.ID))
 	equal(t, "error", err, rpctypes.ErrLeaseNotFound)
-	equal(t, "retries", c.sent("Retry/"), 7)
+	equal(t, "retries", c.retries(), 7)
 }
 
 // etcd's client repeats any call after DeadlineExceeded or Canceled, and a grant after Unavailable.
@@ -147,6 +146,10 @@ func TestWritesOfSeveralLogEntriesGoWithoutAKey(t *testing.T) {
 	}
 	_, err := c.Txn(c.ctx).Then(puts...).Commit()
 	check(t, err)
+	config := clientv3.Config{Endpoints: c.Endpoints()}
+	strict := connect(t, config, patient, quorate.RequireProtection())
+	_, err = strict.Delete(c.ctx, "many/", clientv3.WithPrefix())
+	isUnprotected(t, err)
 	deleted, err := c.Delete(c.ctx, "many/", clientv3.WithPrefix())
 	check(t, err)
 	equal(t, "deleted", deleted.Deleted, 10_001)
@@ -159,40 +162,6 @@ func TestWritesOfSeveralLogEntriesGoWithoutAKey(t *testing.T) {
 	check(t, err)
 	equal(t, "previous values", len(deleted.PrevKvs), 4)
 	equal(t, "key", c.lastKey(), "")
-}
-
-// named is the request of Lock and Campaign, whose packages belong to etcd's server.
-type named struct {
-	Name  []byte `protobuf:"bytes,1,opt,name=name,proto3"`
-	Lease int64  `protobuf:"varint,2,opt,name=lease,proto3"`
-}
-
-type ignored struct{}
-
-func (*named) Reset()           {}
-func (*named) String() string   { return "" }
-func (*named) ProtoMessage()    {}
-func (*ignored) Reset()         {}
-func (*ignored) String() string { return "" }
-func (*ignored) ProtoMessage()  {}
-
-func TestLocksAndElectionsWork(t *testing.T) {
-	t.Parallel()
-	c := start(t, 1, "").connect(patient)
-	session, err := concurrency.NewSession(c.Client)
-	check(t, err)
-	mutex := concurrency.NewMutex(session, "mutex")
-	c.inject(loseAnswer)
-	check(t, mutex.Lock(c.ctx))
-	check(t, mutex.Unlock(c.ctx))
-	election := concurrency.NewElection(session, "election")
-	c.inject(loseAnswer)
-	check(t, election.Campaign(c.ctx, "me"))
-	check(t, election.Resign(c.ctx))
-	for _, method := range []string{"/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"} {
-		request := &named{[]byte(method), int64(session.Lease())}
-		check(t, c.ActiveConnection().Invoke(c.ctx, method, request, &ignored{}))
-	}
 }
 
 func TestTheProgramsOwnKeysAndInterceptorsStay(t *testing.T) {
@@ -215,4 +184,35 @@ func TestTheProgramsOwnKeysAndInterceptorsStay(t *testing.T) {
 	check(t, err)
 	equal(t, "calls", calls, 2)
 	equal(t, "writes", c.executed("a"), 1)
+}
+
+func TestATransactionThatOnlyReadsIsLeftAlone(t *testing.T) {
+	t.Parallel()
+	cluster := start(t, 3, "")
+	c := connect(t, clientv3.Config{Endpoints: cluster.endpoints[:1]}, quorate.RequireProtection())
+	nested := func(op clientv3.Op) clientv3.Op { return clientv3.OpTxn(nil, nil, []clientv3.Op{op}) }
+	read := clientv3.OpGet("a", clientv3.WithSerializable())
+	_, err := c.Txn(c.ctx).Then(read).Else(nested(nested(read))).Commit()
+	check(t, err)
+	equal(t, "calls of the module", c.sent("/quorate."), 0)
+
+	cluster.kill(1)
+	cluster.kill(2)
+	_, err = c.Txn(c.ctx).Then(read).Commit()
+	check(t, err)
+	cluster.start(1, current(t))
+	for _, write := range []clientv3.Op{clientv3.OpPut("a", ""), clientv3.OpDelete("a")} {
+		_, err = c.Txn(c.ctx).Then(read).Else(read, nested(nested(write))).Commit()
+		check(t, err)
+		equal(t, "has a key", c.lastKey() != "", true)
+	}
+}
+
+func TestARetryAtTheQuotaGetsItsFirstAnswer(t *testing.T) {
+	t.Parallel()
+	c := start(t, 1, "quota_bytes = 1_000_000\n").connect(patient)
+	c.inject(loseAnswer)
+	_, err := c.Put(c.ctx, "a", strings.Repeat("x", 1_000_000))
+	check(t, err)
+	equal(t, "a new write", c.put("a"), rpctypes.ErrNoSpace)
 }

@@ -98,6 +98,7 @@ func TestAClusterWithoutRoomForASessionGetsEachWriteOnce(t *testing.T) {
 	check(t, c.put("a"))
 	c.inject(loseAnswer)
 	isUnknown(t, c.put("a"))
+	isUnprotected(t, cluster.connect(patient, quorate.RequireProtection()).put("a"))
 	equal(t, "writes", c.executed("a"), 3)
 }
 
@@ -123,9 +124,9 @@ func TestClosingTheClientEndsItsRenewalAndItsRetries(t *testing.T) {
 	}
 	until(t, "the session is kept alive", func() bool { return has("(*session).keepAlive") })
 	cluster.freeze(0)
-	retries := c.sent("Retry/")
+	retries := c.retries()
 	result := background(func() error { return c.put("a") })
-	until(t, "the write is retried", func() bool { return c.sent("Retry/") > retries })
+	until(t, "the write is retried", func() bool { return c.retries() > retries })
 	c.Close()
 	isUnknown(t, result())
 	err := c.put("a")
