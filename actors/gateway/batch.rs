@@ -80,7 +80,7 @@ impl<'a> Batch<'a> {
         let reply = reply.audited(act.or_else(removal));
         self.count(op.key().is_some(), || Activity::of_write(&op).refused_if(admitted.is_err()));
         if let Err(failure) = admitted {
-            reply.fail(failure);
+            reply.send(client.refused(op, id, failure));
             return false;
         }
         if let (WriteOp::GrantLease { lease, .. }, Some(meter)) = (&op, client.meter()) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::gateway::{RenewalCheck, Way, WriteRoute};
+use quorate_core::gateway::{RenewalCheck, Way, WriteRoute, is_lack_of_space_or_level};
 use quorate_core::kv::{Command, ReadOp, StateMachine, WriteOp};
 use quorate_core::wire::client::{
     Admin, ErrorCode, Failure, KeyRange, LeaseOp, Op, OpResult, Range, Status, Success,
@@ -23,6 +23,15 @@ impl Client {
     /// Executes a write at most once.
     pub async fn write(&self, op: WriteOp, id: WriteId) -> OpResult {
         self.refresh(|caller| caller.may_write(&op)).await?;
+        if id.session != 0
+            && self.may_lack_space_or_level()
+            && self
+                .admit(|admission| admission.write(&op))
+                .is_err_and(|it| is_lack_of_space_or_level(&it))
+        {
+            // If the batch refuses the write too, it looks for the first reply in this node's state.
+            Box::pin(self.apply_earlier_attempts(id)).await?;
+        }
         self.send(|batch, reply| _ = batch.write(op, id, reply)).await.result
     }
 

@@ -49,6 +49,7 @@ mod batch;
 mod calls;
 mod client;
 mod metering;
+mod retries;
 mod selections;
 mod surveys;
 mod turns;

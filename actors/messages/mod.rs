@@ -19,8 +19,8 @@
 //! | [`Transmit`] | raft, log store → peer |
 //! | [`LinkUp`], [`LinkDown`] | dialling task → peer |
 //! | [`Apply`], [`Query`] | raft → state machine (reads that must wait: dispatch) |
-//! | [`Recall`] | raft → state machine |
-//! | [`Applied`], [`ProposeAgain`] | state machine → raft |
+//! | [`Recall`], [`LookUp`] | raft → state machine |
+//! | [`Applied`], [`ProposeAgain`], [`LookedUp`] | state machine → raft |
 //! | [`Answered`] | raft, state machine → dispatch, forward; dispatch → client session |
 //! | [`Frame`], [`PartArrived`], [`SocketClosed`], [`Written`] | socket tasks → client session |
 //! | [`Close`] | node → client session |
@@ -271,3 +271,18 @@ pub struct Recall {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct ProposeAgain(pub Vec<Proposal>);
+
+/// Find the first replies of these writes, which would be refused unless they are retries.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct LookUp {
+    /// The encoded writes.
+    pub commands: Vec<Bytes>,
+    /// Receives the replies.
+    pub to: Recipient<LookedUp>,
+}
+
+/// The first reply of each write that was looked up, if it has one.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct LookedUp(pub Vec<Option<reply::Outcome>>);

@@ -18,7 +18,7 @@ impl Handler<Drain> for RaftActor {
     fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
         if self.upkeep.should_tick(&self.view.clock) {
             self.tick(ctx);
-        } else if !self.upkeep.renewals.is_empty() {
+        } else if !self.upkeep.renewals.is_empty() || self.doubts.needs_round() {
             self.propose_clock(ctx);
         }
         self.absorbed = 0;
@@ -121,7 +121,7 @@ impl Handler<Stop> for RaftActor {
 impl Handler<CountWaiting> for RaftActor {
     type Result = usize;
     fn handle(&mut self, _: CountWaiting, _: &mut Self::Context) -> usize {
-        self.tickets.len()
+        self.tickets.len() + self.doubts.len()
     }
 }
 

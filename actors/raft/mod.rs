@@ -1,6 +1,6 @@
 //! RaftActor wraps [`raft::Node`] in a mailbox, and leaves all decisions to the core.
 //!
-//! The modules `requests` and `handlers` feed messages to the core; `upkeep` adds periodic work. One
+//! `admission`, `requests` and `handlers` feed messages to the core; `upkeep` adds periodic work. One
 //! drain then carries out all effects: messages to the `peers`, one `Persist` to the log store, one
 //! `Apply` to the state machine, and refusals to the clients that wait in `tickets`.
 
@@ -9,14 +9,15 @@ use std::sync::atomic::Ordering;
 
 use actix::prelude::*;
 use bytes::Bytes;
+use quorate_core::gateway::Doubts;
 use quorate_core::raft::{self, Effects, Input, Note, Refusal};
 use quorate_core::types::{Index, Moment, Ticket};
 
 use crate::log_store::LogStoreActor;
 use crate::messages::reply::{Answers, Outcome, Reply};
 use crate::messages::{
-    Apply, Capture, Drain, Fetch, Install, Persist, Proposal, Purpose, Query, Question, Recall,
-    Serve, Trim,
+    Apply, Capture, Drain, Fetch, Install, LookUp, Persist, Proposal, Purpose, Query, Question,
+    Recall, Serve, Trim,
 };
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{exit, fatal};
@@ -28,6 +29,7 @@ use crate::state_machine::reads::answer_from_mark;
 use crate::view::View;
 use crate::view::refusals::failure;
 
+mod admission;
 mod handlers;
 mod peers;
 mod requests;
@@ -59,6 +61,7 @@ pub struct RaftActor {
     witness: Witness,
     metrics: Metrics,
     tickets: Tickets,
+    doubts: Doubts<Proposal>,
     upkeep: Upkeep,
     seclusion: seclusion::Seclusion,
     /// The most inputs between two drains, and how many there were since the last.
@@ -82,6 +85,7 @@ impl RaftActor {
             view: Arc::clone(&dialler.view),
             metrics,
             tickets: Tickets::default(),
+            doubts: Doubts::new(dialler.settings.raft.uncommitted_bytes),
             upkeep: Upkeep::new(pace, history_bytes as u64, wall_clock),
             seclusion: seclusion::Seclusion::default(),
             batch: dialler.settings.queues.batch,
@@ -112,7 +116,7 @@ impl RaftActor {
         let mut effects = self.node.drain(now);
         self.seclusion.hold(&mut effects);
         self.view.read_index.store(self.node.read_index().0, Ordering::Release);
-        self.upkeep.schedule_tick(now, &self.node);
+        self.upkeep.schedule_tick(now, &self.node, !self.doubts.is_empty());
         self.tickets.note_refusals(&effects.refused);
         let has_news = effects.membership.is_some() || !effects.notes.is_empty();
         // This comes first, because the messages below may be for new members.
@@ -134,7 +138,7 @@ impl RaftActor {
             self.below.log_store.do_send(Persist(persist));
         }
         if let Some(apply) = effects.apply.take() {
-            self.apply(apply);
+            self.apply(apply, ctx);
         }
         self.compact(&mut effects);
         self.recall(effects.repeats, ctx);
@@ -147,9 +151,10 @@ impl RaftActor {
         }
     }
 
-    fn apply(&mut self, apply: raft::Apply) {
+    fn apply(&mut self, apply: raft::Apply, ctx: &Context<Self>) {
         let mut waiting = Vec::new();
         let mut questions = Vec::new();
+        let mut doubted = None;
         for (index, ticket) in apply.waiting {
             if let Some(since) = self.tickets.timed_since(ticket) {
                 let now = self.view.clock.now();
@@ -159,6 +164,9 @@ impl RaftActor {
                 Some(Waiting::Write(reply, _)) => waiting.push((index, reply)),
                 Some(Waiting::Advance(asked)) => {
                     self.upkeep.pacemaker.settled();
+                    if let Some(held) = self.doubts.covered_by(ticket) {
+                        doubted = Some(held.iter().map(|it| it.command.clone()).collect());
+                    }
                     questions.extend(asked.into_iter().map(|question| (index, question)));
                 }
                 Some(Waiting::Reads(_)) | None => {}
@@ -167,6 +175,9 @@ impl RaftActor {
         self.below.state_machine.do_send(Apply { entries: apply.entries, waiting });
         if !questions.is_empty() {
             self.below.state_machine.do_send(Query(questions));
+        }
+        if let Some(commands) = doubted {
+            self.below.state_machine.do_send(LookUp { commands, to: ctx.address().recipient() });
         }
     }
 
@@ -232,6 +243,7 @@ impl RaftActor {
                 Some(Waiting::Reads(questions)) => Question::refuse_all(questions, &failure),
                 Some(Waiting::Advance(questions)) => {
                     self.upkeep.pacemaker.settled();
+                    self.doubts.advance_failed(ticket);
                     Question::refuse_all(questions, &failure);
                 }
                 None => {}

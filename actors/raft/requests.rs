@@ -1,57 +1,15 @@
-//! RaftActor's handlers for what clients ask: writes, reads, renewals and operators' commands.
+//! RaftActor's handlers for what clients ask: repeated writes, reads, renewals and operators' commands.
 
 use actix::prelude::*;
-use quorate_core::gateway::check_proposal;
-use quorate_core::kv;
-use quorate_core::raft::{Input, RoleKind};
+use quorate_core::raft::Input;
 use quorate_core::types::Index;
 use quorate_core::wire::client::{ErrorCode, Failure};
 
 use super::{RaftActor, Waiting};
 use crate::messages::reply::Reply;
-use crate::messages::{Command, Operation, Proposal, Propose, ProposeAgain, Question, Read, Renew};
+use crate::messages::{Command, Operation, Proposal, ProposeAgain, Question, Read, Renew};
 use crate::view::levels::with_upgrade;
 use crate::view::refusals::{leaving, lost_directory, not_leader};
-
-impl Handler<Propose> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, Propose(proposals): Propose, ctx: &mut Self::Context) {
-        if self.stopping {
-            return proposals.into_iter().for_each(|proposal| proposal.reply.fail(leaving()));
-        }
-        self.initialize_store(ctx);
-        self.propose_time(ctx);
-        self.advance_before_commands(ctx);
-        let ticketed = admitted(self, proposals).into_iter().map(|proposal| {
-            let Proposal { command, reply, place } = proposal;
-            let write = kv::Command::write_id(&command);
-            let ticket = self.tickets.add(Waiting::Write(reply, place));
-            self.tickets.time(ticket, || self.view.clock.now());
-            (ticket, command, write)
-        });
-        let input = Input::ProposeOnce(ticketed.collect());
-        self.absorb(input, ctx);
-    }
-}
-
-/// Returns the proposals that may go to the core, and refuses the rest.
-fn admitted(actor: &mut RaftActor, proposals: Vec<Proposal>) -> Vec<Proposal> {
-    let RaftActor { view, tickets, node, .. } = actor;
-    let shortage = view.space_shortage();
-    let is_calm = shortage.is_none() && !tickets.awaits_writes() && view.levels.allows_everything();
-    // On a follower, the core refuses everything and names the leader.
-    if is_calm || node.status().role != RoleKind::Leader {
-        return proposals;
-    }
-    let now = view.clock.now();
-    let admitted = proposals.into_iter().filter_map(|proposal| {
-        let checked = with_upgrade(view, |upgrade| {
-            check_proposal(&proposal.command, shortage.as_deref(), upgrade)
-        });
-        tickets.admit(proposal, now, checked.err())
-    });
-    admitted.collect()
-}
 
 impl Handler<ProposeAgain> for RaftActor {
     type Result = ();

@@ -102,6 +102,15 @@ impl Tickets {
         None
     }
 
+    /// Records that a proposal is answered from its session.
+    pub(super) fn note_answer(&mut self, proposal: &Proposal) {
+        if let Some((place, connection)) = proposal.place.zip(proposal.reply.connection())
+            && let Some(known) = self.orders.get_mut(&connection.number)
+        {
+            known.order.answered(place);
+        }
+    }
+
     /// Records the core's new refusals. Call it before proposing anything else.
     pub(super) fn note_refusals(&mut self, refused: &[(Ticket, Refusal)]) {
         for (ticket, why) in refused.iter().skip(self.noted) {

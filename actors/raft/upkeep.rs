@@ -69,13 +69,13 @@ impl Upkeep {
     }
 
     /// After a drain, delays the next tick for as long as the core allows.
-    pub(super) fn schedule_tick(&mut self, now: Moment, node: &Node) {
+    pub(super) fn schedule_tick(&mut self, now: Moment, node: &Node, holds_writes: bool) {
         let ticked = std::mem::take(&mut self.ticked);
         if !ticked && !self.rests {
             return;
         }
         match node.rests_until(now) {
-            Some(until) if ticked && self.renewals.is_empty() => {
+            Some(until) if ticked && self.renewals.is_empty() && !holds_writes => {
                 self.rests = true;
                 self.pace.rest(until.min(now + LONGEST_REST));
             }
@@ -167,10 +167,11 @@ impl RaftActor {
         let now = self.view.clock.now();
         self.upkeep.pacemaker.follow(now, self.node.serving_term(), self.upkeep.timed);
         let count = self.upkeep.renewals.len().min(MOST_RENEWED);
-        match self.upkeep.pacemaker.due(now, count) {
+        match self.upkeep.pacemaker.due(now, count + usize::from(self.doubts.needs_round())) {
             Some(advance_ms) => self.propose_advance(advance_ms, count, ctx),
             None => self.refuse_renewals(),
         }
+        self.refuse_doubts(ctx);
     }
 
     /// Brings the cluster's clock up to date, because clients' commands set their sessions' deadlines
@@ -196,6 +197,7 @@ impl RaftActor {
         renewed.dedup();
         let command = Command::Clock { advance_ms, renewed }.encode();
         let ticket = self.tickets.add(Waiting::Advance(questions));
+        self.doubts.advance_proposed(ticket);
         self.absorb(Input::Propose(vec![(ticket, command)]), ctx);
         if self.node.refused().iter().any(|(refused, _)| *refused == ticket) {
             self.upkeep.pacemaker.advance_refused();

@@ -13,8 +13,8 @@ use quorate_core::types::Index;
 use crate::checkpoint::CheckpointActor;
 use crate::messages::reply::{Answers, Outcome};
 use crate::messages::{
-    Applied, Apply, Capture, Discard, Installed, ProposeAgain, Purpose, Query, Question, Recall,
-    Reload, Replace, Save, Taken,
+    Applied, Apply, Capture, Discard, Installed, LookUp, LookedUp, ProposeAgain, Purpose, Query,
+    Question, Recall, Reload, Replace, Save, Taken,
 };
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{disk_failed, exit, fatal};
@@ -215,5 +215,15 @@ impl Handler<Recall> for StateMachineActor {
         if !unanswered.is_empty() {
             otherwise.do_send(ProposeAgain(unanswered));
         }
+    }
+}
+
+impl Handler<LookUp> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, LookUp { commands, to }: LookUp, _: &mut Self::Context) {
+        let state = self.view.state.read();
+        let outcome = |result| Outcome { index: state.applied(), result };
+        let outcomes = commands.iter().map(|command| state.first_reply(command).map(outcome));
+        to.do_send(LookedUp(outcomes.collect()));
     }
 }

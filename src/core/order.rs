@@ -144,6 +144,13 @@ impl Order {
         }
     }
 
+    /// Records that a write got its answer without being proposed, so it will not come again.
+    pub fn answered(&mut self, place: Place) {
+        if self.awaited.remove(&place.id).is_some() {
+            self.holds_up = None;
+        }
+    }
+
     fn lowest(&self) -> Option<(u64, u64)> {
         self.awaited.first_key_value().map(|(id, refusal)| (*id, *refusal))
     }

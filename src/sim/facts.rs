@@ -267,6 +267,8 @@ pub enum Fact<'a> {
         size: u64,
         /// Whether the command is refused because of the quota.
         is_refused: bool,
+        /// If so, the last index that this log had, or that any node had applied, at its arrival.
+        reached: Index,
     },
     /// The shared history after an entry was applied for the first time. Only runs with small
     /// limits report it.

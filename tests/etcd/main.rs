@@ -36,6 +36,7 @@ mod quota;
 mod real_clients;
 mod recorded;
 mod restarts;
+mod retries;
 mod reused_ids;
 mod rights;
 mod rights_table;

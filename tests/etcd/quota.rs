@@ -10,7 +10,7 @@ use crate::{Gateway, Grpc, b64, quorate, start};
 const MIB: u64 = 1 << 20;
 
 /// Puts values of 100 KB until one is refused, and returns how many were not.
-async fn fill(node: &Grpc) -> u64 {
+pub(crate) async fn fill(node: &Grpc) -> u64 {
     for count in 0..1_000 {
         if let Err(status) = node.put(&format!("k/{count}"), 100_000).await {
             assert!(is_no_space(&status) && status.0 == 8, "{status:?}");

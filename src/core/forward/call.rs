@@ -116,7 +116,12 @@ impl<W> Pending<W> {
             let text = "no leader answered in time: the request may or may not take effect";
             return Failure::new(ErrorCode::Timeout, text);
         }
-        let text = "no leader could be reached in time: nothing was done";
+        let text =
+            if let Call::Command { command: Command::Write { session: 1.., .. }, .. } = self.call {
+                "no leader could be reached in time: this attempt was not executed"
+            } else {
+                "no leader could be reached in time: nothing was done"
+            };
         self.overload.as_deref().cloned().unwrap_or_else(|| Failure::new(ErrorCode::NoLeader, text))
     }
 }

@@ -142,6 +142,7 @@ fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failur
 
 /// Checks an encoded command just before the leader proposes it, whichever way it came. `shortage`
 /// describes a quota that is reached, or a disk that is low on space. Clients retry these refusals.
+/// A write in a session gets one only after [`Doubts`](super::Doubts) has shown that it is not a retry.
 pub fn check_proposal(
     command: &Bytes,
     shortage: Option<&str>,
@@ -187,6 +188,13 @@ fn check_space(op: &WriteOp, shortage: &str) -> Result<(), Failure> {
 #[must_use]
 pub fn is_out_of_space(failure: &Failure) -> bool {
     failure.code == ErrorCode::Overloaded && failure.message.starts_with(OUT_OF_SPACE)
+}
+
+/// Whether a write was refused by [`Rule::Space`] or [`Rule::Level`], which an earlier attempt may
+/// have passed.
+#[must_use]
+pub fn is_lack_of_space_or_level(failure: &Failure) -> bool {
+    failure.code == ErrorCode::Unsupported || is_out_of_space(failure)
 }
 
 /// Whether a write can make the state larger. The others free space, or take rights away.

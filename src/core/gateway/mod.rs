@@ -4,6 +4,7 @@
 //! |---|---|
 //! | May it be executed? | [`Admission`], at the node that the client asked |
 //! | May it enter the log now? | [`check_proposal`], at the leader |
+//! | Is a write that may not enter it a retry? | its session, when [`Doubts`] says so |
 //! | How current must the rights be? | [`may_gain_rights`], [`Way::renewal_check`], [`Way::admin_route`] |
 //! | Where is a read answered? | [`Way::read_route`] |
 //! | How does a write reach the leader? | [`Way::write_route`] |
@@ -17,6 +18,7 @@
 //! * the [forwarder](crate::forward) executes single calls, and repeats them after a failover.
 
 mod admission;
+mod doubts;
 mod lines;
 mod routes;
 #[cfg(test)]
@@ -24,7 +26,8 @@ pub(crate) mod tests;
 
 pub use admission::{
     Admission, MAX_NESTING, Rule, Upgrade, check_forwarded, check_proposal, check_size,
-    is_out_of_space,
+    is_lack_of_space_or_level, is_out_of_space,
 };
+pub use doubts::Doubts;
 pub use lines::is_line_key;
 pub use routes::{Freshness, ReadRoute, RenewalCheck, Way, WriteRoute, may_gain_rights};

@@ -26,6 +26,7 @@ pub(crate) mod idempotency;
 mod keys;
 pub(crate) mod metrics;
 mod middleware;
+mod own_lease;
 mod params;
 mod probes;
 mod revisions;

@@ -9,16 +9,16 @@ use actix_web::http::header::{
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
 use quorate_actors::gateway::{Client, WriteId};
-use quorate_actors::view::{levels, refusals};
-use quorate_core::gateway::Way;
-use quorate_core::kv::{WriteOp, is_reused_id, lease_of_attempt};
-use quorate_core::wire::client::{Append, Delete, ErrorCode, Failure, LeaseOp, Op, Put, Success};
+use quorate_actors::view::refusals;
+use quorate_core::gateway::{Way, is_lack_of_space_or_level};
+use quorate_core::kv::WriteOp;
+use quorate_core::wire::client::{Append, Delete, ErrorCode, Failure, Op, Put, Success};
 use serde::Serialize;
 use serde_json::json;
 
 use super::body::no_body;
 use super::conditions::{Conditions, entry_tag};
-use super::idempotency::bytes_for;
+use super::own_lease::{give_up, grant, lease_for};
 use super::params::{Params, bad_request, idempotency};
 use super::revisions::{Guarded, Revisions, unwrap};
 use super::{Answer, Web, respond};
@@ -57,16 +57,11 @@ pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> 
     if let Some(refused) = encoded(request) {
         return Ok(refused);
     }
-    let mut put = Put { key: key.clone(), value, lease: lease.unwrap_or(0), ..Put::default() };
-    if let Some(ttl_ms) = ttl_ms {
-        put.lease = Box::pin(grant(&client, request, &put, ttl_ms)).await?;
-    }
-    let granted = ttl_ms.map(|_| put.lease);
-    let outcome = web.write(&client, request, &params, &key, Op::Put(put)).await;
-    if let Some(lease) = granted {
-        Box::pin(give_up(&client, lease, outcome.as_ref().err())).await;
-    }
-    let outcome = outcome?;
+    let put = Put { key: key.clone(), value, lease: lease.unwrap_or(0), ..Put::default() };
+    let outcome = match ttl_ms {
+        Some(ttl_ms) => Box::pin(web.put_with_ttl(&client, request, &params, put, ttl_ms)).await?,
+        None => web.write(&client, request, &params, &key, Op::Put(put)).await?,
+    };
     if client.way() == Way::RelayedHttp {
         // The write is done, so a failure must not be reported. The tag then matches nothing.
         drop(web.learn_store(&client).await);
@@ -170,6 +165,47 @@ impl Web {
         key: &Bytes,
         op: Op,
     ) -> Result<Guarded, Failure> {
+        let (op, id) = self.guarded(client, request, params, key, op).await?;
+        client.write(op, id).await.map(unwrap)
+    }
+
+    /// Executes a put on a lease of its own. A retry gets its first reply even if no lease can be
+    /// granted now.
+    async fn put_with_ttl(
+        &self,
+        client: &Client,
+        request: &RequestHead,
+        params: &Params,
+        put: Put,
+        ttl_ms: u64,
+    ) -> Result<Guarded, Failure> {
+        let key = put.key.clone();
+        match grant(client, request, &put, ttl_ms).await {
+            Ok(lease) => {
+                let put = Op::Put(Put { lease, ..put });
+                let outcome = self.write(client, request, params, &key, put).await;
+                give_up(client, lease, outcome.as_ref().err()).await;
+                outcome
+            }
+            Err(refusal) if is_lack_of_space_or_level(&refusal) => {
+                let lease = lease_for(idempotency(request.headers())?, ttl_ms);
+                let put = Op::Put(Put { lease, ..put });
+                let (op, id) = self.guarded(client, request, params, &key, put).await?;
+                client.first_reply(op, id, refusal).await.map(unwrap)
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// The write under the request's conditions, and its id.
+    async fn guarded(
+        &self,
+        client: &Client,
+        request: &RequestHead,
+        params: &Params,
+        key: &Bytes,
+        op: Op,
+    ) -> Result<(WriteOp, WriteId), Failure> {
         let conditions = Conditions::of(request.headers())?;
         if conditions.name_tags() {
             self.learn_store(client).await?;
@@ -179,7 +215,7 @@ impl Web {
         let Some(op) = WriteOp::from_op(&revisions.guard(key, op)) else {
             return Err(Failure::new(ErrorCode::Internal, "not a write"));
         };
-        client.write(op, WriteId { session, id, acked: 0 }).await.map(unwrap)
+        Ok((op, WriteId { session, id, acked: 0 }))
     }
 
     /// Catches up with the leader if this node does not know the store's number. After a restart,
@@ -224,54 +260,4 @@ impl Web {
         }
         Ok(revisions)
     }
-}
-
-/// How many numbers are tried. An earlier attempt under the same key may have drawn the same one.
-const DRAWS: usize = 8;
-
-/// Grants a lease for a put with `ttl_ms`. Each attempt gets a new one, so that the key gets its full
-/// time.
-async fn grant(
-    client: &Client,
-    request: &RequestHead,
-    put: &Put,
-    ttl_ms: u64,
-) -> Result<u64, Failure> {
-    let Put { key, value, .. } = put.clone();
-    client
-        .check_write(&WriteOp::Put { key, value, return_previous: false, lease: u64::MAX })
-        .await?;
-    LeaseOp::check_ttl(ttl_ms).map_err(bad_request)?;
-    let key = idempotency(request.headers())?;
-    for _ in 0..DRAWS {
-        let lease = if key == (0, 0) { levels::draw() } else { lease_for(key, ttl_ms) };
-        match client.write(WriteOp::GrantLease { lease, ttl_ms }, WriteId::default()).await {
-            Err(failure) if failure.code == ErrorCode::BadRequest => {}
-            result => return result.map(|_| lease),
-        }
-    }
-    let text = "too many attempts under this `Idempotency-Key`: retry after its `ttl_ms`";
-    Err(Failure::new(ErrorCode::Overloaded, text))
-}
-
-/// Lets the lease of a put with `ttl_ms` end with its key, or now if the put was not executed. If
-/// that fails, the lease expires.
-async fn give_up(client: &Client, lease: u64, failure: Option<&Failure>) {
-    use ErrorCode::{BadRequest, SessionExpired, StaleRequest, TooLarge};
-    let op = match failure.map(|failure| failure.code) {
-        Some(_) if failure.is_some_and(is_reused_id) => WriteOp::RevokeLease { lease },
-        None | Some(BadRequest | SessionExpired | StaleRequest | TooLarge) => {
-            WriteOp::EndLeaseWhenEmpty { lease }
-        }
-        // The put may still be executed, or the cluster would refuse this write too.
-        Some(_) => return,
-    };
-    drop(client.write(op, WriteId::default()).await);
-}
-
-/// A lease by which a session recognizes the repeat of a put with this key and time to live.
-fn lease_for(key: (u64, u64), ttl_ms: u64) -> u64 {
-    let bits = bytes_for(key).first_chunk().copied().map_or(0, u64::from_le_bytes);
-    // The lowest twelve bits are not used, and neither are the highest.
-    lease_of_attempt(bits ^ (ttl_ms << 12), levels::draw())
 }

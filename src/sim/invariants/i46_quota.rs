@@ -1,5 +1,6 @@
 //! I46: a leader refuses the writes that add data, and only those, exactly while its state has
 //! reached the quota of the smallest member. A default quota never rises while a member is unheard.
+//! The exception is a retry: a write is never refused if an attempt that came before it is executed.
 //!
 //! This catches a quota that is ignored, blocks deletes, outlasts the shortage, or is lifted by a
 //! new leader that has not heard the smallest member yet.
@@ -9,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_core::kv::{Command, Step, WriteOp};
 use quorate_core::raft::Status;
-use quorate_core::types::{Entry, NodeId, Payload, Term};
+use quorate_core::types::{Entry, Index, NodeId, Payload, Term};
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -30,6 +31,10 @@ pub(super) struct Quota {
     guarded: BTreeSet<(Term, Bytes)>,
     /// The term of the latest retention in the log.
     recorded_in: Term,
+    /// Where each write was executed, by session and id.
+    executed: BTreeMap<(u64, u64), Index>,
+    /// For each refused write, the last index at which it must not be executed.
+    refused: BTreeMap<(u64, u64), Index>,
 }
 
 impl Quota {
@@ -41,6 +46,15 @@ impl Quota {
         let recorded = known.oracle.retention_at(known.nodes.get(&status.id)?.applied.0);
         let recorded = recorded.filter(|_| is_guarded).map(|it| it.quota_bytes);
         Some((members().flatten().copied().chain(recorded).min()?, is_guarded))
+    }
+
+    fn check_retry(&self, write: (u64, u64)) -> Result<(), String> {
+        match (self.executed.get(&write), self.refused.get(&write)) {
+            (Some(executed), Some(reached)) if executed <= reached => {
+                Err(format!("write {write:?} is executed at {executed}, and its retry is refused"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// A leader may undo its own decrease, if that was still under way when it proposed again.
@@ -104,8 +118,8 @@ impl Invariant for Quota {
     }
 
     fn claim(&self) -> &'static str {
-        "only writes that add data are refused, exactly at the smallest member's quota, and a \
-         default quota never rises while a member is unheard"
+        "only writes that add data are refused, exactly at the smallest member's quota, never a \
+         retry of an executed write, and a default quota never rises while a member is unheard"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
@@ -116,7 +130,7 @@ impl Invariant for Quota {
             Fact::QuotaHeard { node, from, quota_bytes } => {
                 self.nodes.entry(node).or_default().quotas.insert(from, quota_bytes);
             }
-            Fact::Weighed { status, command: bytes, size, is_refused } => {
+            Fact::Weighed { status, command: bytes, size, is_refused, reached } => {
                 let (quota, is_guarded) = self.of(known, status).ok_or("a node has no quota")?;
                 let command = Command::decode(bytes).map_err(|error| error.to_string())?;
                 if is_guarded && matches!(command, Command::Retain(_)) {
@@ -124,9 +138,18 @@ impl Invariant for Quota {
                 } else {
                     self.guarded.remove(&(status.term, bytes.clone()));
                 }
+                if let Some(write) = Command::write_id(bytes).filter(|_| is_refused) {
+                    let latest = self.refused.entry((write.session, write.id)).or_default();
+                    *latest = reached.max(*latest);
+                    self.check_retry((write.session, write.id))?;
+                }
                 return check_command(&command, size, quota, is_refused);
             }
             Fact::Applied { entry, .. } if known.newly_executed.is_some() => {
+                if let Some(execution) = known.oracle.at(entry.index.0).filter(|it| it.fresh) {
+                    self.executed.insert((execution.session, execution.id), entry.index);
+                    self.check_retry((execution.session, execution.id))?;
+                }
                 return self.check_rise(known, entry);
             }
             _ => {}

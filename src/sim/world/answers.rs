@@ -95,6 +95,7 @@ impl World {
             }
             Some(Waiting::Renewed(questions)) => {
                 process.pacemaker.settled();
+                process.doubts.advance_failed(ticket);
                 for Question { conn, id, .. } in questions {
                     self.answer(conn, id, &Err(failure.clone()));
                 }

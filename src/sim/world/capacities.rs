@@ -6,7 +6,7 @@ use quorate_core::capacity::{Capacities, Capacity, Policy, is_due, quota_shortag
 use quorate_core::gateway::check_proposal;
 use quorate_core::kv::{Command, Retention};
 use quorate_core::levels::V0_4;
-use quorate_core::types::NodeId;
+use quorate_core::types::{Index, NodeId};
 
 use super::World;
 use crate::chance::Chance;
@@ -91,12 +91,17 @@ impl World {
         (is_current && is_due(&wanted, size, &reach)).then_some(Command::Retain(wanted))
     }
 
-    /// Whether a leader refuses a command because of the quota.
-    pub(super) fn exceeds_quota(&mut self, node: NodeId, command: &Bytes) -> bool {
+    /// Why a leader has no room for more data.
+    pub(super) fn shortage(&self, node: NodeId) -> Option<String> {
+        self.wanted(node).and_then(|(wanted, size)| quota_shortage(size, wanted.quota_bytes))
+    }
+
+    /// Whether a leader refuses a command because of the quota. See [`Fact::Weighed`] for `reached`.
+    pub(super) fn exceeds_quota(&mut self, node: NodeId, command: &Bytes, reached: Index) -> bool {
         let Some((wanted, size)) = self.wanted(node) else { return false };
         let shortage = quota_shortage(size, wanted.quota_bytes);
         let is_refused = check_proposal(command, shortage.as_deref(), None).is_err();
-        self.tell_weighed(node, command, is_refused);
+        self.tell_weighed(node, command, is_refused.then_some(reached));
         if is_refused {
             self.observer.sometimes(Sometimes::QuotaRefused);
             self.is_full = true;
@@ -106,13 +111,15 @@ impl World {
         is_refused
     }
 
-    pub(super) fn tell_weighed(&mut self, node: NodeId, command: &Bytes, is_refused: bool) {
+    pub(super) fn tell_weighed(&mut self, node: NodeId, command: &Bytes, refused: Option<Index>) {
         let Some(process) = self.machines.get(&node).and_then(|it| it.process.as_ref()) else {
             return;
         };
         let status = &process.status;
         let size = process.state.summary().size_bytes;
-        self.observer.tell(self.now, &Fact::Weighed { status, command, size, is_refused });
+        let is_refused = refused.is_some();
+        let reached = refused.unwrap_or_default();
+        self.observer.tell(self.now, &Fact::Weighed { status, command, size, is_refused, reached });
     }
 
     /// Reports the history of the first node that has applied an entry.

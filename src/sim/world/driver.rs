@@ -81,7 +81,12 @@ impl World {
 
     pub(super) fn drain(&mut self, id: NodeId, epoch: u64) {
         if self.runs(id, epoch, || Event::Drain { node: id, epoch }) {
-            if self.machine(id).process.as_ref().is_some_and(|it| !it.renewals.is_empty()) {
+            if self
+                .machine(id)
+                .process
+                .as_ref()
+                .is_some_and(|it| !it.renewals.is_empty() || it.doubts.needs_round())
+            {
                 self.propose_clock(id);
             }
             self.act(id, false);
@@ -161,7 +166,9 @@ impl World {
             self.begin_sync(id);
         }
         if let Some(apply) = apply {
+            let doubted = self.covered_doubts(id, &apply);
             self.hand_to_state(id, Work::Apply(apply));
+            doubted.into_iter().for_each(|count| self.hand_to_state(id, Work::LookUp(count)));
         }
         if !effects.repeats.is_empty() {
             self.hand_to_state(id, Work::Recall(effects.repeats));
@@ -308,6 +315,7 @@ impl World {
                     self.recall(id, ticket, command);
                 }
             }
+            Some(Work::LookUp(count)) => self.look_up(id, count),
             Some(Work::Capture) => self.capture(id),
             Some(Work::Install(state)) => self.install(id, *state),
             None => {}

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_core::floor::Floor;
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
+use quorate_core::gateway::Doubts;
 use quorate_core::kv::{Pacemaker, Spill, StateMachine};
 use quorate_core::raft::{Boot, Config, Node, RoleKind, Status};
 use quorate_core::store::{LogStore, StoreError};
@@ -320,6 +321,7 @@ impl Machine {
             // Keeps tickets unique across restarts.
             next_ticket: self.epoch << 40,
             awaited: Awaited::default(),
+            doubts: Doubts::new(knobs.uncommitted_bytes),
             relays: Relays::default(),
             leased: Vec::new(),
             rests_until: None,

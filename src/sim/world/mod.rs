@@ -52,6 +52,7 @@ mod checkpoint;
 mod clients;
 mod connections;
 mod deadlines;
+mod doubts;
 mod driver;
 mod ending;
 mod ends;

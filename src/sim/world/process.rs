@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_core::capacity::Capacities;
 use quorate_core::floor::Floor;
+use quorate_core::gateway::Doubts;
 use quorate_core::kv::{Changes, Pacemaker, ReadOp, Spill, StateMachine};
 use quorate_core::order::{Order, Place};
 use quorate_core::raft::{Apply, Node, Persist, Refusal, Status};
@@ -11,6 +12,7 @@ use quorate_core::types::{Index, Moment, NodeId, Ticket};
 use quorate_core::wal::Wal;
 use quorate_core::watch::Publisher;
 
+use super::doubts::Proposal;
 use super::snapshots::{Incoming, Sending};
 use super::tunnels::Relays;
 
@@ -62,6 +64,7 @@ pub(super) struct Process {
     pub(super) tickets: BTreeMap<Ticket, Waiting>,
     pub(super) next_ticket: u64,
     pub(super) awaited: Awaited,
+    pub(super) doubts: Doubts<Proposal>,
     pub(super) relays: Relays,
     /// Reads that arrived since the last drain and may use the read lease.
     pub(super) leased: Vec<Ticket>,
@@ -78,6 +81,8 @@ pub(super) enum Work {
     Apply(Apply),
     /// Answer these repeated writes.
     Recall(Vec<(Ticket, bytes::Bytes)>),
+    /// Find the first replies of the oldest held writes, of which there are this many.
+    LookUp(usize),
     /// Make a checkpoint of the state as it is then.
     Capture,
     /// Replace the state with a snapshot.

@@ -34,7 +34,7 @@ impl World {
             return;
         }
         if let Some(retain @ Command::Retain(_)) = lacks.last() {
-            self.tell_weighed(id, &retain.encode(), false);
+            self.tell_weighed(id, &retain.encode(), None);
             if !self.plan.upgrade_ms.is_empty() {
                 self.observer.sometimes(Sometimes::RetainedAfterUpgrade);
             }
@@ -86,10 +86,11 @@ impl World {
         let Some(process) = &mut machine.process else { return };
         process.pacemaker.follow(local, process.node.serving_term(), process.state.timed());
         let count = process.renewals.len();
-        match process.pacemaker.due(local, count) {
+        match process.pacemaker.due(local, count + usize::from(process.doubts.needs_round())) {
             Some(advance_ms) => self.propose_advance(id, advance_ms, count),
             None => self.refuse_renewals(id),
         }
+        self.refuse_doubts(id);
     }
 
     /// Brings the cluster's clock up to date before a client's command.
@@ -113,6 +114,9 @@ impl World {
         renewed.dedup();
         let command = Command::Clock { advance_ms, renewed }.encode();
         let tickets = self.propose_itself(id, vec![(command, Waiting::Renewed(questions))]);
+        if let Some(process) = &mut self.machine_mut(id).process {
+            tickets.iter().for_each(|ticket| process.doubts.advance_proposed(*ticket));
+        }
         if let Some(process) = &mut self.machine_mut(id).process
             && process.node.refused().iter().any(|(refused, _)| tickets.contains(refused))
         {

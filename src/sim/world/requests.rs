@@ -14,6 +14,7 @@ use quorate_core::wire::forward;
 
 use super::World;
 use super::connections::{Conn, Standing, of_connection};
+use super::doubts::Proposal;
 use super::process::{Question, Waiting};
 use super::queue::Event;
 use crate::chance::Chance;
@@ -154,7 +155,14 @@ impl World {
     }
 
     /// Proposes a command of a direct or a relayed connection.
-    pub(super) fn propose_encoded(&mut self, node: NodeId, bytes: Bytes, waiting: Waiting) {
+    pub(super) fn propose_encoded(&mut self, node: NodeId, command: Bytes, waiting: Waiting) {
+        let reached = self.reached(node);
+        self.hold_or_propose(node, Proposal { command, waiting, reached });
+    }
+
+    /// Proposes a command, or refuses it.
+    pub(super) fn propose_or_refuse(&mut self, node: NodeId, proposal: Proposal) {
+        let Proposal { command: bytes, waiting, reached } = proposal;
         if let Waiting::Write { conn, id, place: Some(place) } = waiting
             && self.holds_up(node, conn, id, place)
         {
@@ -164,7 +172,7 @@ impl World {
         self.propose_time(node);
         self.advance_before_commands(node);
         let now = self.now;
-        if self.postponed(node, &bytes).is_some() || self.exceeds_quota(node, &bytes) {
+        if self.postponed(node, &bytes).is_some() || self.exceeds_quota(node, &bytes, reached) {
             return self.postpone(node, &waiting);
         }
         let Some(process) = &mut self.machine_mut(node).process else { return };

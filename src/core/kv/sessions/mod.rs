@@ -110,6 +110,11 @@ impl Sessions {
         Some(known.repeat(reply, request))
     }
 
+    /// The answer to a write whose id the session has seen. It does not extend the deadline.
+    pub(super) fn kept(&self, session: u64, id: u64, request: RequestHash) -> Option<OpResult> {
+        self.map.get(&session)?.kept(id, request)
+    }
+
     /// The cluster-clock time until the next session expires.
     pub(super) fn next_end_ms(&self) -> Option<u64> {
         self.deadlines.get_min().map(|(deadline_ms, _)| deadline_ms.saturating_sub(self.clock_ms))
@@ -305,7 +310,7 @@ impl Sessions {
     }
 }
 
-fn session_expired(session: u64) -> Failure {
+pub(super) fn session_expired(session: u64) -> Failure {
     let message = format!(
         "session {session} does not exist or has expired: open a new one, and treat the outcome of \
          unanswered writes as unknown"

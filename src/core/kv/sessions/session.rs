@@ -135,6 +135,15 @@ impl Session {
         result
     }
 
+    /// What [`Self::once`] would answer, unless it would execute the request.
+    pub(super) fn kept(&self, id: u64, request: RequestHash) -> Option<OpResult> {
+        if id <= self.forgotten {
+            return Some(Err(if id == 0 { id_zero() } else { stale(id, self.forgotten) }));
+        }
+        let reply = self.replies.get(id)?;
+        Some(if reply.result == Ok(BARRED) { Err(barred(id)) } else { self.repeat(reply, request) })
+    }
+
     /// The answer to a write whose id has a reply already.
     pub(in crate::kv) fn repeat(&self, reply: &Reply, request: RequestHash) -> OpResult {
         if !reply.request.admits(request) {

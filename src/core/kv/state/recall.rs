@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::StateMachine;
 use crate::kv::Command;
 use crate::kv::sessions::request_hash::RequestHash;
+use crate::kv::sessions::session_expired;
 use crate::wire::client::{ErrorCode, Failure, OpResult};
 
 impl StateMachine {
@@ -15,21 +16,47 @@ impl StateMachine {
     #[must_use]
     pub fn recall(&self, command: &Bytes, is_ordered: bool) -> Option<OpResult> {
         let write = Command::write_id(command)?;
-        let command = Command::decode(command).ok()?;
-        let authorized = if let Command::By { token, command } = &command {
-            self.authorize(*token, command)
-        } else {
-            self.authorize_anonymous(&command)
-        };
-        if let Err(failure) = authorized {
+        let command = decode_write(command)?;
+        if let Err(failure) = self.authorize_any(write.token, &command) {
             return is_ordered.then_some(Err(failure));
         }
         if is_ordered && self.sessions.would_execute(write.session, write.id) {
             let message = "the write was refused before your rights changed: open a new session";
             return Some(Err(Failure::new(ErrorCode::SessionExpired, message)));
         }
-        let command = if let Command::By { command, .. } = command { *command } else { command };
         let Command::Write { op, .. } = command else { return None };
         self.sessions.recall(write.session, write.id, RequestHash::of(&op))
     }
+
+    /// What the log would answer to an encoded write; `None` if it would execute it, or if the
+    /// command is not a write in a session. Every earlier entry of the session must be applied.
+    #[must_use]
+    pub fn first_reply(&self, command: &Bytes) -> Option<OpResult> {
+        let write = Command::write_id(command)?;
+        if !self.sessions.contains(write.session) {
+            return Some(Err(session_expired(write.session)));
+        }
+        if self.sessions.would_execute(write.session, write.id) {
+            return None;
+        }
+        self.kept_reply(write.token, &decode_write(command)?)
+    }
+
+    /// The answer to a write whose id its session has seen. `token` is the sender's, or 0.
+    #[must_use]
+    pub fn kept_reply(&self, token: u64, write: &Command) -> Option<OpResult> {
+        let Command::Write { session, id, op, .. } = write else { return None };
+        let reply = self.sessions.kept(*session, *id, RequestHash::of(op))?;
+        Some(self.authorize_any(token, write).and(reply))
+    }
+
+    fn authorize_any(&self, token: u64, command: &Command) -> Result<(), Failure> {
+        if token == 0 { self.authorize_anonymous(command) } else { self.authorize(token, command) }
+    }
+}
+
+/// Decodes a command, without its token.
+fn decode_write(command: &Bytes) -> Option<Command> {
+    let command = Command::decode(command).ok()?;
+    Some(if let Command::By { command, .. } = command { *command } else { command })
 }

@@ -67,3 +67,30 @@ fn resolve_keeps_the_session_alive() {
     }
     assert!(replica.state.session_exists(session));
 }
+
+#[test]
+fn a_write_that_is_looked_up_gets_what_the_log_would_answer() {
+    let mut replica = Replica::default();
+    let session = replica.open(1_000, 3);
+    for id in 1..=3 {
+        replica.write_as(session, id, 0, increment("n", 1)).unwrap();
+    }
+    assert_eq!(replica.resolve(session, 4), Resolved::NotExecuted);
+    let write = |session, id, by| Command::Write {
+        session,
+        id,
+        acked: 0,
+        value_bytes: 9,
+        op: increment("n", by),
+    };
+    let forgotten = write(session, 1, 1);
+    let repeated = write(session, 2, 1);
+    let different = write(session, 3, 2);
+    let barred = write(session, 4, 1);
+    for known in [forgotten, repeated, different, barred, write(session + 1, 1, 1)] {
+        assert_eq!(replica.state.first_reply(&known.encode()), Some(replica.apply(&known)));
+    }
+    for new in [write(session, 5, 1), write(0, 2, 1)] {
+        assert_eq!(replica.state.first_reply(&new.encode()), None);
+    }
+}

@@ -29,7 +29,8 @@ impl Feed {
 
     fn weigh(&mut self, command: &Command, size: u64, is_refused: bool) -> Result<(), String> {
         let status = &leader(1, 1, 1, 1);
-        self.tell(&Fact::Weighed { status, command: &command.encode(), size, is_refused })
+        let reached = Index(3);
+        self.tell(&Fact::Weighed { status, command: &command.encode(), size, is_refused, reached })
     }
 
     fn hear(&mut self, from: u64, quota_bytes: u64) {
@@ -79,13 +80,28 @@ fn only_writes_that_add_data_are_refused_and_only_at_the_quota() {
 }
 
 #[test]
+fn a_retry_is_not_refused_whether_its_first_attempt_is_applied_or_in_the_log() {
+    let open = Command::OpenSession { ttl_ms: 1_000, window: 8, max_sessions: 8, number: 7 };
+    let op = || WriteOp::Append { key: "a".into(), value: "v".into() };
+    let attempt = |id| Command::Write { session: 7, id, acked: 0, value_bytes: 1_000, op: op() };
+    let mut feed = Feed::with_quotas();
+    feed.run(&open).unwrap();
+    feed.weigh(&attempt(1), 500, true).unwrap();
+    assert!(feed.run(&attempt(1)).unwrap_err().contains("its retry is refused"));
+    assert!(feed.weigh(&attempt(1), 500, true).unwrap_err().contains("its retry is refused"));
+    feed.weigh(&attempt(2), 500, true).unwrap();
+    feed.run(&attempt(2)).unwrap();
+}
+
+#[test]
 fn a_default_quota_rises_only_after_every_member_was_heard() {
     let mut feed = Feed::with_quotas();
     feed.run(&quota_of(100)).unwrap();
     feed.weigh(&quota_of(500), 0, false).unwrap_err();
     let status = &leader(1, 2, 2, 2);
     let command = &quota_of(500).encode();
-    feed.tell(&Fact::Weighed { status, command, size: 0, is_refused: false }).unwrap_err();
+    feed.tell(&Fact::Weighed { status, command, size: 0, is_refused: false, reached: Index(0) })
+        .unwrap_err();
     assert!(feed.apply(1, &write(3, 2, command), None, None, 0).unwrap_err().contains("unheard"));
     feed.hear(2, 800);
     feed.hear(3, 700);

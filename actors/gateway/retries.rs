@@ -1,0 +1,50 @@
+//! Finds the first reply of a write that this node would refuse before it reaches the leader. The
+//! leader does the same for its own refusals ([`quorate_core::gateway::Doubts`]).
+
+use std::sync::atomic::Ordering;
+
+use quorate_core::gateway::is_lack_of_space_or_level;
+use quorate_core::kv::{Command, WriteOp};
+use quorate_core::wire::client::{Failure, OpResult};
+
+use super::client::{Client, WriteId};
+use crate::messages::reply::Outcome;
+
+impl Client {
+    /// The answer to a write that cannot be executed because of `refusal`. That is the first reply
+    /// if the write is a retry, and only space or a member's level is lacking.
+    pub async fn first_reply(&self, op: WriteOp, id: WriteId, refusal: Failure) -> OpResult {
+        if id.session != 0 && is_lack_of_space_or_level(&refusal) {
+            self.apply_earlier_attempts(id).await?;
+        }
+        self.refused(op, id, refusal).result
+    }
+
+    /// Whether this node may refuse a write for space or for a member's level.
+    pub(super) fn may_lack_space_or_level(&self) -> bool {
+        let gateway = &self.gateway;
+        gateway.has_space_alarm.load(Ordering::Relaxed) || !gateway.view.levels.allows_everything()
+    }
+
+    /// Like [`Self::first_reply`], from what this node has applied.
+    pub(super) fn refused(&self, op: WriteOp, id: WriteId, refusal: Failure) -> Outcome {
+        let WriteId { session, id, acked } = id;
+        if session == 0 || !is_lack_of_space_or_level(&refusal) {
+            return Outcome::failed(refusal);
+        }
+        let value_bytes = self.gateway.limits.value_bytes;
+        let write = Command::Write { session, id, acked, value_bytes, op };
+        let state = self.gateway.view.state.read();
+        match state.kept_reply(self.token(), &write) {
+            Some(result) => Outcome { index: state.applied(), result },
+            None => Outcome::failed(refusal),
+        }
+    }
+
+    /// The renewal enters the log after every attempt that has reached a leader. It fails if the
+    /// session has ended, and with it the knowledge of what was executed.
+    pub(super) async fn apply_earlier_attempts(&self, id: WriteId) -> Result<(), Failure> {
+        self.renew_session(id.session).await?;
+        self.catch_up().await
+    }
+}

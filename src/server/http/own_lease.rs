@@ -1,0 +1,60 @@
+//! The lease that a put with `ttl_ms` gets.
+
+use actix_http::RequestHead;
+use quorate_actors::gateway::{Client, WriteId};
+use quorate_actors::view::levels;
+use quorate_core::kv::{WriteOp, is_reused_id, lease_of_attempt};
+use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Put};
+
+use super::idempotency::bytes_for;
+use super::params::{bad_request, idempotency};
+
+/// How many numbers are tried. An earlier attempt under the same key may have drawn the same one.
+const DRAWS: usize = 8;
+
+/// Grants a lease for a put with `ttl_ms`. Each attempt gets a new one, so that the key gets its full
+/// time.
+pub(super) async fn grant(
+    client: &Client,
+    request: &RequestHead,
+    put: &Put,
+    ttl_ms: u64,
+) -> Result<u64, Failure> {
+    let Put { key, value, .. } = put.clone();
+    client
+        .check_write(&WriteOp::Put { key, value, return_previous: false, lease: u64::MAX })
+        .await?;
+    LeaseOp::check_ttl(ttl_ms).map_err(bad_request)?;
+    let key = idempotency(request.headers())?;
+    for _ in 0..DRAWS {
+        let lease = if key == (0, 0) { levels::draw() } else { lease_for(key, ttl_ms) };
+        match client.write(WriteOp::GrantLease { lease, ttl_ms }, WriteId::default()).await {
+            Err(failure) if failure.code == ErrorCode::BadRequest => {}
+            result => return result.map(|_| lease),
+        }
+    }
+    let text = "too many attempts under this `Idempotency-Key`: retry after its `ttl_ms`";
+    Err(Failure::new(ErrorCode::Overloaded, text))
+}
+
+/// Lets the lease of a put with `ttl_ms` end with its key, or now if the put was not executed. If
+/// that fails, the lease expires.
+pub(super) async fn give_up(client: &Client, lease: u64, failure: Option<&Failure>) {
+    use ErrorCode::{BadRequest, SessionExpired, StaleRequest, TooLarge};
+    let op = match failure.map(|failure| failure.code) {
+        Some(_) if failure.is_some_and(is_reused_id) => WriteOp::RevokeLease { lease },
+        None | Some(BadRequest | SessionExpired | StaleRequest | TooLarge) => {
+            WriteOp::EndLeaseWhenEmpty { lease }
+        }
+        // The put may still be executed, or the cluster would refuse this write too.
+        Some(_) => return,
+    };
+    drop(client.write(op, WriteId::default()).await);
+}
+
+/// A lease by which a session recognizes the repeat of a put with this key and time to live.
+pub(super) fn lease_for(key: (u64, u64), ttl_ms: u64) -> u64 {
+    let bits = bytes_for(key).first_chunk().copied().map_or(0, u64::from_le_bytes);
+    // The lowest twelve bits are not used, and neither are the highest.
+    lease_of_attempt(bits ^ (ttl_ms << 12), levels::draw())
+}
