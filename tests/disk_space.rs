@@ -370,8 +370,7 @@ async fn a_disk_without_inodes_refuses_writes_and_says_so_and_a_restart_works_on
 #[tokio::test]
 #[ignore = "needs root, to mount"]
 async fn a_leader_without_inodes_steps_aside_and_follows_until_its_reserve_is_used_up() {
-    let more =
-        format!("min_free_bytes = {MIB}\nsegment_bytes = {MIB}\npreallocate_bytes = 65536\n");
+    let more = format!("min_free_bytes = {MIB}\nsegment_bytes = {MIB}\n");
     let mut cluster = Setup::new(quorate(), 3).more(&more).prepare();
     let small = Small::mount(&cluster.data_dir(1), 256 * MIB);
     (1..=3).for_each(|id| cluster.start_node(id));

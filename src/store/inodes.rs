@@ -10,7 +10,6 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use quorate_core::store::Inodes;
-use rustix::io::Errno;
 
 /// The reserve's name in the data directory.
 const FOLDER: &str = "reserve-inodes";
@@ -81,15 +80,14 @@ pub(crate) fn with_reserve<T>(path: &Path, create: impl Fn() -> io::Result<T>) -
 
 /// An error's text. The system's own speaks of space, even if it is inodes that are lacking.
 pub(crate) fn describe(path: &Path, error: &io::Error) -> String {
-    if is_lack_of_inodes(path, error) {
-        format!("{error}: the file system has no free inodes (see df -i)")
-    } else {
-        error.to_string()
-    }
+    const CAUSE: &str = ": the file system has no free inodes (see df -i)";
+    let text = error.to_string();
+    if is_lack_of_inodes(path, error) && !text.ends_with(CAUSE) { text + CAUSE } else { text }
 }
 
 fn is_lack_of_inodes(path: &Path, error: &io::Error) -> bool {
-    Errno::from_io_error(error) == Some(Errno::NOSPC)
+    // sled passes on an error's kind, but not its number.
+    error.kind() == io::ErrorKind::StorageFull
         && path.ancestors().find(|it| it.exists()).and_then(count).is_some_and(|it| it.free == 0)
 }
 

@@ -20,10 +20,10 @@ fn digest(node: &Gateway, revision: &Value) -> Value {
     let keys = answer["kvs"].as_array().unwrap();
     let line = |key: &Value| {
         let fields = ["key", "value", "create_revision", "mod_revision", "version"];
-        fields.map(|field| key[field].as_str().unwrap_or_default()).join(" ")
+        fields.map(|field| key[field].as_str().unwrap_or_default()).join(" ") + "\n"
     };
-    let lines: Vec<String> = keys.iter().map(line).collect();
-    json!({"count": keys.len(), "sha256": format!("{:x}", Sha256::digest(lines.join("\n")))})
+    let lines: String = keys.iter().map(line).collect();
+    json!({"count": keys.len(), "sha256": format!("{:x}", Sha256::digest(lines))})
 }
 
 fn assert_keys_and_lease(cluster: &Cluster, id: u64, expected: &Value) -> Gateway {
@@ -45,8 +45,9 @@ fn assert_everything(cluster: &Cluster, id: u64, expected: &Value) {
 
 fn assert_times(cluster: &Cluster, expected: &Value) {
     let history = cluster.quorate(&["--json", "history", "large/07"]).success();
-    let time = |line| serde_json::from_str::<Value>(line).unwrap()["time"].to_string();
-    let times: Vec<String> = history.lines().map(time).collect();
+    let history: Value = serde_json::from_str(&history).unwrap();
+    let changes = history["changes"].as_array().unwrap();
+    let times: Vec<String> = changes.iter().map(|change| change["time"].to_string()).collect();
     assert_eq!(json!(times), expected["times of the revisions of large/07"]);
 }
 
