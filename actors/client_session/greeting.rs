@@ -6,7 +6,7 @@ use std::rc::Rc;
 use actix::prelude::*;
 use quorate_core::gateway::Way;
 use quorate_core::kv::Command;
-use quorate_core::wire::client::{Hello, Success, Welcome};
+use quorate_core::wire::client::{Hello, Relay, Success, Welcome};
 
 use super::{ClientSessionActor, Phase};
 use crate::access::caller::Caller;
@@ -50,7 +50,8 @@ impl ClientSessionActor {
 
     /// Asks for a place in the tunnel, if the client wants one.
     fn bind(&mut self, session: Option<u64>, ctx: &mut Context<Self>) {
-        let Some(wish) = self.relay.filter(|_| !self.gateway.view.leads()) else {
+        let wish = self.relay.filter(|wish| *wish != Relay::Never);
+        let Some(wish) = wish.filter(|_| !self.gateway.view.leads()) else {
             return self.enter(session, ctx);
         };
         self.phase = Phase::Greeting(Greeting::Binds(session));

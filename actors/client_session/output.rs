@@ -81,7 +81,13 @@ impl Output {
             {
                 if id == 0 {
                     let members: Vec<_> = view.members().into_iter().map(|it| it.client).collect();
-                    encode_hello_answer(&mut message, &result, view.cluster(), &members);
+                    encode_hello_answer(
+                        &mut message,
+                        &result,
+                        view.cluster(),
+                        view.store(),
+                        &members,
+                    );
                 } else {
                     encode_answer(&mut message, id, &result);
                 }

@@ -19,7 +19,7 @@ use super::connect::sieve::Sieve;
 use super::connect::{client, short};
 use super::output::{Failed, exit, print_line};
 use super::say::{ask, say};
-use super::status::{Survey, ask_all, sift};
+use super::status::{Survey, ask_endpoints, sift};
 
 /// Runs `quorate members`.
 ///
@@ -277,9 +277,8 @@ pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Res
     if let Some(LeaderCommand::Transfer { to }) = command {
         return transfer(common, to.filter(|to| *to != 0).map(NodeId)).await;
     }
-    let timeout = Duration::from_millis(common.timeout_ms.min(2_000));
     let mut sieve = Sieve::new(common)?;
-    let mut answers = ask_all(&sieve.endpoints, timeout).await;
+    let mut answers = ask_endpoints(common, &sieve.endpoints).await;
     sift(&mut sieve, &mut answers)?;
     // A new leader's own status may predate its election, so use any node's view of the leader.
     let newest = answers.iter().filter_map(|answer| answer.status.as_ref().ok());

@@ -25,7 +25,7 @@ mod survey;
 use level::Level;
 use stopping::Stop;
 pub use stopping::safe_to_stop;
-pub use survey::Survey;
+pub use survey::{Survey, ask_endpoints};
 
 /// One node's answer to a status request.
 pub struct Answer {
@@ -73,6 +73,21 @@ pub(in crate::cli) fn sift(sieve: &mut Sieve, answers: &mut [Answer]) -> Result<
     for answer in answers {
         if let Ok(status) = &answer.status
             && let Err(reason) = sieve.admit(&answer.address, &status.cluster)?
+        {
+            answer.status = Err(reason);
+        }
+    }
+    Ok(())
+}
+
+/// Replaces a report with the reason, if a member's address leads to another store from here.
+fn sift_stores(sieve: &mut Sieve, answers: &mut [Answer]) -> Result<(), Failed> {
+    for Answer { address, status, .. } in answers.iter() {
+        status.iter().for_each(|status| sieve.hear_status(address, status));
+    }
+    for answer in answers {
+        if let Ok(status) = &answer.status
+            && let Err(reason) = sieve.admit_store(&answer.address, status)?
         {
             answer.status = Err(reason);
         }

@@ -1,17 +1,17 @@
-//! Does the waiting for [`Home`], which decides whether a node belongs to the client's cluster.
+//! Does the waiting for [`Home`], which decides whether a node belongs to the client's cluster and
+//! store.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_core::client::{Dial, Home, Verdict};
 use quorate_core::wire::client::{Hello, Introduction, Op, encode_request};
 use quorate_net::tls::Security;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::known_store::KnownStore;
 use crate::socket::{Event, Socket};
 
 /// The log target of the warning about a node of another cluster.
@@ -21,15 +21,13 @@ pub const OTHER_CLUSTER_LOG: &str = "quorate_client::other_cluster";
 #[derive(Clone, Debug)]
 pub(crate) struct Admission {
     home: Arc<Mutex<Home>>,
-    pub(crate) store: KnownStore,
     /// The longest wait for other nodes that leaves the connection and its calls time to finish.
     most_patience: Duration,
 }
 
 impl Admission {
-    pub(crate) fn new(home: Home, given: &[String], most_patience: Duration) -> Self {
-        let store = KnownStore::new(given, most_patience);
-        Self { home: Arc::new(Mutex::new(home)), store, most_patience }
+    pub(crate) fn new(home: Home, most_patience: Duration) -> Self {
+        Self { home: Arc::new(Mutex::new(home)), most_patience }
     }
 
     fn home(&self) -> MutexGuard<'_, Home> {
@@ -41,13 +39,14 @@ impl Admission {
         self.home().thin_out(dial);
     }
 
-    /// Decides on the `reply` that `address` gave to `hello` in `frame`, after asking other nodes if needed.
+    /// Decides on the `reply` that `address` gave to `hello`, after asking other nodes if needed.
+    /// The connection took `opening` to open.
     pub(crate) fn judge(
         &self,
         address: String,
-        frame: Bytes,
         reply: Introduction,
         question: Question,
+        opening: Duration,
     ) -> BoxFuture<'static, Verdict> {
         let admission = self.clone();
         Box::pin(async move {
@@ -56,27 +55,46 @@ impl Admission {
                 let answers = admission.ask_all(addresses, &question).await;
                 verdict = admission.home().conclude(&address, &reply, &answers);
             }
+            if verdict == Verdict::Believe {
+                let patience = admission.most_patience.max(opening * 5 / 2);
+                let _ =
+                    timeout(patience, admission.ask_witnesses(&address, &reply, &question)).await;
+                verdict = admission.home().judge_store(&address, &reply);
+            }
             let warnings = admission.home().take_warnings();
             for warning in warnings {
                 log::warn!(target: OTHER_CLUSTER_LOG, "{warning}");
-            }
-            if verdict == Verdict::Believe
-                && !admission.store.admits(&address, &frame, &question).await
-            {
-                let reason =
-                    "the node's store differs from that of the nodes at the given addresses";
-                return Verdict::PassOver(reason.to_owned());
             }
             verdict
         })
     }
 
+    /// Whether the node at `address` belongs to the client's cluster and store.
+    pub(crate) async fn is_at(&self, address: &str, question: Question, limit: Duration) -> bool {
+        let began = Instant::now();
+        let Ok((_, Some(reply))) = timeout(limit, question.ask(address.to_owned())).await else {
+            return false;
+        };
+        self.judge(address.to_owned(), reply, question, began.elapsed()).await == Verdict::Believe
+    }
+
+    /// Returns once an answer shows that the node has the client's store, or all have answered.
+    async fn ask_witnesses(&self, address: &str, reply: &Introduction, question: &Question) {
+        let witnesses = self.home().witnesses(address, reply);
+        let mut pending: FuturesUnordered<_> =
+            witnesses.into_iter().map(|witness| question.ask(witness)).collect();
+        while let Some((witness, answer)) = pending.next().await {
+            let mut home = self.home();
+            answer.inspect(|answer| home.hear(&witness, answer));
+            if home.has_own_store(address, reply) {
+                return;
+            }
+        }
+    }
+
     async fn ask_all(&self, mut addresses: Vec<String>, question: &Question) -> Vec<Introduction> {
         let began = Instant::now();
-        let asking = |address: String| async move {
-            let answer = question.ask(&address).await;
-            (address, answer.as_ref().and_then(Introduction::in_frame))
-        };
+        let asking = |address: String| question.ask(address);
         let mut pending: FuturesUnordered<_> = addresses.iter().cloned().map(asking).collect();
         let mut answers = Vec::new();
         while self.home().awaits(&addresses, &answers) {
@@ -107,21 +125,21 @@ impl Question {
         Self { hello: Hello { session: Some(0), relay: None, ..hello }, security }
     }
 
-    /// Returns the node's first message, unless the connection fails.
-    pub(crate) async fn ask(&self, address: &str) -> Option<Bytes> {
+    /// Returns the address with its node's reply, unless the connection fails.
+    async fn ask(&self, address: String) -> (String, Option<Introduction>) {
         let mut hello = BytesMut::new();
         encode_request(&mut hello, 0, &Op::Hello(self.hello.clone()), 0);
-        let dial = Dial::race(address.to_owned(), &[]);
+        let dial = Dial::race(address.clone(), &[]);
         let mut socket = Socket::open(dial, 0, self.security.clone(), None);
         let reply = loop {
             match socket.event().await {
                 Event::Connected => socket.send(hello.clone().freeze()),
                 Event::Arriving => {}
-                Event::Frame(frame) => break Some(frame),
+                Event::Frame(frame) => break Introduction::in_frame(&frame),
                 Event::Lost(_) => break None,
             }
         };
         socket.leave();
-        reply
+        (address, reply)
     }
 }

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use futures_util::future::join_all;
 use quorate_core::client::Learning;
@@ -14,6 +15,7 @@ use tokio::sync::oneshot;
 use crate::admission::Question;
 use crate::download::{NotCopied, NotSent, Request, copy_verified};
 use crate::error::stopped;
+use crate::link::Credentials;
 use crate::token_file::TokenFile;
 use crate::{Client, Consistency, Error, ErrorCode, runtime};
 
@@ -77,19 +79,24 @@ impl Client {
     /// The addresses of the members that may send a backup. Each is asked for its store, because an
     /// address may lead to another cluster from here.
     async fn members_with_this_store(&self) -> Result<Vec<String>, Error> {
+        let began = Instant::now();
         let members = self.members().await?;
         let (config, credentials) = self.settings();
         if !config.learns(Learning::WhenAsked) {
             return Ok(Vec::new());
         }
         let hello = Hello { token: self.newest_token(), ..Hello::default() };
-        let question = Question::like(hello, credentials.security.clone());
-        let store = credentials.admission.store.clone();
+        let credentials = credentials.clone();
+        // A member that is down must not delay the backup for long, nor a slow link leave none.
+        let limit = (config.silence / 2).max(6 * began.elapsed());
         let (report, found) = oneshot::channel();
         runtime::spawn(async move {
-            let (store, question) = (&store, &question);
-            let asking = members.into_iter().map(|member| async move {
-                store.is_at(&member.client, question).await.then_some(member.client)
+            let Credentials { admission, security, .. } = &credentials;
+            let asking = members.into_iter().map(|member| {
+                let question = Question::like(hello.clone(), security.clone());
+                async move {
+                    admission.is_at(&member.client, question, limit).await.then_some(member.client)
+                }
             });
             drop(report.send(join_all(asking).await));
         });

@@ -236,7 +236,7 @@ impl Builder {
     }
 
     /// Sets how long a connection may be silent while a reply is outstanding. The client then
-    /// reconnects. Default: 2 s.
+    /// reconnects. A slow link gets three round trips if that is longer. Default: 2 s.
     #[must_use]
     pub fn silence(mut self, silence: Duration) -> Self {
         self.config.silence = silence;
@@ -315,8 +315,7 @@ impl Builder {
             return Err(Error::refused(ErrorCode::BadRequest, text));
         }
         let home = Home::new(self.cluster, &endpoints);
-        let admission =
-            Admission::new(home, &endpoints, self.deadline.min(self.config.silence) / 2);
+        let admission = Admission::new(home, self.deadline.min(self.config.silence) / 2);
         let credentials = Credentials { security, token_file, admission };
         self.config.endpoints = endpoints;
         self.config.wall_clock = wall_clock();

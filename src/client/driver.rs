@@ -126,7 +126,11 @@ impl Driver {
                 Wake::Command(None) => handles = false,
                 Wake::Command(Some(command)) => self.handle_commands(command),
                 Wake::Socket(Event::Connected) => {
-                    self.session.connected_to(self.now(), self.link.address());
+                    self.session.connected_after(
+                        self.now(),
+                        self.link.address(),
+                        self.link.opening(),
+                    );
                 }
                 Wake::Socket(Event::Arriving) => self.session.arriving(self.now()),
                 Wake::Socket(Event::Frame(bytes)) => {

@@ -2,6 +2,7 @@
 //! other clusters, and logs why each connection ends.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
@@ -13,6 +14,7 @@ use quorate_net::tls::Security;
 
 use crate::admission::{Admission, Question};
 use crate::early_hello::EarlyHello;
+use crate::slow_dials::SlowDials;
 use crate::socket::{Event, Socket};
 use crate::token_file::{TokenFile, hello_in};
 
@@ -43,6 +45,7 @@ pub(crate) struct Link {
     name: &'static str,
     credentials: Credentials,
     socket: Socket,
+    slow_dials: SlowDials,
     address: String,
     /// The number of connection attempts so far.
     turn: usize,
@@ -58,6 +61,7 @@ impl Link {
             name,
             credentials,
             socket,
+            slow_dials: SlowDials::default(),
             address: String::new(),
             turn: 0,
             greeting: Greeting::Unsent,
@@ -81,6 +85,14 @@ impl Link {
     /// The address of the connection, or the preferred one while a race is undecided.
     pub(crate) fn address(&self) -> &str {
         &self.address
+    }
+
+    /// How long the connection took to open, if it is open.
+    pub(crate) fn opening(&self) -> Duration {
+        match &self.socket {
+            Socket::Open(.., remote) => remote.opening,
+            Socket::Closed | Socket::Opening(_) => Duration::ZERO,
+        }
     }
 
     pub(crate) fn connect(&mut self, address: String) {
@@ -141,7 +153,7 @@ impl Link {
                 self.greeting = Greeting::Over;
                 return self.follow(verdict, frame, has_opened_session);
             }
-            let event = self.socket.event().await;
+            let event = self.slow_dials.event_of(&mut self.socket).await;
             let (Event::Frame(frame), Greeting::Sent(hello)) = (&event, &self.greeting) else {
                 return event;
             };
@@ -149,7 +161,7 @@ impl Link {
             let has_opened_session = hello.session.is_none() && reply.session != 0;
             let Credentials { admission, security, .. } = &self.credentials;
             let question = Question::like(hello.clone(), security.clone());
-            let verdict = admission.judge(self.address.clone(), frame.clone(), reply, question);
+            let verdict = admission.judge(self.address.clone(), reply, question, self.opening());
             self.greeting = Greeting::Held { frame: frame.clone(), has_opened_session, verdict };
         }
     }
@@ -185,6 +197,7 @@ impl Link {
         if !matches!(self.socket, Socket::Closed) {
             log::info!("{} to {} closed: {reason}", self.name, self.address);
         }
+        self.slow_dials.keep(&mut self.socket);
         self.finish();
     }
 

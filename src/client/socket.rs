@@ -36,6 +36,8 @@ type Opening = Pin<Box<dyn Future<Output = Result<(Remote, Ws), String>> + Send>
 /// The node at the other end of a connection.
 pub(crate) struct Remote {
     pub(crate) address: String,
+    /// How long the connection took to open.
+    pub(crate) opening: Duration,
     /// Whether it has accepted an [`EarlyHello`].
     pub(crate) is_greeted: bool,
     /// Whether a short-lived client may leave right after `bye`. Nodes up to 0.2.0 drop a message
@@ -120,7 +122,7 @@ impl Socket {
         }
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Event> {
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Event> {
         let event = match self {
             Socket::Closed => Poll::Pending,
             Socket::Opening(opening) => opening.as_mut().poll(context).map(Ok),
@@ -196,7 +198,8 @@ async fn connect(
         Ok((ws, response)) => {
             let is_greeted = EarlyHello::is_accepted(response.headers());
             let may_leave_early = hello.is_some() && EarlyHello::is_known(response.headers());
-            Ok((Remote { address: address.to_owned(), is_greeted, may_leave_early }, ws))
+            let opening = started.elapsed();
+            Ok((Remote { address: address.to_owned(), opening, is_greeted, may_leave_early }, ws))
         }
         Err(Error::Http(answer)) if answer.status() == StatusCode::UPGRADE_REQUIRED => {
             Err("the node takes encrypted connections only: name its CA (Builder::ca, --ca, QUORATE_CA)".to_owned())

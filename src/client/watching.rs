@@ -244,7 +244,9 @@ impl Driver {
                 Wake::Command(Some(command)) => self.handle_commands(now, command),
                 Wake::Room(token) => self.watcher.resume(token),
                 Wake::Due => self.watcher.tick(now),
-                Wake::Socket(Event::Connected) => self.watcher.connected(now),
+                Wake::Socket(Event::Connected) => {
+                    self.watcher.connected_after(now, self.link.opening());
+                }
                 Wake::Socket(Event::Frame(bytes)) => self.watcher.frame(now, frame.insert(bytes)),
                 Wake::Socket(Event::Arriving) => self.watcher.frame(now, &Bytes::new()),
                 Wake::Socket(Event::Lost(_)) => self.watcher.disconnected(now),

@@ -1,11 +1,12 @@
 //! Which node the Rust client chooses by itself.
 
+use std::path::Path;
 use std::time::Duration;
 
-use quorate_client::{Builder, Client};
+use quorate_client::{Builder, Client, Watch, Watched};
 use quorate_core::wire::client::Relay;
 use quorate_harness::proxy::{Delay, Place, Rules, Way};
-use quorate_harness::wait_for;
+use quorate_harness::{Cluster, run, wait_for};
 
 use super::{SOON, Three};
 
@@ -102,4 +103,36 @@ async fn a_client_leaves_the_node_beside_it_when_that_is_cut_off() {
     let before = count(&client).await;
     three.cluster.net().split(&[three.follower], &[three.leader, three.third]);
     assert_eq!(count(&client).await, before + 1);
+}
+
+/// An address at which each connection to `node` takes longer to open than a node may be silent.
+async fn slow_way_to(node: &str) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let node = node.to_owned();
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let node = node.clone();
+            tokio::spawn(async move {
+                tokio::time::sleep(Duration::from_millis(2_500)).await;
+                let mut node = tokio::net::TcpStream::connect(node).await?;
+                tokio::io::copy_bidirectional(&mut client, &mut node).await
+            });
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn clients_and_commands_work_although_every_handshake_is_slow() {
+    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "");
+    let slow = slow_way_to(cluster.endpoint(1)).await;
+    let builder = Client::builder().endpoint(&slow).learn_members(false);
+    let client = builder.deadline(SOON).connect().await.unwrap();
+    let watch = Watch::of(Watched::Key("a".into()));
+    let mut changes = client.watch(watch).await.unwrap();
+    client.put("a", "1").await.unwrap();
+    assert!(changes.next().await.is_ok());
+    let status = cluster.command(&["--endpoints", &slow, "--timeout-ms", "30000", "status"]);
+    tokio::task::spawn_blocking(|| run(status).success()).await.unwrap();
 }

@@ -1,5 +1,7 @@
 //! A client stays with its cluster, although one of its addresses leads to another.
 
+use std::io::Write;
+
 use quorate_client::{Builder, Security};
 use quorate_harness::{Setup, run, wait_for};
 
@@ -171,5 +173,68 @@ async fn a_learned_address_does_not_lead_to_another_cluster_of_the_same_name() {
     assert!(lost.is_err(), "{lost:?}");
     own.start_node(1);
     client.put("order", "1").await.unwrap();
+    assert!(is_untouched(&other).await);
+}
+
+/// Two clusters of one name. The addresses that the second advertises lead to the first.
+async fn twins() -> (Cluster, Cluster) {
+    let other = Cluster::start(quorate(), 3, "");
+    other.client().await.put("name", "other").await.unwrap();
+    let mut own = Setup::new(quorate(), 3).prepare();
+    for id in own.ids() {
+        let listening = format!("client = \"{}\"", own.endpoint(id));
+        let advertising = format!("{listening}\nclient_advertise = \"{}\"", other.endpoint(id));
+        own.edit_config(&listening, &advertising);
+    }
+    own.ids().into_iter().for_each(|id| own.start_node(id));
+    own.client().await.put("name", "own").await.unwrap();
+    (own, other)
+}
+
+#[tokio::test]
+async fn a_redirect_does_not_lead_to_another_cluster_of_the_same_name() {
+    let (own, other) = twins().await;
+    let at =
+        |id| Client::builder().security(Security::Clear).endpoint(own.endpoint(id)).deadline(LONG);
+    let mut clients = Vec::new();
+    for id in own.ids() {
+        for learns in [true, false] {
+            clients.push(at(id).learn_members(learns).connect().await.unwrap());
+        }
+    }
+    for _ in 0..2 {
+        for client in &clients {
+            client.put("order", "1").await.unwrap();
+            assert_eq!(client.get_stale("name").await.unwrap().entry.unwrap().value, "own");
+        }
+        own.client().await.transfer_leadership(None).await.unwrap();
+    }
+    let follower = own.leader().await % 3 + 1;
+    let direct = at(follower).relay(false).deadline(Duration::from_secs(3)).connect().await;
+    assert!(direct.is_err_and(|error| error.to_string().contains("another store")));
+    assert!(is_untouched(&other).await);
+}
+
+#[tokio::test]
+async fn commands_and_plain_http_stay_in_the_store_of_the_given_node() {
+    let (own, other) = twins().await;
+    let follower = own.endpoint(own.leader().await % 3 + 1);
+    let ask = |line: &str| {
+        let mut command = Command::new(quorate());
+        command.current_dir(own.dir.path()).args(["--timeout-ms", "20000"]);
+        run(command.args(["--endpoints", follower]).args(line.split(' ')))
+    };
+    ask("put order 1").success();
+    for line in ["get name", "export"] {
+        let out = ask(line).success();
+        assert!(out.contains("own") && !out.contains("other"), "{line}: {out}");
+    }
+    let status = ask("status");
+    assert_eq!(status.err.matches("another store").count(), 2, "{}", status.text());
+    let head = format!("PUT /v1/kv/order HTTP/1.1\r\nHost: {follower}\r\nConnection: close\r\n");
+    let mut stream = std::net::TcpStream::connect(follower).unwrap();
+    write!(stream, "{head}Content-Length: 1\r\n\r\n2").unwrap();
+    let answer = std::io::read_to_string(stream).unwrap();
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     assert!(is_untouched(&other).await);
 }

@@ -2,6 +2,7 @@
 //
 // A learned address is one of the cluster's members. From here it may lead nowhere, as behind a
 // load balancer, or to another cluster. So it is used only after `scout.js` has confirmed it.
+// `home.js` checks the node at every address, on every connection.
 
 /** @import { Socket } from "./socket.js" */
 
@@ -17,8 +18,6 @@ export class AddressBook {
   updatedAt = -Infinity;
   /** @type {string | undefined} Where the session is connected. */
   inUse;
-  /** The store that the learned members have. */
-  #store = 0;
   /** The listed addresses, then those of leaders that a node has named. */
   #trusted;
   /** @type {string[]} */
@@ -70,23 +69,12 @@ export class AddressBook {
   }
 
   /**
-   * Tells a member from a node of another cluster with the same name.
-   * @param {Socket} socket
-   */
-  hasStoreOf(socket) {
-    return !this.#store || this.#store === socket.store;
-  }
-
-  /**
    * Takes the client addresses that a node of the own cluster gives, if it gives any.
    * @param {Socket} socket
    * @param {unknown} members
    */
   update(socket, members) {
-    const isOwn = this.#trusted.includes(socket.address) || this.hasStoreOf(socket);
-    if (!this.learns || !isOwn) return;
-    this.#store = socket.store || this.#store;
-    if (!Array.isArray(members) || members.length === 0) return;
+    if (!this.learns || !Array.isArray(members) || members.length === 0) return;
     this.updatedAt = performance.now();
     const given = members.slice(0, MAX_ADDRESSES).filter((member) => typeof member === "string");
     this.#learned = given.filter((member) => mayLeadTo(member, socket.address));

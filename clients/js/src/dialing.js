@@ -1,6 +1,5 @@
 // Finds the nearest node by dialing several, and keeping the connection that opens first.
 
-import { PATIENCE_MS } from "./socket.js";
 import { link, waitAtMost } from "./waiting.js";
 
 /** @import { Dial, Socket } from "./socket.js" */
@@ -29,7 +28,7 @@ export function isNearer(socket, other) {
  * @param {Socket} socket
  */
 export function overdueMs(socket) {
-  return Math.min(Math.max(OVERDUE_MS, 2 * socket.openingMs), PATIENCE_MS / 2);
+  return Math.min(Math.max(OVERDUE_MS, 2 * socket.openingMs), socket.patienceMs / 2);
 }
 
 /**

@@ -4,6 +4,7 @@
 // changes. The rules are those of docs/protocol.md, "Clusters".
 
 import { encode } from "./encode.js";
+import { KnownStore, OTHER_STORE } from "./known-store.js";
 import { withoutCredentials } from "./route.js";
 import { link, waitAtMost } from "./waiting.js";
 
@@ -27,6 +28,7 @@ export class Home {
   #name;
   #listed;
   #book;
+  #store;
   #mostPatienceMs;
   #warn;
   /** @type {Map<string, string>} The name that each address gave last. */
@@ -51,6 +53,7 @@ export class Home {
     this.#name = name;
     this.#listed = [...new Set(book.listed)];
     this.#book = book;
+    this.#store = new KnownStore(this.#listed);
     this.#mostPatienceMs = deadline / 2;
     this.#warn = warn;
   }
@@ -60,6 +63,7 @@ export class Home {
    * @param {string} address
    */
   isForeign(address) {
+    if (this.#store.objection(address) === OTHER_STORE) return true;
     return Boolean(this.#name) && (this.#named.get(address) ?? this.#name) !== this.#name;
   }
 
@@ -74,12 +78,8 @@ export class Home {
    */
   async judge(socket, result, isNewSession, dial, signal) {
     const { cluster, code } = this.#hear(socket.address, result);
-    const hasConsequences = !code || code === "session_expired" || FINAL_CODES.includes(code);
-    if (!hasConsequences && !(this.#name && cluster)) return result;
-    const inQuestion = this.#inQuestion(socket.address, cluster, code);
-    const others = await this.#askAll(inQuestion, dial, signal);
-    if (!this.#name && !this.#disagreement) this.#settle(cluster);
-    const objection = this.#objection(socket.address, cluster, code, others);
+    const objection = (await this.#checkName(socket.address, { cluster, code }, dial, signal)) ||
+      (await this.#checkStore(socket, toldStore(result), dial, signal));
     if (!objection && !code) this.#book.update(socket, result.ok.members);
     if (!objection) return result;
     // Otherwise a client that keeps trying would fill the other cluster with sessions.
@@ -90,11 +90,54 @@ export class Home {
 
   /**
    * @param {string} address
+   * @param {Answer} answer
+   * @param {Dial} dial
+   * @param {AbortSignal} signal
+   */
+  async #checkName(address, { cluster, code }, dial, signal) {
+    const hasConsequences = !code || code === "session_expired" || FINAL_CODES.includes(code);
+    if (!hasConsequences && !(this.#name && cluster)) return "";
+    const others = await this.#askAll(this.#inQuestion(address, cluster, code), dial, signal);
+    if (!this.#name && !this.#disagreement) this.#settle(cluster);
+    return this.#objection(address, cluster, code, others);
+  }
+
+  /**
+   * @param {Socket} socket
+   * @param {number | undefined} told
+   * @param {Dial} dial
+   * @param {AbortSignal} signal
+   */
+  async #checkStore({ address, openingMs }, told, dial, signal) {
+    const witnesses = this.#store.witnesses(address, told);
+    if (witnesses.length > 0) {
+      const limitMs = Math.max(Math.min(PATIENCE_MS, this.#mostPatienceMs), 3 * openingMs);
+      const done = new AbortController();
+      const unlink = link(done, signal);
+      await waitAtMost(limitMs, new Promise((resolve) => {
+        const asking = witnesses.map(async (witness) => {
+          this.#hear(witness, await (await dial(witness, done.signal, limitMs)).greet(0));
+          if (this.#store.isOwn(address, told)) resolve(true);
+        });
+        Promise.allSettled(asking).then(resolve);
+      }));
+      unlink();
+      done.abort();
+    }
+    const objection = this.#store.objection(address, told);
+    if (objection === OTHER_STORE) this.#warnOnce(address, objection);
+    return objection;
+  }
+
+  /**
+   * @param {string} address
    * @param {Result} result
    * @returns {Answer}
    */
   #hear(address, { ok, error }) {
     const { cluster, members } = error ?? ok;
+    const mayBeOwn = !this.#listed.includes(address) || !this.#name || cluster === this.#name;
+    if (mayBeOwn) this.#store.hear(address, toldStore({ ok, error }));
     if (typeof cluster !== "string") return { code: error?.code };
     this.#named.set(address, cluster);
     if (!this.#name && Array.isArray(members)) members.forEach((it) => this.#members.add(it));
@@ -214,10 +257,26 @@ export class Home {
     }
     if (!cluster || cluster === this.#name) return "";
     const reason = `the node belongs to cluster "${cluster}", not to "${this.#name}"`;
-    if (!this.#reported.has(address)) {
-      this.#reported.add(address);
-      this.#warn(withoutCredentials(`${address} is not used: ${reason}`));
-    }
+    this.#warnOnce(address, reason);
     return reason;
   }
+
+  /**
+   * @param {string} address
+   * @param {string} reason
+   */
+  #warnOnce(address, reason) {
+    if (this.#reported.has(address)) return;
+    this.#reported.add(address);
+    this.#warn(withoutCredentials(`${address} is not used: ${reason}`));
+  }
+}
+
+/**
+ * @param {Result} result
+ * @returns {number | undefined}
+ */
+function toldStore({ ok, error }) {
+  const { store } = error ?? ok;
+  return store ?? (error ? undefined : 0);
 }

@@ -47,16 +47,18 @@ export class Monitor {
     const wasOverdue = this.isOverdue;
     this.isOverdue = silentMs > overdueMs(socket);
     if (this.isOverdue && !wasOverdue) return true;
-    if (silentMs > this.#limitMs) throw this.#giveUp(inFlight);
+    const limitMs = Math.max(this.#limitMs, socket.patienceMs);
+    if (silentMs > limitMs) throw this.#giveUp(inFlight, limitMs);
     return now - this.keptAliveAt > (socket.limits.session_ttl_ms ?? 60_000) / 3;
   }
 
   /**
    * Waits longer next time if the requests may still have been on their way.
    * @param {Set<Call>} inFlight
+   * @param {number} limitMs
    */
-  #giveUp(inFlight) {
-    const silence = new Silence(`no answer for ${this.#limitMs} ms`);
+  #giveUp(inFlight, limitMs) {
+    const silence = new Silence(`no answer for ${limitMs} ms`);
     const bytes = [...inFlight].reduce((sum, call) => sum + call.op.length, 0);
     if (bytes >= LARGE_BYTES) this.#limitMs = Math.min(2 * this.#limitMs, MAX_SILENCE_MS);
     return silence;

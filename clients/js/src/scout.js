@@ -84,6 +84,6 @@ export class Scout {
     const socket = await dial(address, this.#closed);
     const { error } = await socket.hello(0).finally(() => socket.close());
     if (error) this.refusal = `${address}: ${error.code}: ${error.message}`;
-    return !error && this.#book.hasStoreOf(socket);
+    return !error;
   }
 }

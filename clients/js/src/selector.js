@@ -82,12 +82,12 @@ export class Selector {
   }
 
   /**
-   * The arguments of `hello` that ask a follower to serve this client.
-   * @returns {Relay | undefined}
+   * The arguments of `hello` that ask a follower to serve, or only for signs of life.
+   * @returns {Relay}
    */
   relayArguments(needsLeader = true) {
     if (this.relay) return { relay: "always" };
-    if (this.relay === false || !needsLeader) return undefined;
+    if (this.relay === false || !needsLeader) return { signs: true };
     return { relay: "near", unreachable: this.unreachable?.id };
   }
 
@@ -96,7 +96,7 @@ export class Selector {
     this.route.book.inUse = socket.address;
     const leader = socket.isFollower ? socket.leader : undefined;
     // A leader's own address is not learned: from this side of a proxy it may lead elsewhere.
-    if (leader && socket.relay) this.route.book.addLeader(leader.address);
+    if (leader && socket.relay?.relay) this.route.book.addLeader(leader.address);
     this.unreachable = leader?.id === this.unreachable?.id ? leader : undefined;
   }
 

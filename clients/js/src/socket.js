@@ -11,6 +11,7 @@ import { Wakeup, onAbort, startTimer, unlessAborted, waitAtMost } from "./waitin
  * @import { Failure } from "./errors.js"
  * @import { Home } from "./home.js"
  * @import { Security } from "./settings.js"
+ * @import { SlowDials } from "./slow-dials.js"
  */
 /** @typedef {{ok?: any, error?: Failure, event?: any}} Result */
 /** @typedef {[number, Result]} Reply */
@@ -34,10 +35,11 @@ const batch = new Writer();
  * Reads the token and the certificates, so that the time of a dial depends only on the node.
  * @param {Security} security
  * @param {Home} home
+ * @param {SlowDials} slowDials
  * @param {AbortSignal} stop
  * @returns {Promise<Dial>}
  */
-export async function dialer(security, home, stop) {
+export async function dialer(security, home, slowDials, stop) {
   const token = await currentToken(security, stop);
   const open = await webSocketOpener(await security.certificates());
   /** @type {Judge} */
@@ -47,13 +49,11 @@ export async function dialer(security, home, stop) {
     signal.throwIfAborted();
     const url = `${security.encrypted ? "wss" : "ws"}://${address}/v1/session`;
     const socket = new Socket(open(url), address, token, judge);
-    socket.closeOn(signal);
     try {
-      await socket.opened(limitMs);
+      return await slowDials.opened(socket, limitMs, signal, stop);
     } catch (error) {
       throw (socket.mayBeRefused && (await refusalAt(url, limitMs, signal))) || error;
     }
-    return socket;
   };
   return dial;
 }
@@ -79,18 +79,21 @@ function currentToken(security, signal) {
 /** @typedef {(signal: AbortSignal) => Promise<Dial>} Dialer */
 /** @typedef {(socket: Socket, result: Result, isNewSession: boolean) => Promise<Result>} Judge */
 /** @typedef {{id: number, address: string}} Leader */
-/** @typedef {{relay: "near" | "always", unreachable?: number}} Relay */
+/** @typedef {{relay?: "near" | "always", unreachable?: number, signs?: true}} Relay */
 
 export class Socket {
   /** @type {Record<string, number>} The limits from the node's answer to `hello`. */
   limits = {};
   /** Whether the connection failed in a way that an HTTP status could explain. */
   mayBeRefused = false;
-  /** When the last empty message arrived. A busy node sends them after a `hello` with `relay`. */
+  /** When the last empty message arrived. A busy node sends them if `hello` has asked. */
   lastSignOfLifeAt = -Infinity;
   /** How long the connection took to open, which is a measure of distance. */
   openingMs = 0;
-  /** @type {Relay | undefined} What `hello` has asked of a follower. */
+  /** An upper bound of the time that a message needs to the node and back. */
+  roundTripMs = 0;
+  dialedAt = performance.now();
+  /** @type {Relay | undefined} What `hello` has asked of the node. */
   relay;
   node = 0;
   store = 0;
@@ -98,6 +101,8 @@ export class Socket {
   leader;
   /** @type {WebSocket & {terminate?: () => void}} */
   #socket;
+  /** @type {number | undefined} When a request was sent, until the next message arrives. */
+  #askedAt;
   #token;
   #judge;
   #stopListening = () => {};
@@ -121,7 +126,13 @@ export class Socket {
     this.#socket.binaryType = "arraybuffer";
     // Only `ws` has this event.
     socket.on?.("unexpected-response", this.#readRefusal.bind(this));
-    this.#socket.onopen = () => this.#changed.wake();
+    /** @type {Promise<unknown>} Resolves once the connection has opened or failed. */
+    this.settled = this.#changed.wait();
+    this.#socket.onopen = () => {
+      this.openingMs = performance.now() - this.dialedAt;
+      this.roundTripMs = this.openingMs;
+      this.#changed.wake();
+    };
     this.#socket.onclose = ({ reason }) => this.close(reason || "the connection was closed");
     this.#socket.onmessage = ({ data }) => this.#receive(data);
     // Some platforms report a refused connection only here. Browsers give no reason.
@@ -131,6 +142,19 @@ export class Socket {
       this.mayBeRefused ||= !this.#closeReason && message !== undefined && !error?.code;
       this.close(connectionProblem(message, error?.code));
     };
+  }
+
+  get isOpen() {
+    return !this.#closeReason && this.#socket.readyState === this.#socket.OPEN;
+  }
+
+  get closeReason() {
+    return this.#closeReason;
+  }
+
+  /** How long the node may stay silent while it owes an answer. */
+  get patienceMs() {
+    return Math.max(PATIENCE_MS, Math.ceil(3 * this.roundTripMs));
   }
 
   /** Whether the welcome has named another node as the leader. */
@@ -153,18 +177,6 @@ export class Socket {
   closeOn(signal) {
     this.#stopListening();
     if (!this.#closeReason) this.#stopListening = onAbort(signal, () => this.close());
-  }
-
-  /**
-   * Waits until the connection is open.
-   * @param {number} limitMs
-   */
-  async opened(limitMs) {
-    const startedAt = performance.now();
-    await waitAtMost(limitMs, this.#changed.wait());
-    this.openingMs = performance.now() - startedAt;
-    if (this.#socket.readyState === this.#socket.CONNECTING) this.close("no answer");
-    if (this.#closeReason) throw this.#closeReason;
   }
 
   /**
@@ -201,11 +213,12 @@ export class Socket {
 
   /** Waits for a reply. Each sign of life extends the wait. */
   async firstReply() {
-    let leftMs = PATIENCE_MS;
+    this.#askedAt = performance.now();
+    let leftMs = this.patienceMs;
     while (leftMs > 0) {
       const [reply] = await this.replies(leftMs);
       if (reply) return reply;
-      leftMs = this.lastSignOfLifeAt + PATIENCE_MS - performance.now();
+      leftMs = this.lastSignOfLifeAt + this.patienceMs - performance.now();
     }
     return undefined;
   }
@@ -296,6 +309,10 @@ export class Socket {
   #receive(data) {
     const replies = parseReplies(data);
     if (!replies) return this.close(NOT_A_NODE);
+    if (this.#askedAt !== undefined) {
+      this.roundTripMs = Math.min(this.roundTripMs, performance.now() - this.#askedAt);
+      this.#askedAt = undefined;
+    }
     for (const reply of replies) {
       const { error } = reply[1];
       if (error) error.message = this.#withoutToken(error.message);

@@ -8,6 +8,7 @@ import { writeWithTtl } from "./lease.js";
 import { Route } from "./route.js";
 import { Session } from "./session.js";
 import { configure } from "./settings.js";
+import { SlowDials } from "./slow-dials.js";
 import { dialer } from "./socket.js";
 import { asBytes, asField, entryOrNull, keysOf } from "./wire.js";
 
@@ -43,7 +44,9 @@ export function openSession(endpoints, settings) {
   const book = new AddressBook(checked.found, checked.learnMembers);
   const home = new Home(checked.cluster, book, checked.deadline, checked.warn);
   const route = new Route(book, (address) => home.isForeign(address));
-  const prepare = (/** @type {AbortSignal} */ signal) => dialer(checked.security, home, signal);
+  const slowDials = new SlowDials();
+  /** @param {AbortSignal} signal */
+  const prepare = (signal) => dialer(checked.security, home, slowDials, signal);
   /** @type {Dial} */
   const dialNode = async (address, signal) => (await prepare(signal))(address, signal);
   return { ...checked, route, dialNode, session: new Session(route, prepare, checked) };

@@ -1,11 +1,12 @@
 // What a session says about its problems, in its log and to a call that reaches its deadline.
 
+import { OtherCluster } from "./home.js";
 import { Refusal } from "./refusal.js";
 import { withoutCredentials } from "./route.js";
 
 export class Trouble {
   latest = "no node has answered yet";
-  /** @type {string | undefined} Why a node refused to connect. Followers' replies would hide it. */
+  /** @type {string | undefined} Why a node could not be used. Followers' replies would hide it. */
   turnedAway;
 
   /**
@@ -16,7 +17,7 @@ export class Trouble {
   note(address, error) {
     const message = error instanceof Error ? error.message : error;
     if (error) this.latest = withoutCredentials(`${address}: ${message}`);
-    if (error instanceof Refusal) this.turnedAway = this.latest;
+    if (error instanceof Refusal || error instanceof OtherCluster) this.turnedAway = this.latest;
   }
 
   /**

@@ -7,7 +7,6 @@
 import { encode } from "./encode.js";
 import { errorFrom } from "./errors.js";
 import { Route } from "./route.js";
-import { PATIENCE_MS } from "./socket.js";
 import { onAbort, sleep, unlessAborted } from "./waiting.js";
 
 /**
@@ -181,7 +180,7 @@ class Connection {
       }
     }
     if (replies.length === 0 && this.users === 0) throw new Error("the connection is unused");
-    if (this.#silentMs >= PROGRESS_MS + PATIENCE_MS) throw new Error("the node is silent");
+    if (this.#silentMs >= PROGRESS_MS + socket.patienceMs) throw new Error("the node is silent");
   }
 
   /**

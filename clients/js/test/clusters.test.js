@@ -159,3 +159,43 @@ test("an old node of another cluster does not hide the named one", async (t) => 
   const refused = connected(t, list, { cluster: "prod", token: "wrong" });
   await assert.rejects(refused, { code: "unauthenticated" });
 });
+
+/** Starts a follower, and the node of another store that answers at its leader's address. */
+async function twins(t, isOld = false) {
+  const { leader: twin, near: given } = await sites(t);
+  Object.assign(twin, { delayMs: 0, store: 2 });
+  Object.assign(given, { store: 1, relays: "unreachable", refusesWithStore: !isOld });
+  return { given, twin };
+}
+
+for (const isOld of [false, true]) {
+  for (const hasLed of [false, true]) {
+    test(`a redirect leads to no other store (old: ${isOld}, later: ${hasLed})`, async (t) => {
+      const { given, twin } = await twins(t, isOld);
+      given.leader = hasLed ? given : twin;
+      const db = await connect(given.address, { learnMembers: isOld, log: () => {} });
+      t.after(() => db.close());
+      given.leader = twin;
+      await db.put("a", "1");
+      assert.deepEqual([twin.count("hello") > 0, twin.count("put")], [true, 0]);
+    });
+  }
+}
+
+test("a client that cannot be relayed says why it avoids the leader", async (t) => {
+  for (const [store, reason] of [[1, /another store/], [0, /confirms/]]) {
+    const { given } = await twins(t);
+    given.store = store;
+    const settings = { relay: false, deadline: 3000, log: () => {} };
+    await assert.rejects(connect(given.address, settings).then((db) => db.close()), reason);
+  }
+});
+
+test("an old follower vouches for its leader", async (t) => {
+  const { given, twin: leader } = await twins(t, true);
+  leader.store = given.store;
+  const db = await connect(given.address, { relay: false });
+  t.after(() => db.close());
+  await db.put("a", "1");
+  assert.equal(leader.count("put"), 1);
+});

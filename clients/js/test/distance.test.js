@@ -131,3 +131,11 @@ describe("nodes that are far apart", { concurrency: 4 }, () => {
     assert.match(lines.join(), /no answer for 2000 ms.*no answer for 4000 ms/);
   });
 });
+
+test("a client connects although every handshake outlasts the silence", async (t) => {
+  const nodes = Object.values(await sites(t));
+  for (const node of nodes) node.delayMs = 2500;
+  const db = await connect(nodes.map((node) => node.address), { deadline: 30_000 });
+  t.after(() => db.close());
+  await db.put("a", "1");
+});

@@ -14,6 +14,8 @@ class Site {
   /** "near", "unreachable" (only then), or "never" as in version 0.2.0. */
   relays = "unreachable";
   revision = 1;
+  store = 0;
+  refusesWithStore = true;
   isReachable = true;
   ignores = [];
   requests = [];
@@ -64,10 +66,11 @@ class Site {
     const needsLeader = name === "put" || (name === "hello" && (session || asksForRelay));
     if (needsLeader && !this.#serves(hello)) {
       const code = leader ? "not_leader" : "no_leader";
-      return { error: { code, message: "on purpose", leader } };
+      const store = (this.refusesWithStore && this.store) || undefined;
+      return { error: { code, message: "on purpose", leader, store } };
     }
     const ok = { node: this.id, role: this.#serves(hello) ? "leader" : "follower" };
-    if (name === "hello") return { ok: { ...ok, session, limits: {}, leader } };
+    if (name === "hello") return { ok: { ...ok, session, limits: {}, leader, store: this.store } };
     return { ok: ["put", "get"].includes(name) ? { ...ok, revision: this.revision } : ok };
   }
 }

@@ -2,6 +2,7 @@
 
 A learned address is one of the cluster's members. From here it may lead nowhere, as behind a load
 balancer, or to another cluster. So it is used only after `scout.py` has confirmed it.
+`home.py` checks the node at every address, on every connection.
 """
 
 from __future__ import annotations
@@ -25,8 +26,6 @@ class AddressBook:
 
     def __init__(self, listed: Iterable[str], learns: bool = True) -> None:
         self.learns = learns
-        self.store = 0
-        """The store that the learned members have."""
         self.updated_at = -math.inf
         self.in_use: str | None = None
         """Where the session is connected."""
@@ -53,16 +52,9 @@ class AddressBook:
         """Note whether a member has just answered at a learned address."""
         self._confirmed_at[address] = now() if is_member else -math.inf
 
-    def has_store_of(self, socket: Socket) -> bool:
-        """Tell a member from a node of another cluster with the same name."""
-        return self.store in (0, socket.store)
-
     def update(self, socket: Socket, members: object) -> None:
         """Take the client addresses that a node of the own cluster gives, if it gives any."""
-        if not self.learns or not (socket.address in self._trusted or self.has_store_of(socket)):
-            return
-        self.store = socket.store or self.store
-        if not members or not isinstance(members, list):
+        if not self.learns or not members or not isinstance(members, list):
             return
         self.updated_at = now()
         given = [address for address in members[:MAX_ADDRESSES] if isinstance(address, str)]

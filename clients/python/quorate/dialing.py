@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
 
+from .dialer import Dialer, drop_others, has_opened
 from .tasks import cancel
-from .transport import SILENCE_SECONDS, Socket, Trust, open_socket
+from .transport import SILENCE_SECONDS, Socket
 
 NEAR_SECONDS = 0.005
 """A node is far if its connection takes longer than this to open."""
@@ -35,7 +35,7 @@ def overdue_seconds(socket: Socket) -> float:
 @contextlib.asynccontextmanager
 async def dial_nearest(
     addresses: Sequence[str],
-    tls: Trust | ssl.SSLContext | None,
+    dialer: Dialer,
     limit: float = SILENCE_SECONDS,
     on_failure: Callable[[str, Exception], None] | None = None,
 ) -> AsyncIterator[Socket]:
@@ -43,7 +43,7 @@ async def dial_nearest(
 
     async def attempt(address: str) -> Socket:
         try:
-            return await open_socket(address, tls, limit)
+            return await dialer.open(address, limit)
         except Exception as error:
             if on_failure:
                 on_failure(address, error)
@@ -53,37 +53,21 @@ async def dial_nearest(
     socket = None
     try:
         await asyncio.wait(attempts, timeout=NEAR_SECONDS)
-        if not _has_opened(attempts[0]):
+        if not has_opened(attempts[0]):
             attempts += [asyncio.create_task(attempt(address)) for address in addresses[1:]]
         socket = await _first_open(attempts)
-        _drop_others(attempts, socket)
+        drop_others(attempts, socket)
         yield socket
     finally:
         if socket:
             await socket.leave()
         else:
-            _drop_others(attempts, None)
+            drop_others(attempts, None)
         await cancel(*attempts)
-
-
-def _has_opened(attempt: asyncio.Task[Socket]) -> bool:
-    return attempt.done() and not attempt.cancelled() and attempt.exception() is None
 
 
 async def _first_open(attempts: list[asyncio.Task[Socket]]) -> Socket:
     pending = set(attempts)
-    while pending and not any(map(_has_opened, attempts)):
+    while pending and not any(map(has_opened, attempts)):
         _, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
-    return next(filter(_has_opened, attempts), attempts[0]).result()
-
-
-def _drop_others(attempts: list[asyncio.Task[Socket]], winner: Socket | None) -> None:
-    """Close without waiting, because the node judges the distance by how soon `hello` comes."""
-
-    def drop(attempt: asyncio.Task[Socket]) -> None:
-        if _has_opened(attempt) and attempt.result() is not winner:
-            attempt.result().transport.abort()
-
-    for attempt in attempts:
-        attempt.cancel()
-        attempt.add_done_callback(drop)
+    return next(filter(has_opened, attempts), attempts[0]).result()

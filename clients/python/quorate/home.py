@@ -16,9 +16,10 @@ from typing import NamedTuple
 
 from .address_book import AddressBook
 from .clock import now
+from .known_store import OTHER_STORE, KnownStore
 from .secret import Token
 from .tasks import cancel
-from .transport import Socket, Trust, dial, log
+from .transport import Socket, Trust, log, open_socket
 from .wire import Arguments, Result, encode
 
 PATIENCE_SECONDS = 1.0
@@ -58,6 +59,7 @@ class Home:
         self.book = AddressBook(addresses, learn_members)
         self._name = name
         self._listed = set(addresses)
+        self._store = KnownStore(self._listed)
         self._tls = tls
         self._most_patience = deadline / 2
         self._named: dict[str, str] = {}
@@ -69,37 +71,75 @@ class Home:
 
     def is_foreign(self, address: str) -> bool:
         """Return whether a node of another cluster answered at this address last time."""
-        return self._name is not None and self._named.get(address, self._name) != self._name
+        has_other_name = self._name and self._named.get(address, self._name) != self._name
+        return has_other_name or self._store.is_foreign(address)
 
     async def hello(
         self, socket: Socket, session: int | None, token: Token, relay: Arguments | None = None
     ) -> Result:
         """Like `Socket.hello`, but raise `OtherClusterError` unless the answer can be believed."""
         result = await socket.hello(session, token, relay)
-        cluster, code = answer = self._hear(socket.address, result)
-        has_consequences = code in (None, "session_expired") or code in FINAL_REFUSALS
-        if not has_consequences and not (self._name and cluster):
-            return result
-        others = await self._ask_all(self._in_question(socket.address, cluster, code), token)
-        if not self._name and not self._disagreement:
-            self._settle(cluster)
-        objection = self._objection(socket.address, answer, others, token)
-        if objection and session is None and code is None:
+        answer = self._hear(socket.address, result)
+        objection = await self._check_name(socket.address, answer, token)
+        objection = objection or await self._check_store(socket, _told_store(result), token)
+        if objection and session is None and answer.code is None:
             # Otherwise a client that keeps trying would fill the other cluster with sessions.
             with contextlib.suppress(Exception):
                 await socket.send(encode(1, "bye", {}))
-        if self._disagreement:
+        if objection and self._disagreement:
             return {"error": {"code": "bad_request", "message": token.redact(objection)}}
         if objection:
             raise OtherClusterError(objection)
-        if code is None:
+        if answer.code is None:
             self.book.update(socket, result["ok"].get("members"))
         return result
+
+    async def _check_name(self, address: str, answer: Answer, token: Token) -> str:
+        cluster, code = answer
+        has_consequences = code in (None, "session_expired") or code in FINAL_REFUSALS
+        if not has_consequences and not (self._name and cluster):
+            return ""
+        others = await self._ask_all(self._in_question(address, cluster, code), token)
+        if not self._name and not self._disagreement:
+            self._settle(cluster)
+        return self._objection(address, answer, others, token)
+
+    async def _check_store(self, socket: Socket, told: int | None, token: Token) -> str:
+        address = socket.address
+        patience = min(PATIENCE_SECONDS, self._most_patience)
+        until = now() + max(patience, 3 * socket.opening_seconds)
+        witnesses = self._store.witnesses(address, told)
+        asking = {asyncio.create_task(self._ask(witness, token)) for witness in witnesses}
+        try:
+            while asking and (left := until - now()) > 0:
+                _, asking = await asyncio.wait(
+                    asking, timeout=left, return_when=asyncio.FIRST_COMPLETED
+                )
+                if self._store.is_own(address, told):
+                    break
+        finally:
+            await cancel(*asking)
+        objection = self._store.objection(address, told)
+        if objection == OTHER_STORE:
+            self._warn(address, objection, token)
+        return objection
+
+    async def _ask(self, address: str, token: Token) -> Answer | None:
+        """Send a sessionless `hello`. The caller limits the time."""
+        with contextlib.suppress(Exception):
+            socket = await open_socket(address, self._tls)
+            try:
+                return self._hear(address, await socket.hello(0, token))
+            finally:
+                await socket.leave()
+        return None
 
     def _hear(self, address: str, result: Result) -> Answer:
         body = result["error"] if "error" in result else result["ok"]
         code = body["code"] if "error" in result else None
         cluster = body.get("cluster")
+        if address not in self._listed or self._name in (None, cluster):
+            self._store.hear(address, _told_store(result))
         if not isinstance(cluster, str):
             return Answer(None, code)
         self._named[address] = cluster
@@ -124,9 +164,8 @@ class Home:
 
     async def _ask_all(self, addresses: Collection[str], token: Token) -> list[Answer]:
         async def ask(address: str) -> None:
-            with contextlib.suppress(Exception):
-                async with dial(address, self._tls) as socket:
-                    answers.append(self._hear(address, await socket.hello(0, token)))
+            if answer := await self._ask(address, token):
+                answers.append(answer)
 
         began = now()
         answers: list[Answer] = []
@@ -188,7 +227,17 @@ class Home:
         if cluster in (None, self._name):
             return ""
         reason = f'the node belongs to cluster "{cluster}", not to "{self._name}"'
+        self._warn(address, reason, token)
+        return reason
+
+    def _warn(self, address: str, reason: str, token: Token) -> None:
         if address not in self._reported:
             self._reported.add(address)
             log.warning("%s", token.redact(f"{address} is not used: {reason}"))
-        return reason
+
+
+def _told_store(result: Result) -> int | None:
+    store: int | None = (
+        result["error"].get("store") if "error" in result else result["ok"].get("store", 0)
+    )
+    return store

@@ -46,9 +46,10 @@ class Monitor:
             self.reset()
             return
         self._silent_seconds += CHECK_SECONDS
-        if self._silent_seconds >= self._limit:
-            raise SilenceError(f"no answer for {self._limit:g} s")
-        if self._silent_seconds >= min(overdue_seconds(socket), SILENCE_SECONDS / 2):
+        usual = max(SILENCE_SECONDS, 3 * socket.round_trip)
+        if self._silent_seconds >= (limit := max(self._limit, usual)):
+            raise SilenceError(f"no answer for {limit:.3g} s")
+        if self._silent_seconds >= min(overdue_seconds(socket), usual / 2):
             self.overdue.set()
 
     def allow_for(self, unanswered_bytes: int) -> None:

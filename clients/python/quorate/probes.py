@@ -10,7 +10,7 @@ from .dialing import dial_nearest, is_far, is_nearer
 from .scout import Scout
 from .secret import Token
 from .selector import Selector
-from .transport import SILENCE_SECONDS, Socket
+from .transport import Socket
 from .wire import encode
 
 PROBE_SECONDS = 0.15
@@ -51,7 +51,7 @@ class Probes:
     async def _ask_for_leader(self, addresses: list[str]) -> str | None:
         current = self._current
         known = {current.node, current.leader and current.leader.id}
-        async with dial_nearest(addresses, self._route.tls) as socket:
+        async with dial_nearest(addresses, self._route.dialer) as socket:
             await self._route.home.hello(socket, 0, self._token)
             is_new = socket.leader and socket.leader.id not in known
             return socket.address if is_new and socket.has_store(current.store) else None
@@ -71,7 +71,7 @@ class Probes:
         others = self._route.others(current.address)
         if not others or not is_far(current) or self._selector.relay is False:
             return None
-        async with dial_nearest([current.address, *others], self._route.tls) as socket:
+        async with dial_nearest([current.address, *others], self._route.dialer) as socket:
             if socket.address == current.address:
                 # The first dial may have been slow only because the machine was busy.
                 current.opening_seconds = min(current.opening_seconds, socket.opening_seconds)
@@ -82,7 +82,7 @@ class Probes:
         leader = self._selector.unreachable
         if not leader or "unreachable" not in self._current.relay:
             return None
-        async with dial_nearest([leader.address], self._route.tls) as socket:
+        async with dial_nearest([leader.address], self._route.dialer) as socket:
             if not await self._would_serve(socket):
                 return None
         self._selector.unreachable = None
@@ -94,7 +94,7 @@ class Probes:
         if "error" in welcome or not socket.has_store(self._current.store):
             return False
         # Old followers accept that hello too, but only one that relays has the leader's status.
-        async with timeout(SILENCE_SECONDS):
+        async with timeout(2 * socket.patience):
             await socket.send(encode(1, "status", {}))
             status = await socket.first_result()
         return bool(status.get("ok", {}).get("role") == "leader")

@@ -7,6 +7,7 @@ import re
 import ssl
 from collections.abc import Iterable, Sequence
 
+from .dialer import Dialer
 from .home import Home
 from .secret import redact
 from .transport import Trust
@@ -45,6 +46,7 @@ class Route:
     ) -> None:
         self.home = home or Home(None, endpoints, tls)
         self.tls = tls
+        self.dialer = Dialer(tls)
         self._position = 0
         self._hint: str | None = None
         self._tried: set[str] = set()

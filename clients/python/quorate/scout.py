@@ -15,7 +15,7 @@ from .errors import NotExecuted, failed
 from .route import MAX_PAUSE_SECONDS, Route
 from .secret import Token
 from .tasks import cancel
-from .transport import Socket, dial
+from .transport import Socket
 from .wire import Result
 
 MOMENT_SECONDS = 0.1
@@ -81,10 +81,10 @@ class Scout:
         del self._asking[address]
 
     async def _is_member(self, address: str) -> bool:
-        async with dial(address, self._route.tls) as socket:
+        async with self._route.dialer.dial(address) as socket:
             for token in self._tokens():
                 result = await self._route.home.hello(socket, 0, token)
                 if "ok" in result:
-                    return self._book.has_store_of(socket)
+                    return True
                 self.refusal = f"{address}: {failed(result['error'])}"
         return False

@@ -45,11 +45,11 @@ class Selector:
         return min(self._dial_seconds, SILENCE_SECONDS) if self._avoided else SILENCE_SECONDS
 
     def relay_arguments(self, needs_leader: bool = True) -> Arguments:
-        """Return the arguments of `hello` that ask a follower to serve this client."""
+        """Return the arguments of `hello` that ask for a relay, or only for signs of life."""
         if self.relay:
             return {"relay": "always"}
         if self.relay is False or not needs_leader:
-            return {}
+            return {"signs": True}
         if self.unreachable:
             return {"relay": "near", "unreachable": self.unreachable.id}
         return {"relay": "near"}
@@ -85,7 +85,7 @@ class Selector:
         self.route.home.book.in_use = socket.address
         leader = socket.leader if socket.is_follower else None
         # A leader's own address is not learned: from this side of a proxy it may lead elsewhere.
-        if leader and socket.relay:
+        if leader and "relay" in socket.relay:
             self.route.home.book.add_leader(leader.address)
         if self.unreachable:
             self.unreachable = leader if leader and leader.id == self.unreachable.id else None

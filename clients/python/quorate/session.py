@@ -64,7 +64,7 @@ class Session(Calls):
         self.trouble = "no node has answered yet"
         """The reason that is given when a call runs out of time."""
         self._turned_away = ""
-        """Why a node refused to connect. The replies of followers would hide it."""
+        """Why a node could not be used. The replies of followers would hide it."""
         self._route = route
         self._selector = Selector(route, relay)
         self._monitor = Monitor()
@@ -167,8 +167,12 @@ class Session(Calls):
                 await self.call("bye", {}, 1)
         self._mark_closed()
         await cancel(self._task)
+        await self._close_helpers()
+
+    async def _close_helpers(self) -> None:
         await self._stale.close()
         await self.scout.close()
+        await self._route.dialer.close()
 
     def _working_socket(self) -> Socket | None:
         return None if self._refusal or self._monitor.overdue.is_set() else self._socket
@@ -240,8 +244,7 @@ class Session(Calls):
                 # Those that hold or await a lock need a connection to give it up.
                 await race(self._stay_connected(), self._wait_for_cleanup())
             self._mark_closed()
-            await self._stale.close()
-            await self.scout.close()
+            await self._close_helpers()
             raise
 
     async def _wait_for_cleanup(self) -> None:
@@ -263,10 +266,11 @@ class Session(Calls):
         addresses = self._selector.candidates()
         limit = self._selector.dial_limit()
         started_at = now()
-        socket = None
-        problem = None
+        socket = problem = None
         try:
-            async with dial_nearest(addresses, self._route.tls, limit, self._on_failure) as socket:
+            async with dial_nearest(
+                addresses, self._route.dialer, limit, self._on_failure
+            ) as socket:
                 self._selector.on_open(socket)
                 if await self._greet(socket):
                     await self._serve(socket)
@@ -297,8 +301,9 @@ class Session(Calls):
             reason = explain(error, self._route.tls is not None)
             self.trouble = self._token.redact(f"{address}: {reason}")
         if isinstance(error, InvalidStatus):
-            self._turned_away = self.trouble
             self._selector.on_turned_away()
+        if isinstance(error, (InvalidStatus, OtherClusterError)):
+            self._turned_away = self.trouble
         self._log_failure(address)
 
     def _log_failure(self, address: str) -> None:
@@ -331,8 +336,7 @@ class Session(Calls):
             )
         finally:
             socket.on_replies = None
-            self._socket = None
-            self._idle_socket = None
+            self._socket = self._idle_socket = None
             self._route.home.book.in_use = None
 
     async def _follow_new_leader(self, probes: Probes) -> None:

@@ -112,7 +112,7 @@ class StaleReads:
 
     async def _connect(self) -> None:
         addresses = self._candidates()
-        async with dial_nearest(addresses, self._route.tls, on_failure=self._avoid) as socket:
+        async with dial_nearest(addresses, self._route.dialer, on_failure=self._avoid) as socket:
             if not self._is_better(socket):
                 return
             self._avoided.add(socket.address)

@@ -8,7 +8,7 @@ import functools
 import logging
 import os
 import ssl
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from types import MappingProxyType
 from typing import TypeAlias, cast
@@ -36,6 +36,8 @@ FileName: TypeAlias = str | os.PathLike[str]
 
 SILENCE_SECONDS = 2.0
 """How long a node may be silent while it owes an answer."""
+LONGEST_DIAL_SECONDS = 16.0
+"""How long a connection may take to open. `dialer.py` decides how long its caller waits."""
 CHECK_SECONDS = 0.1
 """How often a connection with calls is checked for silence."""
 NEXT_IP_SECONDS = 0.25
@@ -104,8 +106,10 @@ class Socket(ClientConnection):
     address = ""
     opening_seconds = 0.0
     """How long the connection took to open, which is a measure of distance."""
+    round_trip = 0.0
+    """An upper bound of the seconds that a message needs to the node and back."""
     relay: Mapping[str, object] = MappingProxyType({})
-    """What `hello` has asked of a follower. Signs of life come only if it has asked."""
+    """What `hello` has asked of the node. Signs of life come only if it has asked for anything."""
     node = 0
     store = 0
     leader: Leader | None = None
@@ -115,6 +119,11 @@ class Socket(ClientConnection):
     def is_follower(self) -> bool:
         """Whether the welcome has named another node as the leader."""
         return self.leader is not None and self.leader.id != self.node
+
+    @property
+    def patience(self) -> float:
+        """How many seconds the node may be silent while it owes an answer."""
+        return max(SILENCE_SECONDS, 3 * self.round_trip)
 
     def has_store(self, store: int) -> bool:
         """Return whether the node has that store, as far as is known."""
@@ -163,17 +172,20 @@ class Socket(ClientConnection):
 
     async def first_result(self) -> Result:
         """Wait for the answer to a single request. Each sign of life extends the wait."""
+        asked_at = now()
         while True:
-            async with timeout(SILENCE_SECONDS):
-                for _, result in await self.replies():
-                    return result
+            async with timeout(self.patience):
+                replies = await self.replies()
+            self.round_trip = min(self.round_trip, now() - asked_at)
+            if replies:
+                return replies[0][1]
 
     async def hello(
         self, session: int | None, token: Token, relay: Arguments | None = None
     ) -> Result:
         """Send the first request of a connection and return its result."""
         self.relay = relay or {}
-        async with timeout(SILENCE_SECONDS):
+        async with timeout(self.patience):
             await self.send(_encode_hello(session, token, self.relay))
         result = await self.first_result()
         if "error" in result:
@@ -203,17 +215,7 @@ def _encode_hello(session: int | None, token: Token, relay: Mapping[str, object]
     return encode(0, "hello", {**arguments, **relay})
 
 
-@contextlib.asynccontextmanager
-async def dial(address: str, tls: Trust | ssl.SSLContext | None) -> AsyncIterator[Socket]:
-    """Connect to a node for the length of a block."""
-    socket = await open_socket(address, tls, SILENCE_SECONDS)
-    try:
-        yield socket
-    finally:
-        await socket.leave()
-
-
-async def open_socket(address: str, tls: Trust | ssl.SSLContext | None, limit: float) -> Socket:
+async def open_socket(address: str, tls: Trust | ssl.SSLContext | None) -> Socket:
     """Connect to a node directly, whatever proxy the environment names."""
     scheme = "wss" if tls else "ws"
     started_at = now()
@@ -223,7 +225,7 @@ async def open_socket(address: str, tls: Trust | ssl.SSLContext | None, limit: f
         proxy=None,
         compression=None,
         max_size=MAX_MESSAGE_BYTES,
-        open_timeout=limit,
+        open_timeout=LONGEST_DIAL_SECONDS,
         close_timeout=0,
         ping_interval=None,
         happy_eyeballs_delay=NEXT_IP_SECONDS,
@@ -232,7 +234,7 @@ async def open_socket(address: str, tls: Trust | ssl.SSLContext | None, limit: f
     )
     socket = cast(Socket, connection)
     socket.address = address
-    socket.opening_seconds = now() - started_at
+    socket.opening_seconds = socket.round_trip = now() - started_at
     return socket
 
 

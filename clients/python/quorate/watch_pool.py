@@ -16,7 +16,7 @@ from .route import MAX_PAUSE_SECONDS, Route
 from .scout import Scout
 from .secret import Token, TokenSource
 from .tasks import cancel, race
-from .transport import SILENCE_SECONDS, Socket, dial, explain, log
+from .transport import Socket, explain, log
 from .wire import Arguments, Result, encode
 
 PROGRESS_SECONDS = 1
@@ -55,6 +55,7 @@ class WatchConnection:
         self.has_failed = False
         self._tls = route.tls
         self._home = route.home
+        self._dialer = route.dialer
         self._tokens = tokens
         self._accepted = accepted
         self._token = accepted()
@@ -104,7 +105,7 @@ class WatchConnection:
         self._offered = self._tokens.current()
         self._token = self._offered
         try:
-            async with dial(self.address, self._tls) as socket:
+            async with self._dialer.dial(self.address) as socket:
                 result = await self._home.hello(socket, 0, self._token)
                 if "error" in result and self._token != self._accepted():
                     # A new token that is wrong must not end watches while the old one works.
@@ -152,7 +153,7 @@ class WatchConnection:
 
     async def _monitor(self, socket: Socket) -> None:
         """Leave a node that reports no progress: it may be cut off, even if it still answers."""
-        while self._silent_seconds < PROGRESS_SECONDS + SILENCE_SECONDS:
+        while self._silent_seconds < PROGRESS_SECONDS + socket.patience:
             received = socket.received_bytes
             messages = self._messages
             await asyncio.sleep(CHECK_SECONDS)

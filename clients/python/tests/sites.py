@@ -20,6 +20,8 @@ class Site:
         self.leader = None
         self.relays = "unreachable"
         self.revision = 1
+        self.store = 0
+        self.refuses_with_store = True
         self.is_reachable = True
         self.ignores = set()
         self.requests = []
@@ -56,10 +58,11 @@ class Site:
         needs_leader = name == "put" or (name == "hello" and (session or asks_for_relay))
         if needs_leader and not self.serves(hello):
             code = "not_leader" if leader else "no_leader"
-            return {"error": {"code": code, "message": "on purpose", "leader": leader}}
+            told = {"store": self.store} if self.store and self.refuses_with_store else {}
+            return {"error": {"code": code, "message": "on purpose", "leader": leader, **told}}
         ok = {"node": self.id, "role": "leader" if self.serves(hello) else "follower"}
         if name == "hello":
-            ok.update(session=session, limits={}, cluster="mock", leader=leader)
+            ok.update(session=session, limits={}, cluster="mock", leader=leader, store=self.store)
         elif name in ("put", "get"):
             ok.update(revision=self.revision)
         return {"ok": ok}

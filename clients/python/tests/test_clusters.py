@@ -212,3 +212,44 @@ async def test_an_old_node_of_another_cluster_does_not_hide_the_named_one():
         with pytest.raises(quorate.NotExecuted) as refusal:
             await quorate.connect([wrong, own], cluster="prod", token="wrong", deadline=20)
         assert refusal.value.code == "unauthenticated"
+
+
+@contextlib.asynccontextmanager
+async def twins(is_old=False):
+    """Yield a follower, and the node of another store that answers at its leader's address."""
+    async with sites() as (twin, _, given):
+        twin.delay = 0
+        twin.store = 2
+        given.store = 1
+        given.relays = "unreachable"
+        given.refuses_with_store = not is_old
+        yield given, twin
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+@pytest.mark.parametrize("learn_members", [True, False])
+@pytest.mark.parametrize("has_led", [False, True])
+async def test_a_redirect_does_not_lead_to_another_store(is_old, learn_members, has_led):
+    async with twins(is_old) as (given, twin):
+        given.leader = given if has_led else twin
+        async with quorate.connect(given.address, learn_members=learn_members) as db:
+            given.leader = twin
+            await db.put("a", "1")
+        assert "hello" in twin.requests
+        assert set(twin.requests) <= {"hello", "bye"}
+
+
+@pytest.mark.parametrize(("store", "reason"), [(1, "another store"), (0, "confirms")])
+async def test_a_client_that_cannot_be_relayed_says_why_it_avoids_the_leader(store, reason):
+    async with twins() as (given, _):
+        given.store = store
+        with pytest.raises(quorate.NotExecuted, match=reason):
+            await quorate.connect(given.address, relay=False, deadline=3)
+
+
+async def test_an_old_follower_vouches_for_its_leader():
+    async with twins(is_old=True) as (given, leader):
+        leader.store = given.store
+        async with quorate.connect(given.address, relay=False) as db:
+            await db.put("a", "1")
+        assert "put" in leader.requests

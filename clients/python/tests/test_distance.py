@@ -158,3 +158,11 @@ async def test_large_requests_get_more_time_after_each_silence(monkeypatch, capl
         await receives(leader, "put", 3)
         writing.cancel()
         assert "no answer for 0.4 s" in caplog.text
+
+
+async def test_a_client_connects_although_every_handshake_outlasts_the_silence():
+    async with sites() as nodes:
+        for node in nodes:
+            node.delay = 2.5
+        async with quorate.connect([node.address for node in nodes], deadline=30) as db:
+            await db.put("a", "1")

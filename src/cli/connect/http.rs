@@ -79,13 +79,27 @@ impl Nodes {
     /// Follows redirects to the leader, and returns the body. If ureq followed them, it would drop
     /// the token. The outer error ends the command.
     fn follow(&mut self, mut url: String) -> Result<Result<Vec<u8>, ureq::Error>, Failed> {
-        for _ in 0..MOST_HOPS {
+        let first = url.clone();
+        let mut is_relayed = false;
+        let mut objection = None;
+        for hop in 0..MOST_HOPS {
             let uri = url.parse::<Uri>().unwrap_or_default();
             let address = uri.authority().map_or("", |authority| authority.as_str());
             if let Err(reason) = self.sieve.ask_and_admit(address)? {
-                return Ok(Err(ureq::Error::Other(reason.into())));
+                if hop == 0 || is_relayed {
+                    return Ok(Err(ureq::Error::Other(objection.unwrap_or(reason).into())));
+                }
+                // The leader's address is of no use from here, but the first node can reach it.
+                objection = Some(format!("the leader at {address}: {reason}"));
+                is_relayed = true;
+                url.clone_from(&first);
+                continue;
             }
-            let request = shows_token(self.agent.get(&url)).config().max_redirects(0);
+            let mut request = shows_token(self.agent.get(&url));
+            if is_relayed {
+                request = request.header("quorate-relay", "always");
+            }
+            let request = request.config().max_redirects(0);
             let mut answer = match request.timeout_global(Some(self.timeout)).build().call() {
                 Ok(answer) => answer,
                 Err(error) => return Ok(Err(error)),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_core::client::{Home, Verdict};
-use quorate_core::wire::client::{ErrorCode, Introduction};
+use quorate_core::wire::client::{ErrorCode, Introduction, Status};
 use serde_json::Value;
 
 use super::refusal::{Refusal, plain};
@@ -53,6 +53,25 @@ impl Sieve {
         self.follow(verdict)
     }
 
+    /// Records the store in a node's status. Do this for all nodes before [`Self::admit_store`].
+    pub(in crate::cli) fn hear_status(&mut self, address: &str, status: &Status) {
+        self.home.hear(address, &introduced(status));
+    }
+
+    /// Decides on a member's address that was not listed. A report without a store passes, because
+    /// an operator needs to see a member that has none yet.
+    pub(in crate::cli) fn admit_store(
+        &mut self,
+        address: &str,
+        status: &Status,
+    ) -> Result<Admitted, Failed> {
+        if !self.home.has_other_store(address) {
+            return Ok(Ok(()));
+        }
+        let verdict = self.home.judge_store(address, &introduced(status));
+        self.follow(verdict)
+    }
+
     /// Like [`Self::admit`], but asks the other endpoints for their names over HTTP.
     pub(in crate::cli) fn admit_by_http(
         &mut self,
@@ -62,11 +81,20 @@ impl Sieve {
         self.judge(address, &naming(cluster))
     }
 
-    /// Like [`Self::admit_by_http`], for a node that has not named its cluster yet.
+    /// Like [`Self::admit_by_http`], for a node that has not named its cluster yet. At an address
+    /// that was not listed, it must also have the store of the listed nodes.
     pub(in crate::cli) fn ask_and_admit(&mut self, address: &str) -> Result<Admitted, Failed> {
-        match ask(address, self.timeout) {
-            Ok(reply) => self.judge(address, &reply),
-            Err(error) => Ok(Err(plain(&error))),
+        let reply = match ask(address, self.timeout) {
+            Ok(reply) => reply,
+            Err(error) => return Ok(Err(plain(&error))),
+        };
+        // The node that redirected has just been asked, so there are no better witnesses.
+        match self.judge(address, &reply)? {
+            Ok(()) => {
+                let verdict = self.home.judge_store(address, &reply);
+                self.follow(verdict)
+            }
+            refused => Ok(refused),
         }
     }
 
@@ -110,7 +138,11 @@ fn naming(cluster: &str) -> Introduction {
     Introduction { cluster: Some(cluster.to_owned()), ..Introduction::default() }
 }
 
-/// Reads the cluster and its members from a node's status. A refusal names neither.
+fn introduced(status: &Status) -> Introduction {
+    Introduction { store: status.store, ..naming(&status.cluster) }
+}
+
+/// Reads the cluster, its store and its members from a node's status. A refusal names none.
 fn ask(address: &str, timeout: Duration) -> Result<Introduction, ureq::Error> {
     let request = http_get(address, "/v1/status").config().timeout_global(Some(timeout));
     let body = match request.build().call() {
@@ -128,5 +160,6 @@ fn ask(address: &str, timeout: Duration) -> Result<Introduction, ureq::Error> {
     };
     let members = status["members"].as_array().into_iter().flatten();
     let members = members.filter_map(|member| member["client"].as_str()).map(str::to_owned);
-    Ok(Introduction { members: members.collect(), ..naming(cluster) })
+    let store = status["store"].as_u64().unwrap_or(0);
+    Ok(Introduction { members: members.collect(), store, ..naming(cluster) })
 }

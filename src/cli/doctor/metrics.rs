@@ -34,7 +34,8 @@ impl Scrapes {
             let Ok(report) = &answer.status else { continue };
             let node = report.node;
             let address = answer.address.clone();
-            tasks.push((node, tokio::task::spawn_blocking(move || scrape(node, &address))));
+            let limit = TIMEOUT.max(2 * answer.took);
+            tasks.push((node, tokio::task::spawn_blocking(move || scrape(node, &address, limit))));
         }
         let mut nodes = BTreeMap::new();
         for (node, task) in tasks {
@@ -80,8 +81,8 @@ impl Scrapes {
     }
 }
 
-fn scrape(node: u64, address: &str) -> Result<Series, String> {
-    let request = http_get(address, "/metrics").config().timeout_global(Some(TIMEOUT));
+fn scrape(node: u64, address: &str, limit: Duration) -> Result<Series, String> {
+    let request = http_get(address, "/metrics").config().timeout_global(Some(limit));
     let answer = request.http_status_as_error(true).build().call();
     let text = answer.and_then(|mut answer| answer.body_mut().read_to_string());
     let text = text.map_err(|error| format!("GET /metrics: {error}"))?;

@@ -7,13 +7,17 @@ use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout,
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::Status;
 
-use super::{Answer, ClosedPort, ask_each, leader, sift};
+use super::{Answer, ClosedPort, ask_each, leader, sift, sift_stores};
 use crate::cli::args::Common;
 use crate::cli::connect::sieve::Sieve;
 use crate::cli::output::{Failed, exit};
 
 /// The pause before nodes are asked again.
 const PAUSE: Duration = Duration::from_millis(100);
+/// How long a node has for its status, unless all nodes are slow.
+const BRIEF: Duration = Duration::from_secs(2);
+/// Parts of the errors that a slow node causes.
+const LATE: [&str; 3] = ["without an answer", "no answer within", "no answer for"];
 
 /// The nodes' answers, and the cluster health derived from them.
 pub struct Survey {
@@ -41,11 +45,10 @@ impl Survey {
     }
 
     async fn collect(common: &Common, closed: ClosedPort) -> Result<Self, Failed> {
-        let timeout = Duration::from_millis(common.timeout_ms.min(2_000));
-        let mut sieve = Sieve::new(common)?;
-        let mut answers = ask_each(&sieve.endpoints, timeout, closed).await;
-        let mut sieve = sifts(common, &sieve, &answers).then_some(&mut sieve);
-        sift_if_any(&mut sieve, &mut answers)?;
+        let sieve = Sieve::new(common)?;
+        let (mut answers, timeout) = ask_patiently(common, &sieve.endpoints, closed).await;
+        let mut sieve = Sifting { by_name: sifts(common, &sieve, &answers), sieve };
+        sieve.apply(&mut answers)?;
         let mut survey = Self { answers, health: assess(&[]) };
         survey.ask(survey.not_asked(), timeout, closed, &mut sieve).await?;
         let started = Instant::now();
@@ -147,11 +150,11 @@ impl Survey {
         mut addresses: Vec<String>,
         timeout: Duration,
         closed: ClosedPort,
-        sieve: &mut Option<&mut Sieve>,
+        sieve: &mut Sifting,
     ) -> Result<(), Failed> {
         while !addresses.is_empty() {
             let mut new = ask_each(&addresses, timeout, closed).await;
-            sift_if_any(sieve, &mut new)?;
+            sieve.apply(&mut new)?;
             // A load balancer may pick a different node each time. Keep the earlier report, which
             // may be the leader's.
             let is_balanced = |old: &Answer| {
@@ -215,8 +218,45 @@ impl Survey {
     }
 }
 
-fn sift_if_any(sieve: &mut Option<&mut Sieve>, answers: &mut [Answer]) -> Result<(), Failed> {
-    sieve.as_mut().map_or(Ok(()), |sieve| sift(sieve, answers))
+/// Leaves out the reports that do not count.
+struct Sifting {
+    sieve: Sieve,
+    /// See [`sifts`].
+    by_name: bool,
+}
+
+impl Sifting {
+    fn apply(&mut self, answers: &mut [Answer]) -> Result<(), Failed> {
+        if self.by_name {
+            sift(&mut self.sieve, answers)?;
+        }
+        sift_stores(&mut self.sieve, answers)
+    }
+}
+
+/// Asks the endpoints for their status, without waiting long for some that are dead.
+pub async fn ask_endpoints(common: &Common, endpoints: &[String]) -> Vec<Answer> {
+    ask_patiently(common, endpoints, ClosedPort::Retry).await.0
+}
+
+/// Asks briefly. If no node answers in that time, all may be slow, so they then get the command's
+/// whole time. Returns the limit that further questions need.
+async fn ask_patiently(
+    common: &Common,
+    endpoints: &[String],
+    closed: ClosedPort,
+) -> (Vec<Answer>, Duration) {
+    let most = Duration::from_millis(common.timeout_ms);
+    let brief = most.min(BRIEF);
+    let answers = ask_each(endpoints, brief, closed).await;
+    let is_late =
+        |it: &Answer| it.status.as_ref().is_err_and(|why| LATE.iter().any(|it| why.contains(it)));
+    if brief == most || answers.iter().any(|it| it.status.is_ok()) || !answers.iter().any(is_late) {
+        return (answers, brief);
+    }
+    // `ask` keeps a quarter of its time in reserve.
+    let long = most.saturating_add(most / 3);
+    (ask_each(endpoints, long, closed).await, long)
 }
 
 /// Whether to leave out the nodes of other clusters. Otherwise the report says that the endpoints

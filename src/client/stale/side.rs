@@ -96,10 +96,10 @@ impl Side {
     }
 
     pub(super) fn handle(&mut self, main: &Session, now: Moment, event: Event) -> Vec<Answer> {
-        let waited = now.since(std::mem::replace(&mut self.heard, now));
+        self.heard = now;
         match event {
             Event::Connected => {
-                self.state = State::Open { since: now, opening: waited };
+                self.state = State::Open { since: now, opening: self.link.opening() };
                 self.send(HELLO_ID, &self.hello());
             }
             Event::Lost(reason) => self.lose(now, &reason),
@@ -115,7 +115,7 @@ impl Side {
     /// Leaves a node that is silent, or may no longer be the nearest.
     pub(super) fn review(&mut self, now: Moment) {
         let is_waiting = matches!(self.state, State::Opening) || !self.sent.is_empty();
-        if is_waiting && now.since(self.heard) >= self.config.silence {
+        if is_waiting && now.since(self.heard) >= self.config.silence.max(4 * self.link.opening()) {
             self.close("the node did not answer in time");
         }
         if let State::Open { since, opening } = self.state

@@ -11,6 +11,8 @@
 //! * Nodes up to 0.3.0 do not name their cluster when they refuse. Their refusal of a session
 //!   counts once the address is known to belong to the cluster. Their refusal of a token also
 //!   counts if the other listed nodes confirm it.
+//! * At an address that is not listed, the node must also have the client's store:
+//!   see [`Home::judge_store`].
 //!
 //! Only a given name reveals a wrong node that alone answers when a client starts, or one that
 //! counts all listed addresses among its members although some now belong to another cluster.
@@ -19,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Dial;
+use super::known_store::KnownStores;
 use crate::wire::client::{ErrorCode, Failure, Introduction};
 
 /// The longest wait for the names of other nodes.
@@ -46,7 +49,8 @@ pub enum Verdict {
 pub struct Home {
     name: Option<String>,
     /// The addresses that the user gave.
-    listed: BTreeSet<String>,
+    pub(super) listed: BTreeSet<String>,
+    pub(super) stores: KnownStores,
     /// The name that each address gave last.
     named: BTreeMap<String, String>,
     /// The members that nodes reported while the name was open.
@@ -65,6 +69,7 @@ impl Home {
         Self {
             name,
             listed: endpoints.iter().cloned().collect(),
+            stores: KnownStores::default(),
             named: BTreeMap::new(),
             members: BTreeSet::new(),
             disagreement: None,
@@ -102,8 +107,13 @@ impl Home {
         Verdict::Ask(unknown.into_iter().map(str::to_owned).collect())
     }
 
-    /// Records what the node at `address` says about its cluster.
+    /// Records what the node at `address` says about its cluster and its store.
     pub fn hear(&mut self, address: &str, reply: &Introduction) {
+        if !self.is_listed(address) {
+            self.stores.hear_learned(address, reply);
+        } else if self.name.is_none() || reply.cluster == self.name {
+            self.stores.hear_listed(reply);
+        }
         let Some(cluster) = &reply.cluster else { return };
         self.named.insert(address.to_owned(), cluster.clone());
         if self.name.is_none() {
@@ -145,10 +155,7 @@ impl Home {
             Some(cluster) if cluster == own => Verdict::Believe,
             Some(other) => {
                 let reason = format!("the node belongs to cluster {other:?}, not to {own:?}");
-                if self.reported.insert(address.to_owned()) {
-                    self.warnings.push(format!("{address} is not used: {reason}"));
-                }
-                Verdict::PassOver(reason)
+                self.pass_over(address, reason)
             }
             None if self.is_confirmed(reply, answers) => Verdict::Believe,
             None => {
@@ -156,6 +163,14 @@ impl Home {
                 Verdict::PassOver(format!("{code}, from a node that may not belong to {own:?}"))
             }
         }
+    }
+
+    /// Passes over a node of another cluster, and warns of it once.
+    pub(super) fn pass_over(&mut self, address: &str, reason: String) -> Verdict {
+        if self.reported.insert(address.to_owned()) {
+            self.warnings.push(format!("{address} is not used: {reason}"));
+        }
+        Verdict::PassOver(reason)
     }
 
     /// The warnings for the user since the last call. Each address causes at most one.
@@ -168,6 +183,7 @@ impl Home {
     pub fn thin_out(&self, dial: &mut Dial) {
         let is_foreign = |address: &str| self.named.contains_key(address) && !self.is_own(address);
         dial.others.retain(|(address, _)| self.name.is_none() || !is_foreign(address));
+        dial.others.retain(|(address, _)| !self.has_other_store(address));
     }
 
     fn is_own(&self, address: &str) -> bool {

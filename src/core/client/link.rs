@@ -76,9 +76,11 @@ impl Session {
         self.link = Link::Greeting { address: address.to_owned() };
         self.dialing.opened(self.now, address);
         self.patience.has_signs = false;
+        self.patience.round_trip = self.dialing.opening;
         self.heard = self.now;
         self.resumed_idle = self.session.is_some_and(|number| number != 0) && self.book.is_empty();
-        self.actions.push_back(Action::Send(self.hello(self.session, self.wish())));
+        let relay = self.wish().unwrap_or(Relay::Never);
+        self.actions.push_back(Action::Send(self.hello(self.session, Some(relay))));
     }
 
     pub(super) fn hello(&self, session: Option<u64>, relay: Option<Relay>) -> Bytes {

@@ -63,6 +63,7 @@ pub use watching::{Watcher, WatcherAction};
 mod book;
 mod dialing;
 mod home;
+mod known_store;
 mod link;
 mod patience;
 mod probing;
@@ -328,6 +329,13 @@ impl Session {
         self.greet(address);
     }
 
+    /// Like [`Self::connected_to`], for a connection that took `opening`, perhaps in an earlier race.
+    pub fn connected_after(&mut self, now: Moment, address: &str, opening: Duration) {
+        self.connected_to(now, address);
+        self.dialing.opening = opening;
+        self.patience.round_trip = opening;
+    }
+
     /// Reports that a part of a long message has arrived.
     pub fn arriving(&mut self, now: Moment) {
         self.heard = self.now.max(now);
@@ -337,7 +345,7 @@ impl Session {
     /// Handles a binary message from the node.
     pub fn frame(&mut self, now: Moment, frame: &Bytes) {
         self.now = self.now.max(now);
-        self.heard = self.now;
+        self.hear();
         self.patience.has_signs |= frame.is_empty();
         self.receive(frame);
         self.advance(now);

@@ -23,6 +23,8 @@ pub(super) struct Patience {
     pub(super) progress: Moment,
     /// Whether this connection has carried a sign of life. Nodes up to 0.2.0 send none.
     pub(super) has_signs: bool,
+    /// An upper bound of the latest connection's round trip.
+    pub(super) round_trip: Duration,
     /// How often the client has left with large writes in flight, since a write last succeeded.
     pub(super) doublings: u32,
 }
@@ -45,11 +47,24 @@ impl Session {
     }
 
     /// How long a node may be silent while a reply is outstanding. This allows time to transfer the
-    /// longest request to the node and on to a quorum.
+    /// longest request to the node and on to a quorum, and for the round trips of a slow link.
     pub(super) fn silence(&self) -> Duration {
         let usual = self.config.silence.max(2 * self.limits().longest_transfer());
         let doublings = if self.may_be_congested() { self.patience.doublings } else { 0 };
-        usual.saturating_mul(1 << doublings)
+        let round_trips = match self.link {
+            // Opening takes three. The driver may also hold `hello`'s reply to ask other nodes.
+            Link::Idle { .. } | Link::Connecting { .. } | Link::Greeting { .. } => 5,
+            Link::Open { .. } => 3,
+        };
+        usual.saturating_mul(1 << doublings).max(round_trips * self.patience.round_trip)
+    }
+
+    /// Notes that a message arrives now. The first one on a connection shows its round trip.
+    pub(super) fn hear(&mut self) {
+        if matches!(self.link, Link::Greeting { .. }) && !self.patience.has_signs {
+            self.patience.round_trip = self.patience.round_trip.min(self.now.since(self.heard));
+        }
+        self.heard = self.now;
     }
 
     /// When to ask a node that sends no signs of life whether it is still there.

@@ -116,7 +116,8 @@ impl Session {
         };
         // A search gives way to the more urgent question.
         let overdue = self.overdue_at().filter(|_| probe.purpose != Purpose::NewLeader);
-        overdue.into_iter().chain([probe.began + self.config.silence]).min()
+        let limit = self.config.silence.max(6 * self.patience.round_trip);
+        overdue.into_iter().chain([probe.began + limit]).min()
     }
 
     /// Ends a probe that takes too long, or asks the other nodes if this one is silent.

@@ -28,13 +28,15 @@ use crate::wire::client::{
     Begin, ErrorCode, Events, Failure, Hello, Op, RawReply, Replies, Success, WatchOp,
     decode_event, decode_success, encode_request, told_store,
 };
-use followed::{Followed, Refusals};
+use followed::{Followed, Refusals, is_final};
 
 mod followed;
 mod stores;
 
 /// How long a node may be out of touch with the cluster before the client leaves it.
 const BLIND: Duration = Duration::from_secs(3);
+/// For how many round trips a node may be silent at least. Opening a connection takes three.
+const ROUND_TRIPS: u32 = 5;
 
 /// An action for the driver. Actions must be carried out in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,6 +110,8 @@ pub struct Watcher {
     next_id: u64,
     /// When the node was last heard.
     heard: Moment,
+    /// How long the node may be silent.
+    silence: Duration,
     /// When the unanswered status probe was sent.
     probed: Option<Moment>,
     /// Since when the node has been out of touch: it knows no leader, or its disk has stalled.
@@ -128,6 +132,7 @@ impl Watcher {
         config.endpoints.rotate_left(usize::try_from(config.seed % count).unwrap_or(0));
         Self {
             route: Route::new(&config),
+            silence: config.silence,
             config,
             now,
             line: LinkState::Idle { until: now },
@@ -185,8 +190,18 @@ impl Watcher {
         }
     }
 
+    /// Like [`Self::connected`], for a connection that took `opening`. A slow link gets more time.
+    pub fn connected_after(&mut self, now: Moment, opening: Duration) {
+        self.silence = self.config.silence.max(ROUND_TRIPS * opening);
+        self.connected(now);
+    }
+
     /// Handles a binary message from the node.
     pub fn frame(&mut self, now: Moment, frame: &Bytes) {
+        if self.line == LinkState::Greeting && !frame.is_empty() {
+            let enough = self.config.silence.max(ROUND_TRIPS * now.since(self.heard));
+            self.silence = self.silence.min(enough);
+        }
         self.hear(now);
         for reply in Replies::new(frame) {
             match reply {
@@ -205,7 +220,7 @@ impl Watcher {
     /// Advances the time. Call this at [`Watcher::wake_at`]; extra calls are harmless.
     pub fn tick(&mut self, now: Moment) {
         self.now = self.now.max(now);
-        let silence = self.config.silence;
+        let silence = self.silence;
         let since = |since: Option<Moment>, time| since.is_some_and(|since| since + time <= now);
         match self.line {
             LinkState::Idle { .. } => {}
@@ -229,8 +244,8 @@ impl Watcher {
     pub fn wake_at(&self) -> Option<Moment> {
         match self.line {
             LinkState::Idle { until } => (!self.watches.is_empty()).then_some(until),
-            LinkState::Connecting | LinkState::Greeting => Some(self.heard + self.config.silence),
-            LinkState::Open => Some(self.probed.unwrap_or(self.heard) + self.config.silence),
+            LinkState::Connecting | LinkState::Greeting => Some(self.heard + self.silence),
+            LinkState::Open => Some(self.probed.unwrap_or(self.heard) + self.silence),
         }
     }
 
@@ -465,26 +480,5 @@ impl Watcher {
             self.actions.push_back(WatcherAction::Ended { token, failure: failure.clone() });
         }
         self.depart();
-    }
-}
-
-/// Whether retrying is pointless, on this node or any other.
-fn is_final(code: ErrorCode) -> bool {
-    match code {
-        ErrorCode::BadRequest
-        | ErrorCode::TooLarge
-        | ErrorCode::Unauthenticated
-        | ErrorCode::PermissionDenied
-        | ErrorCode::Compacted
-        | ErrorCode::Unsupported => true,
-        ErrorCode::NotLeader
-        | ErrorCode::NoLeader
-        | ErrorCode::Overloaded
-        | ErrorCode::UnknownOutcome
-        | ErrorCode::Timeout
-        | ErrorCode::SessionExpired
-        | ErrorCode::StaleRequest
-        | ErrorCode::NotFound
-        | ErrorCode::Internal => false,
     }
 }

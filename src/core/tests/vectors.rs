@@ -8,12 +8,12 @@ use std::fmt::Write;
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::types::NodeId;
+use quorate_core::types::{NodeId, StoreId};
 use quorate_core::wire::client::{
     Append, Compare, CompareAndSwap, Consistency, Delete, DeleteRange, ErrorCode, Event, EventKind,
     Events, Expect, Failure, Get, Hello, Increment, KeyRange, KeyValue, Leader, LeaseOp, Limits,
     Op, Put, Range, Relation, Success, Target, Transaction, Watch, WatchOp, Watched, Welcome,
-    encode_event, encode_reply, encode_request, encode_result,
+    encode_event, encode_hello_answer, encode_reply, encode_request, encode_result,
 };
 
 /// Numbers at the boundaries between integer encodings.
@@ -280,6 +280,10 @@ fn the_clients_vectors_are_what_this_codec_writes() {
         encode_reply(&mut out, 14, &encode_event(&events));
         rows.push(row("reply", "event", &out));
     }
+    let mut out = BytesMut::new();
+    let refusal = Err(Failure::new(ErrorCode::NoLeader, "one sentence"));
+    encode_hello_answer(&mut out, &refusal, "demo", StoreId((1 << 53) - 1), &[]);
+    rows.push(row("reply", "again", &out));
     assert!(rows.len() >= 150, "{}", rows.len());
     let text = format!("[\n{}\n]\n", rows.join(",\n"));
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../clients/vectors.json");

@@ -60,7 +60,7 @@ impl Situation {
     #[must_use]
     pub fn is_demanded(&self, wish: Relay) -> bool {
         match wish {
-            Relay::Near => false,
+            Relay::Near | Relay::Never => false,
             Relay::Unreachable(node) => self.leader == Some(node),
             Relay::Always => true,
         }

@@ -54,6 +54,16 @@ pub(crate) fn is_cross_origin(uri: &Uri, headers: &HeaderMap) -> bool {
     origin.is_some_and(|origin| !is_at(origin, &host_of(uri, headers)))
 }
 
+/// Whether the request names one of these addresses. `localhost` counts as `127.0.0.1`.
+pub(crate) fn is_addressed_to(uri: &Uri, headers: &HeaderMap, addresses: &[String]) -> bool {
+    let plain = |address: &str| match address.strip_prefix("localhost:") {
+        Some(port) => format!("127.0.0.1:{port}"),
+        None => address.to_ascii_lowercase(),
+    };
+    let host = plain(&host_of(uri, headers));
+    addresses.iter().any(|address| plain(address) == host)
+}
+
 /// The request's host and port, or an empty string. An absolute URI overrides the `Host` header
 /// (RFC 9112 §3.2.2).
 fn host_of(uri: &Uri, headers: &HeaderMap) -> String {

@@ -14,6 +14,7 @@ use quorate_core::wire::client::Failure;
 use super::Web;
 use super::params::bad_request;
 use crate::browsers::is_browser;
+use crate::browsers::origin::{client_addresses, is_addressed_to};
 
 /// The header by which a client asks not to be redirected.
 static RELAY: HeaderName = HeaderName::from_static("quorate-relay");
@@ -44,7 +45,8 @@ impl Web {
         token: Option<&str>,
         meter: Option<Arc<Meter>>,
     ) -> Result<Client, Failure> {
-        let way = if wants_relay(request)? { self.gateway.relayed_http() } else { Way::Http };
+        let is_relayed = wants_relay(request)? || self.is_detour(request);
+        let way = if is_relayed { self.gateway.relayed_http() } else { Way::Http };
         let from = request.peer_addr.map(|address| address.ip());
         let client =
             Client::new(&self.gateway, way, Caller::with_token(token), from).metered(meter);
@@ -52,6 +54,13 @@ impl Web {
         client.authenticate().await?;
         client.take_slot().await?;
         Ok(client)
+    }
+
+    /// Whether a request has reached a follower by an address that the cluster does not advertise,
+    /// as through a tunnel. From there, the leader's address may lead to another cluster.
+    fn is_detour(&self, request: &RequestHead) -> bool {
+        let view = &self.gateway.view;
+        !view.leads() && !is_addressed_to(&request.uri, request.headers(), &client_addresses(view))
     }
 }
 

@@ -150,6 +150,7 @@ impl World {
         self.count_answer(conn);
         let listed = if id == 0 { self.plan.machines() } else { 0 };
         let members: Vec<String> = (1..=listed).map(|node| format!("n{node}")).collect();
-        self.send_down(conn, reply(id, result, CLUSTER, &members));
+        let store = self.conns.get(&conn).map(|known| self.store_of(known.node));
+        self.send_down(conn, reply(id, result, CLUSTER, store.unwrap_or_default(), &members));
     }
 }

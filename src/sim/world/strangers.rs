@@ -1,30 +1,38 @@
 //! Addresses that lead to a node of another cluster, for one connection at a time. That node
-//! welcomes or refuses any client, and the client must act on neither (I24).
+//! welcomes or refuses any client, and the client must act on neither (I24). A *twin* has the name
+//! of the client's cluster, and answers at an address that the program did not give.
 
 use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::client::{Home, Outcome, Verdict};
+use quorate_core::types::StoreId;
 use quorate_core::wire::client::{
     Decoded, ErrorCode, Failure, Introduction, Limits, Op, OpResult, Request, Requests, Success,
     Welcome, encode_answer, encode_hello_answer,
 };
 
 use super::World;
+use super::connections::CLUSTER;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 
 const OTHER_CLUSTER: &str = "staging";
+const OTHER_STORE: StoreId = StoreId(u64::MAX);
+const GIVEN: &str = "given";
+const LEARNED: &str = "learned";
 
 /// What a client knows of its cluster, and which of its connections have really reached another.
 pub(super) struct Strangers {
     home: Home,
     conns: BTreeSet<u64>,
+    twins: BTreeSet<u64>,
 }
 
 impl Default for Strangers {
     fn default() -> Self {
-        Self { home: Home::new(None, &[]), conns: BTreeSet::new() }
+        let home = Home::new(None, &[GIVEN.to_owned()]);
+        Self { home, conns: BTreeSet::new(), twins: BTreeSet::new() }
     }
 }
 
@@ -57,17 +65,23 @@ impl World {
             return false;
         }
         end.strangers.conns.insert(conn);
+        let refuses = chance.percent(30);
+        let mut cluster = OTHER_CLUSTER;
+        if chance.percent(40) {
+            end.strangers.twins.insert(conn);
+            cluster = CLUSTER;
+        }
         let result = match hello.session {
-            _ if chance.percent(30) => Err(Failure::new(ErrorCode::Unauthenticated, OTHER_CLUSTER)),
+            _ if refuses => Err(Failure::new(ErrorCode::Unauthenticated, OTHER_CLUSTER)),
             Some(1..) => Err(Failure::new(ErrorCode::SessionExpired, OTHER_CLUSTER)),
             session => Ok(Success::Hello(Welcome {
-                cluster: OTHER_CLUSTER.to_owned(),
+                cluster: cluster.to_owned(),
                 leader: None,
-                store: 1,
+                store: OTHER_STORE.0,
                 ..self.welcome(session.unwrap_or(1), node)
             })),
         };
-        self.send_down(conn, reply(0, &result, OTHER_CLUSTER, &[]));
+        self.send_down(conn, reply(0, &result, cluster, OTHER_STORE, &[]));
         true
     }
 
@@ -80,10 +94,13 @@ impl World {
             return self.hand_to_client(conn, frame);
         };
         let client = known.client;
-        let address = format!("n{}", known.node);
         let Some(end) = self.ends.get_mut(&client) else { return };
         let is_stranger = end.strangers.conns.contains(&conn);
-        let verdict = end.strangers.home.judge(&address, &reply);
+        let address = if end.strangers.twins.contains(&conn) { LEARNED } else { GIVEN };
+        let mut verdict = end.strangers.home.judge(address, &reply);
+        if verdict == Verdict::Believe {
+            verdict = end.strangers.home.judge_store(address, &reply);
+        }
         let session = self.session_of(client);
         if verdict == Verdict::Believe {
             self.hand_to_client(conn, frame);
@@ -106,11 +123,17 @@ impl World {
     }
 }
 
-/// The reply of a node of `cluster`, which names it and its members if the request was `hello`.
-pub(super) fn reply(id: u64, result: &OpResult, cluster: &str, members: &[String]) -> Bytes {
+/// The reply of a node of `cluster`, which names it, its store and its members if the request was `hello`.
+pub(super) fn reply(
+    id: u64,
+    result: &OpResult,
+    cluster: &str,
+    store: StoreId,
+    members: &[String],
+) -> Bytes {
     let mut frame = BytesMut::new();
     match id {
-        0 => encode_hello_answer(&mut frame, result, cluster, members),
+        0 => encode_hello_answer(&mut frame, result, cluster, store, members),
         _ => encode_answer(&mut frame, id, result),
     }
     frame.freeze()

@@ -208,3 +208,22 @@ fn a_slow_start_on_a_busy_machine_causes_no_move() {
         assert!(rig.session.is_open() && rig.disconnects == 0);
     }
 }
+
+#[test]
+fn a_slow_link_gets_time_for_its_round_trips() {
+    let mut rig = Rig::new(near);
+    rig.session.connected_after(rig.now, A, Duration::from_millis(5_000));
+    rig.run();
+    rig.after(2_500);
+    rig.welcome(9, 1, 1);
+    let token = rig.call(put());
+    rig.after(2_500);
+    rig.reply(1, &Ok(put_ok()));
+    assert_eq!((rig.outcome(token), rig.disconnects), (Outcome::Done(put_ok()), 0));
+}
+
+#[test]
+fn a_client_that_wants_no_relay_still_asks_for_signs_of_life() {
+    let mut rig = Rig::new(|_| {});
+    assert_eq!(rig.open(A), Some(Relay::Never));
+}

@@ -1,6 +1,7 @@
 //! Tests that a client stays with its cluster.
 
 use super::*;
+use crate::types::StoreId;
 use crate::wire::client::{Introduction, encode_answer, encode_hello_answer};
 
 fn list(addresses: &[&str]) -> Vec<String> {
@@ -15,7 +16,7 @@ fn home(name: Option<&str>) -> Home {
 fn sent(result: &OpResult, cluster: &str, members: &[&str]) -> Introduction {
     let mut frame = BytesMut::new();
     encode_answer(&mut frame, 5, &Ok(Success::Empty));
-    encode_hello_answer(&mut frame, result, cluster, &list(members));
+    encode_hello_answer(&mut frame, result, cluster, StoreId::UNKNOWN, &list(members));
     Introduction::in_frame(&frame.freeze()).unwrap()
 }
 
@@ -172,4 +173,87 @@ fn a_leader_whose_address_leads_elsewhere_does_not_give_the_name() {
     assert_eq!(home.judge(A, &refusal_of("prod", ErrorCode::NotLeader)), Verdict::Believe);
     assert!(is_passed_over(&home.judge(B, &welcome_of("staging", &[B]))));
     assert_eq!(home.name(), Some("prod"));
+}
+
+fn welcome_in(store: u64) -> Introduction {
+    let welcome = Welcome { cluster: "prod".to_owned(), store, ..welcome(9, 1, 1) };
+    sent(&Ok(Success::Hello(welcome)), "prod", &[])
+}
+
+/// With store 0, this is also the refusal of a node of version 0.4.0.
+fn refusal_in(store: u64, code: ErrorCode) -> Introduction {
+    let mut frame = BytesMut::new();
+    encode_hello_answer(&mut frame, &Err(Failure::new(code, "no")), "prod", StoreId(store), &[]);
+    Introduction::in_frame(&frame.freeze()).unwrap()
+}
+
+/// A client that was given only A, which has answered with `first`.
+fn home_after(first: &Introduction) -> Home {
+    let mut home = Home::new(Some("prod".to_owned()), &list(&[A]));
+    assert_eq!(home.judge(A, first), Verdict::Believe);
+    home
+}
+
+/// Whether a reply from the learned address B counts. Only the nodes in `up` answer questions.
+fn is_believed(home: &mut Home, reply: &Introduction, up: &[(&str, u64)]) -> bool {
+    assert_eq!(home.judge(B, reply), Verdict::Believe, "the name is right");
+    let witnesses = home.witnesses(B, reply);
+    for (address, store) in up.iter().filter(|(it, _)| witnesses.iter().any(|asked| asked == it)) {
+        home.hear(address, &welcome_in(*store));
+    }
+    home.judge_store(B, reply) == Verdict::Believe
+}
+
+#[test]
+fn a_first_redirect_leads_only_to_the_store_of_the_node_that_gave_it() {
+    let mut home = home_after(&refusal_in(5, ErrorCode::NotLeader));
+    assert!(home.witnesses(B, &welcome_in(5)).is_empty(), "the right leader costs no question");
+    assert!(is_believed(&mut home, &welcome_in(5), &[]));
+    assert!(!is_believed(&mut home, &welcome_in(6), &[(A, 5)]));
+    for code in ErrorCode::ALL {
+        assert!(!is_believed(&mut home, &refusal_in(6, *code), &[(A, 5)]), "{code}");
+    }
+    let warnings = home.take_warnings();
+    assert!(warnings.len() == 1 && warnings[0].contains("another store"), "{warnings:?}");
+    let mut dial = Dial::race(A.to_owned(), &list(&[B, C]));
+    home.thin_out(&mut dial);
+    assert_eq!(dial.others.len(), 1);
+}
+
+#[test]
+fn old_nodes_are_asked_for_the_store_that_their_refusals_leave_out() {
+    let redirect = refusal_in(0, ErrorCode::NotLeader);
+    for (theirs, expected) in [(5, true), (6, false)] {
+        for reply in
+            [welcome_in(theirs), redirect.clone(), refusal_in(0, ErrorCode::SessionExpired)]
+        {
+            let mut home = home_after(&redirect);
+            assert_eq!(
+                is_believed(&mut home, &reply, &[(A, 5), (B, theirs)]),
+                expected,
+                "{reply:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_node_that_knows_no_store_yet_neither_vouches_nor_passes() {
+    let mut home = home_after(&welcome_in(0));
+    assert!(is_believed(&mut home, &welcome_in(0), &[]), "version 0.1.0 has no stores");
+    assert!(!is_believed(&mut home, &welcome_in(5), &[]));
+    assert!(!is_believed(&mut home, &welcome_in(5), &[(A, 0)]));
+    assert!(is_believed(&mut home, &welcome_in(5), &[(A, 5)]));
+    assert!(!is_believed(&mut home, &welcome_in(0), &[(A, 0)]));
+    assert!(is_believed(&mut home, &welcome_in(5), &[]));
+    assert!(home.take_warnings().is_empty());
+}
+
+#[test]
+fn only_a_listed_node_of_the_own_cluster_introduces_a_restored_store() {
+    let mut home = home_after(&welcome_in(5));
+    home.hear(A, &Introduction { store: 6, ..welcome_of("staging", &[]) });
+    assert!(!is_believed(&mut home, &welcome_in(6), &[]));
+    assert!(is_believed(&mut home, &welcome_in(6), &[(A, 6)]));
+    assert!(!is_believed(&mut home, &welcome_in(5), &[(A, 6)]));
 }

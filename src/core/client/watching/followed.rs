@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::types::Moment;
-use crate::wire::client::{Begin, Events, Watch};
+use crate::wire::client::{Begin, ErrorCode, Events, Watch};
 
 /// The longest interval between progress reports. When a node stops, the watch resumes from that
 /// node's last report, which must be recent because the other nodes may have restarted. Nodes of
@@ -98,5 +98,26 @@ impl Followed {
             self.quiet_until = now + Duration::from_millis(*asked);
         }
         is_due
+    }
+}
+
+/// Whether retrying is pointless, on this node or any other.
+pub(super) fn is_final(code: ErrorCode) -> bool {
+    match code {
+        ErrorCode::BadRequest
+        | ErrorCode::TooLarge
+        | ErrorCode::Unauthenticated
+        | ErrorCode::PermissionDenied
+        | ErrorCode::Compacted
+        | ErrorCode::Unsupported => true,
+        ErrorCode::NotLeader
+        | ErrorCode::NoLeader
+        | ErrorCode::Overloaded
+        | ErrorCode::UnknownOutcome
+        | ErrorCode::Timeout
+        | ErrorCode::SessionExpired
+        | ErrorCode::StaleRequest
+        | ErrorCode::NotFound
+        | ErrorCode::Internal => false,
     }
 }

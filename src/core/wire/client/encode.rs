@@ -36,7 +36,7 @@ fn put_result(out: &mut BytesMut, result: &OpResult) {
         }
         Err(failure) => {
             pack::text(out, "error");
-            put_failure(out, failure, None);
+            put_failure(out, failure, None, StoreId::UNKNOWN);
         }
     }
 }
@@ -427,9 +427,9 @@ fn put_leader(out: &mut BytesMut, leader: &Leader) {
     pack::text(out, &leader.address);
 }
 
-fn put_failure(out: &mut BytesMut, failure: &Failure, cluster: Option<&str>) {
+fn put_failure(out: &mut BytesMut, failure: &Failure, cluster: Option<&str>, store: StoreId) {
     let optional = [failure.leader.is_some(), failure.revision.is_some(), cluster.is_some()];
-    pack::map(out, 2 + count(optional));
+    pack::map(out, 2 + count(optional) + usize::from(store.is_known()));
     pack::text(out, "code");
     pack::text(out, failure.code.as_str());
     pack::text(out, "message");
@@ -445,6 +445,7 @@ fn put_failure(out: &mut BytesMut, failure: &Failure, cluster: Option<&str>) {
         pack::text(out, "cluster");
         pack::text(out, cluster);
     }
+    uint_unless_0(out, "store", store.0);
 }
 
 fn count<const N: usize>(present: [bool; N]) -> usize {

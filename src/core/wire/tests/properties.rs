@@ -20,7 +20,8 @@ fn option<T: Clone + std::fmt::Debug + 'static>(
 
 fn hello() -> impl Strategy<Value = Op> {
     let unreachable = (1..u64::MAX).prop_map(|id| Relay::Unreachable(NodeId(id)));
-    let relay = prop_oneof![Just(Relay::Near), Just(Relay::Always), unreachable];
+    let relay =
+        prop_oneof![Just(Relay::Near), Just(Relay::Always), Just(Relay::Never), unreachable];
     (option(any::<u64>()), option(".{0,40}"), option("[a-z]{0,40}"), option(relay)).prop_map(
         |(session, token, client, relay)| Op::Hello(Hello { session, token, client, relay }),
     )

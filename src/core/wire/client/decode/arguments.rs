@@ -138,8 +138,8 @@ impl<'a> Arguments<'a, '_> {
     }
 
     fn hello(&mut self) -> Result<Op, Failure> {
-        let names = ["session", "token", "client", "relay", "unreachable"];
-        let [session, token, client, relay, unreachable] =
+        let names = ["session", "token", "client", "relay", "unreachable", "signs"];
+        let [session, token, client, relay, unreachable, signs] =
             self.reader.pick(self.pairs, names, MAX_DEPTH).map_err(scan)?;
         let session = match given(session) {
             None => None,
@@ -147,7 +147,8 @@ impl<'a> Arguments<'a, '_> {
         };
         let token = self.text("token", token)?;
         let client = self.text("client", client)?;
-        let relay = self.relay(relay, unreachable)?;
+        let signs = self.flag("signs", signs)?;
+        let relay = self.relay(relay, unreachable)?.or(signs.then_some(Relay::Never));
         Ok(Op::Hello(Hello { session, token, client, relay }))
     }
 

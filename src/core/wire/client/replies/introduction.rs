@@ -11,6 +11,8 @@ use crate::wire::scan::{Reader, Token};
 pub struct Introduction {
     /// The cluster's name. Nodes up to 0.3.0 leave it out of a refusal.
     pub cluster: Option<String>,
+    /// The store's number, or 0 if the node knows none. Nodes up to 0.4.0 leave it out of a refusal.
+    pub store: u64,
     /// The members' client addresses. Only a welcome has them, and not up to 0.3.0.
     pub members: Vec<String>,
     /// The session of a welcome, or 0.
@@ -43,10 +45,11 @@ impl Introduction {
         let (_array, _id) = (reader.token().ok()?, reader.token().ok()?);
         let Token::Map(pairs) = reader.token().ok()? else { return None };
         let [ok, error] = reader.pick(pairs, ["ok", "error"], MAX_DEPTH).ok()?;
-        let fields = Map(error.or(ok)?).pick(["cluster", "members", "session"]);
-        let [cluster, members, session] = fields.ok()?;
+        let fields = Map(error.or(ok)?).pick(["cluster", "store", "members", "session"]);
+        let [cluster, store, members, session] = fields.ok()?;
         Some(Self {
             cluster: text(cluster).ok(),
+            store: uint_or(store, 0).ok()?,
             members: addresses(members).unwrap_or_default(),
             session: uint_or(session, 0).ok()?,
             refusal: error.map(failure).transpose().ok()?.map(|failure| failure.code),

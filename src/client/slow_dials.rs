@@ -1,0 +1,53 @@
+//! Lets a connection go on opening after its time is up. The next attempt begins on time, so a dead
+//! node costs no more than that. But if all nodes are slow, the first attempt still succeeds.
+
+use std::future::poll_fn;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::socket::{Event, Socket};
+
+/// How long an attempt goes on.
+const LONGEST: Duration = Duration::from_secs(16);
+/// The most attempts that go on. The oldest are kept, because they are the first to succeed.
+const MOST: usize = 3;
+
+/// The attempts of one link that have run out of time, each with the time at which it did.
+#[derive(Default)]
+pub(crate) struct SlowDials(Vec<(Instant, Socket)>);
+
+impl SlowDials {
+    /// Takes over a socket if it is still opening.
+    pub(crate) fn keep(&mut self, socket: &mut Socket) {
+        self.0.retain(|(since, _)| since.elapsed() < LONGEST);
+        if matches!(socket, Socket::Opening(_)) && self.0.len() < MOST {
+            self.0.push((Instant::now(), std::mem::replace(socket, Socket::Closed)));
+        }
+    }
+
+    /// The socket's next event. An earlier attempt that opens first takes its place. Safe to cancel.
+    pub(crate) async fn event_of(&mut self, socket: &mut Socket) -> Event {
+        poll_fn(|context| self.poll(socket, context)).await
+    }
+
+    fn poll(&mut self, socket: &mut Socket, context: &mut Context<'_>) -> Poll<Event> {
+        if !matches!(socket, Socket::Opening(_)) {
+            return socket.poll(context);
+        }
+        self.0.retain(|(since, it)| since.elapsed() < LONGEST && !matches!(it, Socket::Closed));
+        let mut event = socket.poll(context);
+        for (_, earlier) in &mut self.0 {
+            if event.is_pending() && matches!(earlier.poll(context), Poll::Ready(Event::Connected))
+            {
+                std::mem::swap(socket, earlier);
+                event = Poll::Ready(Event::Connected);
+            }
+        }
+        if matches!(event, Poll::Ready(Event::Connected)) {
+            self.0.clear();
+        }
+        event
+    }
+}

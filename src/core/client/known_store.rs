@@ -1,0 +1,90 @@
+//! Keeps a client in its store at the addresses that the program did not give. From here a leader's
+//! or a member's address may lead to another cluster of the same name, as it does beside a port
+//! forward. So only a node at a listed address can introduce a store, also after a restore.
+//!
+//! The driver applies this to each reply that [`Home::judge`] has believed: it asks the
+//! [witnesses](Home::witnesses), passes their answers to [`Home::hear`] until
+//! [`Home::has_own_store`], and follows [`Home::judge_store`].
+
+use std::collections::BTreeMap;
+
+use super::{Home, Verdict};
+use crate::wire::client::Introduction;
+
+const OTHER_STORE: &str = "the node has another store than the nodes at the given addresses, so \
+                           this advertised address leads to another cluster from here";
+const UNCONFIRMED: &str =
+    "no node at the given addresses confirms that this advertised address leads to its store";
+
+/// The stores that nodes have reported. 0 stands for a node that knows none.
+#[derive(Clone, Debug, Default)]
+pub(super) struct KnownStores {
+    /// The latest store of a listed node.
+    own: Option<u64>,
+    /// The latest store at each other address.
+    learned: BTreeMap<String, u64>,
+}
+
+impl KnownStores {
+    pub(super) fn hear_listed(&mut self, reply: &Introduction) {
+        // A node that is still catching up does not undo what another has said.
+        self.own = told(reply).filter(|store| *store != 0).or(self.own).or(told(reply));
+    }
+
+    pub(super) fn hear_learned(&mut self, address: &str, reply: &Introduction) {
+        self.learned.extend(told(reply).map(|store| (address.to_owned(), store)));
+    }
+
+    fn of(&self, address: &str, reply: &Introduction) -> u64 {
+        told(reply).or_else(|| self.learned.get(address).copied()).unwrap_or(0)
+    }
+}
+
+impl Home {
+    /// The addresses to send a sessionless `hello`, before the store of `reply` is judged.
+    #[must_use]
+    pub fn witnesses(&self, address: &str, reply: &Introduction) -> Vec<String> {
+        let mut witnesses = Vec::new();
+        if !self.has_own_store(address, reply) {
+            witnesses.extend(self.listed.iter().cloned());
+        }
+        // Nodes up to 0.4.0 name their store only in a welcome.
+        if !self.is_listed(address) && told(reply).is_none() && self.stores.own != Some(0) {
+            witnesses.push(address.to_owned());
+        }
+        witnesses
+    }
+
+    /// Whether the node is known to have the client's store, or may introduce one.
+    #[must_use]
+    pub fn has_own_store(&self, address: &str, reply: &Introduction) -> bool {
+        self.is_listed(address) || self.stores.own == Some(self.stores.of(address, reply))
+    }
+
+    /// Whether the node that answered last at a learned address certainly has another store.
+    #[must_use]
+    pub fn has_other_store(&self, address: &str) -> bool {
+        let both = self.stores.own.zip(self.stores.learned.get(address).copied());
+        both.is_some_and(|(own, theirs)| own != 0 && theirs != 0 && own != theirs)
+    }
+
+    /// Believes a reply or passes it over, once the witnesses have had their turn.
+    pub fn judge_store(&mut self, address: &str, reply: &Introduction) -> Verdict {
+        match (self.stores.own.unwrap_or(0), self.stores.of(address, reply)) {
+            // No node has a store while a member runs 0.1.0.
+            (own, theirs) if own == theirs || self.is_listed(address) => Verdict::Believe,
+            (0, _) | (_, 0) => Verdict::PassOver(UNCONFIRMED.to_owned()),
+            _ => self.pass_over(address, OTHER_STORE.to_owned()),
+        }
+    }
+
+    /// Whether the program gave this address.
+    pub(super) fn is_listed(&self, address: &str) -> bool {
+        self.listed.contains(address)
+    }
+}
+
+/// `None` for a refusal without a store, because its node may have one all the same.
+fn told(reply: &Introduction) -> Option<u64> {
+    (reply.store != 0 || reply.refusal.is_none()).then_some(reply.store)
+}
