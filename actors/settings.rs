@@ -23,6 +23,8 @@ pub struct Settings {
     pub cluster: String,
     /// The cluster's id, from its first membership.
     pub cluster_id: ClusterId,
+    /// The hash of the history that this node was restored with, if it had one.
+    pub restored_history: Option<u64>,
     /// The incarnation of this node's disk.
     pub incarnation: u64,
     /// Whether the node joined an existing cluster.

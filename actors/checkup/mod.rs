@@ -14,6 +14,7 @@ use crate::runtime::tasks;
 use crate::settings::Settings;
 
 mod recovery;
+mod values;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -59,8 +60,10 @@ struct Checkup {
 pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Arc<Gateway>) {
     let mut checkup = Checkup { inspector, dialler, had_fault: false, logged: BTreeMap::new() };
     tasks::spawn_thread("checkup", move || {
+        let mut values = values::Values::default();
         loop {
             checkup.examine();
+            values.examine(&gateway);
             checkup.log_alarms();
             if let Some((request, user)) = checkup.inspector.take_request() {
                 checkup.inspector.answer(&request, recovery::execute(&gateway, &request, user));

@@ -1,7 +1,7 @@
 //! Reads complete ranges. A small one is read at once, by the client's own task. A large one is read
 //! from a copy of the state on another thread, so that it holds up no other read or write.
 
-use quorate_core::kv::{ReadOp, Selected, Selection, Value};
+use quorate_core::kv::{Lost, ReadOp, Selected, Selection, Value};
 use quorate_core::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
 
 use super::Client;
@@ -19,8 +19,27 @@ const FEW_ENTRIES: usize = 128;
 const REMEMBERED_FROM: u64 = 256;
 
 impl Client {
-    /// Like [`Self::read`] for a selection, but leaves its large values for the caller to read.
+    /// Like [`Self::read`] for a selection, but leaves its large values for the caller to read. Those
+    /// in files are verified, because a response that has begun cannot become a failure.
     pub async fn select(&self, selection: Box<Selection>) -> Result<Selected, Failure> {
+        let revision = selection.range.revision;
+        let selected = self.select_unverified(selection).await?;
+        if selected.values.iter().all(|(_, value)| value.is_in_memory()) {
+            return Ok(selected);
+        }
+        let thread = self.take(&self.gateway.budgets.readers, 1).await?;
+        let verifying = tasks::spawn_blocking(move || {
+            let _held = thread;
+            selected.values.iter().try_for_each(|(_, value)| value.verify()).map(|()| selected)
+        });
+        verifying.await.map_err(|_| leaving())?.map_err(|Lost| self.unreadable(revision))
+    }
+
+    fn unreadable(&self, revision: u64) -> Failure {
+        self.gateway.view.state.read().unreadable(revision)
+    }
+
+    async fn select_unverified(&self, selection: Box<Selection>) -> Result<Selected, Failure> {
         let op = ReadOp::Select(selection.clone());
         self.refresh(|caller| caller.may_read(&op)).await?;
         let began = self.gateway.view.clock.now();
@@ -33,12 +52,13 @@ impl Client {
 
     /// Values that are in files are read on another thread, if the response has room for them.
     pub(super) async fn select_whole(&self, selection: Box<Selection>) -> OpResult {
-        let selected = self.select(selection).await?;
+        let revision = selection.range.revision;
+        let selected = self.select_unverified(selection).await?;
         let values = selected.values.iter().map(|(_, value)| value);
         let cold: usize = values.filter(|value| !value.is_in_memory()).map(Value::len).sum();
         let most = self.gateway.settings.most_read_bytes();
         if cold == 0 {
-            return Ok(selected.whole());
+            return selected.whole().map_err(|Lost| self.unreadable(revision));
         }
         if cold > most {
             let text = format!(
@@ -48,7 +68,8 @@ impl Client {
             return Err(Failure::new(ErrorCode::TooLarge, text));
         }
         let _turn = self.take(&self.gateway.budgets.responses, cold).await?;
-        tasks::spawn_blocking(move || selected.whole()).await.map_err(|_| leaving())
+        let whole = tasks::spawn_blocking(move || selected.whole()).await.map_err(|_| leaving())?;
+        whole.map_err(|Lost| self.unreadable(revision))
     }
 
     /// Executes `op`, which is this selection.

@@ -162,6 +162,9 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
     if dial.is_empty() {
         request.headers_mut().insert(first_start::HEADER, 1.into());
     }
+    if let Some(hash) = dial.settings.restored_history {
+        request.headers_mut().insert(super::handshake::RESTORED_HEADER, hash.into());
+    }
     let stream = BufWriter::with_capacity(WRITE_BYTES, stream);
     let upgraded = client_async_with_config(request, stream, Some(config)).await;
     upgraded.map_err(no_peer)

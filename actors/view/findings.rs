@@ -10,7 +10,7 @@ use quorate_core::raft::Trouble;
 use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::client::{
     CANNOT_RECONNECT, CANNOT_RESTART, CLOCKS_DIFFER, DIRECTORY_LOST, DUPLICATE_MEMBER, NOT_MEMBERS,
-    SLOW_DISK,
+    SLOW_DISK, VALUES_DAMAGED,
 };
 
 use super::View;
@@ -39,6 +39,8 @@ pub(crate) struct Found {
     /// The nodes in the configuration.
     pub(crate) listed: Vec<NodeId>,
     pub(crate) never_met: Vec<NodeId>,
+    /// What is wrong with the files of large values.
+    pub(crate) values: Option<String>,
     directory: Option<String>,
     unreachable: BTreeMap<NodeId, String>,
     /// The clocks of the peers that answer pings with their time.
@@ -98,6 +100,7 @@ impl View {
         match (is_low, is_slow, &found.restart) {
             (true, ..) => Trouble::Severe,
             (_, true, _) | (.., Some(_)) => Trouble::Minor,
+            _ if found.values.is_some() => Trouble::Minor,
             _ => Trouble::None,
         }
     }
@@ -120,6 +123,7 @@ impl View {
                  quorate backup save --stale FILE"
             ))),
             (LOW_SPACE, self.space.cause(self.log_bytes.load(Ordering::Relaxed))),
+            (VALUES_DAMAGED, found.values.clone()),
             (CANNOT_RESTART, found.restart.as_ref().map(|why| format!("would not come back after a restart: {why}"))),
             (CANNOT_RECONNECT, found.unreachable.first_key_value().map(|(peer, why)| format!(
                 "is connected to n{peer}, but could not connect again: {why}"

@@ -103,8 +103,8 @@ pub(crate) fn lost_directory(view: &View) -> Failure {
     Failure::new(ErrorCode::NoLeader, text)
 }
 
-/// Refuses a read while the data directory is lost. An old value is in a file, and the failure to
-/// read it would end the node.
+/// Refuses a read while the data directory is lost. An old value is in a file, which may
+/// come back.
 pub(crate) fn require_directory(view: &View) -> Result<(), Failure> {
     if view.findings.is_directory_lost() { Err(lost_directory(view)) } else { Ok(()) }
 }

@@ -178,6 +178,13 @@ groups:
           summary: '{{ $labels.instance }} has lost its data directory: do not stop it'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratedirectorylost'
 
+      - alert: QuorateValuesDamaged
+        expr: quorate_alarm_active{alarm="values_damaged"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has damaged values: check its disk'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratevaluesdamaged'
+
       - alert: QuorateCannotRestart
         expr: quorate_alarm_active{alarm=~"cannot_restart|cannot_reconnect"} == 1
         for: 5m

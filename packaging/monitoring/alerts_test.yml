@@ -759,6 +759,20 @@ tests:
         exp_samples:
           - {labels: '{severity="warning"}', value: 1}
 
+  - name: 'QuorateValuesDamaged: a read meets the damage'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="values_damaged"}
+        values: 0 0 1x9
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateValuesDamaged",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateValuesDamaged",alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}
+
   - name: 'QuorateDuplicateMember: a copy is started'
     interval: 1m
     input_series:

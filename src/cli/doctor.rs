@@ -12,7 +12,7 @@ use quorate_core::wal::{Identity, Recovered};
 use quorate_node::boot::is_lost;
 use serde_json::json;
 
-use self::copy::Copied;
+pub(super) use self::copy::Copied;
 use super::args::Common;
 use super::output::{Failed, exit};
 use crate::store::aside;
@@ -80,34 +80,16 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
             ));
         }
     }
-    let known = match inspect_checkpoint(path, "state")? {
-        Inspection::Done(Ok(Some(state))) => {
-            boot.state = state.position();
-            let summary = state.summary();
-            findings.note(format_args!(
-                "checkpoint  {} keys as of {}, revision {}, state hash {:016x}: ok",
-                summary.keys, boot.state, summary.revision, summary.hash
-            ))?;
-            true
-        }
-        Inspection::Done(Ok(None)) => findings.note("checkpoint  none yet").map(|()| true)?,
-        Inspection::Done(Err(what)) => {
-            findings.note(format_args!("checkpoint  {what}"))?;
-            findings.problems.push("the checkpoint is damaged: start the node, which moves it aside and gets the state from its leader".to_owned());
-            true
-        }
-        Inspection::Skipped(why) => {
-            findings.note(format_args!("checkpoint  not checked: {why}")).map(|()| false)?
-        }
-    };
-    if known && boot.state.index < boot.base.index {
+    let state = report_checkpoint(&mut findings, path)?;
+    boot.state = state.unwrap_or_default();
+    if state.is_some() && boot.state.index < boot.base.index {
         if let Some(aside) = usable_checkpoint_aside(path, boot.base.index)? {
             findings
                 .problems
                 .push(format!("{aside} holds the state: start the node, which will use it again"));
         } else if findings.problems.is_empty() {
             findings.problems.push(format!(
-                "the checkpoint ends at {} and the log begins after {}: start the node, which gets the state from its leader. In a cluster of one: quorate restore a backup",
+                "the checkpoint ends at {} and the log begins after {}: start the node, which gets the state from its leader. In a cluster of one: try quorate recover, or else restore a backup",
                 boot.state, boot.base
             ));
         }
@@ -119,13 +101,43 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
     findings.finish(details, "nothing is wrong with it", exit::DAMAGED)
 }
 
+/// Returns how far the checkpoint is of use, or `None` if it was not checked.
+fn report_checkpoint(findings: &mut Findings, path: &Path) -> Result<Option<Position>, Failed> {
+    match inspect_checkpoint(path, "state")? {
+        Inspection::Done(Ok(Some(state))) => {
+            let position = state.position();
+            let summary = state.summary();
+            findings.note(format_args!(
+                "checkpoint  {} keys as of {position}, revision {}, state hash {:016x}: ok",
+                summary.keys, summary.revision, summary.hash
+            ))?;
+            findings.problems.extend(state.history().lost_before().map(|first| format!(
+                "old values are damaged: the node starts and has all keys, but its history begins at revision {first}. Check the disk"
+            )));
+            return Ok(Some(position));
+        }
+        Inspection::Done(Ok(None)) => findings.note("checkpoint  none yet")?,
+        Inspection::Done(Err(what)) => {
+            findings.note(format_args!("checkpoint  {what}"))?;
+            findings.problems.push("the checkpoint is damaged: start the node, which moves it aside and gets the state from its leader, unless its log mends it. In a cluster of one: try quorate recover".to_owned());
+        }
+        Inspection::Skipped(why) => {
+            return findings.note(format_args!("checkpoint  not checked: {why}")).map(|()| None);
+        }
+    }
+    Ok(Some(Position::default()))
+}
+
 /// Reports an I/O error, which does not imply that the data is damaged.
 fn disk_error(error: &dyn std::fmt::Display) -> Failed {
     Failed::new(exit::DISK, "disk", format!("disk error: {error}. The rest was not checked"))
 }
 
 /// Reads the log; the inner error describes damage. A sled log is copied before it is opened.
-fn inspect_log(path: &Path, owner: Identity) -> Result<Result<Recovered, StoreError>, Failed> {
+pub(super) fn inspect_log(
+    path: &Path,
+    owner: Identity,
+) -> Result<Result<Recovered, StoreError>, Failed> {
     let home = logs::kept_in(path);
     let found = match home {
         None => Ok(Recovered::default()),
@@ -183,11 +195,12 @@ fn inspect_checkpoint(path: &Path, name: &str) -> Result<Inspection, Failed> {
         Err(error) => return Err(disk_error(&error)),
     };
     let opened = SledCheckpoints::open(&copied.path().join(name), 64 << 20);
-    let verified = opened.and_then(|(store, state)| {
-        state.iter().try_for_each(|state| store.verify(state)).map(|()| state)
-    });
-    match verified {
-        Ok(state) => Ok(Inspection::Done(Ok(state.map(Box::new)))),
+    match opened {
+        Ok((_store, state)) => {
+            // The copy's files must still exist for this.
+            _ = state.as_ref().map(|state| state.history().verify_from(0));
+            Ok(Inspection::Done(Ok(state.map(Box::new))))
+        }
         Err(CheckpointError::Damaged { what, .. }) => {
             let text =
                 format!("the checkpoint in {} cannot be used: {what}", path.join(name).display());

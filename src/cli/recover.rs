@@ -1,17 +1,20 @@
 //! `recover`: makes a backup from the data directory of a node that survived its cluster.
 
+use std::path::Path;
+
 use quorate_core::kv::StateMachine;
 use quorate_core::kv::backup::Head;
-use quorate_core::raft::Boot;
-use quorate_core::types::{Index, Position};
+use quorate_core::types::Index;
 use quorate_core::wal::Recovered;
+use quorate_node::boot::replay;
 
 use super::args::{Common, RecoverArgs};
 use super::backup::{begin, line, write};
+use super::doctor::{Copied, inspect_log};
 use super::output::{Failed, exit};
 use crate::store::aside;
+use crate::store::checkpoint::{CheckpointError, SledCheckpoints};
 use crate::store::data_dir::DataDir;
-use crate::store::logs;
 
 mod longest;
 
@@ -24,23 +27,11 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     let data = DataDir::look(&args.from)
         .map_err(|error| Failed::new(error.exit_code(), "data_directory", error.to_string()))?;
     let out = begin(&args.out)?;
-    let found = logs::inspect(&args.from, data.log_owner());
-    let found = found.map_err(|error| {
-        Failed::new(exit::DAMAGED, "damaged", format!("damaged data: {error}. Nothing was written"))
-    })?;
-    let state = aside::best(&args.from.join("state"), 64 << 20, found.base.index);
-    let mut state = state
-        .map_err(|error| Failed::new(exit::DAMAGED, "damaged", format!("damaged data: {error}")))?;
-    let from = state.applied();
-    replay(&mut state, found).map_err(|base| {
-        let text = format!(
-            "{} cannot be recovered: its checkpoint holds the state up to {}, and its log begins after {base}. \
-             Try another node's directory, or restore a backup",
-            args.from.display(),
-            state.position(),
-        );
-        Failed::new(exit::DAMAGED, "damaged", text)
-    })?;
+    let log = inspect_log(&args.from, data.log_owner())?;
+    let log =
+        log.map_err(|error| damaged(format!("damaged data: {error}. Nothing was written")))?;
+    let (state, from) = best_state(&args.from, &log)?;
+    drop(log);
     if state.applied() == Index(0) {
         return Err(Failed::new(exit::NO, "not_found", "there is no state in that directory"));
     }
@@ -63,35 +54,68 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     line(to_stderr, format_args!("next: quorate restore {file} --config NEW.toml"))
 }
 
-/// Applies the log entries after the state's index. As on node startup, a log that predates an
-/// installed snapshot is ignored.
-///
-/// # Errors
-/// Returns the log's base position if there is a gap between the state and the log.
-fn replay(state: &mut StateMachine, found: Recovered) -> Result<(), Position> {
-    let boot = Boot {
-        settled: found.settled,
-        hard_state: found.hard_state,
-        base: found.base,
-        unloaded: found.unloaded,
-        entries: found.entries,
-        state: state.position(),
-        state_membership: state.membership().cloned(),
+/// Applies the log to the node's checkpoint, or else to one that was moved aside. Also returns the
+/// index of that checkpoint.
+fn best_state(dir: &Path, log: &Recovered) -> Result<(StateMachine, Index), Failed> {
+    let own = replayed(dir, "state", log);
+    if own.as_ref().map_or_else(|failed| failed.exit == exit::DISK, |_| true) {
+        return own;
+    }
+    if log.base.index == Index(0) {
+        let mut state = StateMachine::default();
+        return replay(&mut state, log.clone()).map_or(own, |()| Ok((state, Index(0))));
+    }
+    let others = aside::found(&dir.join("state"));
+    let mut names = others.iter().filter_map(|path| path.file_name()?.to_str());
+    names.find_map(|name| replayed(dir, name, log).ok()).map_or(own, Ok)
+}
+
+/// Opens a copy of the checkpoint of that name, or the original if a copy fits nowhere.
+fn replayed(dir: &Path, name: &str, log: &Recovered) -> Result<(StateMachine, Index), Failed> {
+    let mut from = Ok(Index(0));
+    let mut apply = |state: &mut StateMachine| {
+        let before = state.applied();
+        from = replay(state, log.clone()).map(|()| before);
     };
-    let (boot, _) = boot.reconciled();
-    if boot.base.index > state.applied() {
-        return Err(boot.base);
-    }
-    let from = state.applied();
-    for entry in boot.entries.iter().filter(|entry| entry.index > from) {
-        state.apply(entry);
-    }
-    Ok(())
+    let original = dir.join(name);
+    let state = if original.exists() {
+        let copied = Copied::of(dir, name);
+        let path = copied.as_ref().map_or(dir, Copied::path).join(name);
+        SledCheckpoints::keys_of(&path, 64 << 20, apply).map_err(|error| {
+            let text =
+                error.to_string().replace(&*path.to_string_lossy(), &original.to_string_lossy());
+            match (error, &copied) {
+                (CheckpointError::Store(_), Err(why)) => Failed::new(
+                    exit::DISK,
+                    "disk",
+                    format!("disk error: {text}, and no copy: {why}"),
+                ),
+                _ => damaged(format!("damaged data: {text}")),
+            }
+        })?
+    } else {
+        let mut state = StateMachine::default();
+        apply(&mut state);
+        state
+    };
+    let from = from.map_err(|base| {
+        damaged(format!(
+            "{} cannot be recovered: its checkpoint holds the state up to {}, and its log begins after {base}. \
+             Try another node's directory, or restore a backup",
+            dir.display(),
+            state.position(),
+        ))
+    })?;
+    Ok((state, from))
+}
+
+fn damaged(text: String) -> Failed {
+    Failed::new(exit::DAMAGED, "damaged", text)
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::types::{Entry, Payload, Term};
+    use quorate_core::types::{Entry, Payload, Position, Term};
 
     use super::*;
 

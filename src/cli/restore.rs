@@ -159,7 +159,8 @@ fn refused(error: &DataDirError) -> Failed {
 }
 
 /// Derives an id that differs from the original cluster's, and from that of any restore with a
-/// different state or configuration. The state's hash leaves out the size of a `history` that was kept.
+/// different state or configuration. The state's hash leaves out a `history` that was kept. Only its
+/// size limit counts here, as in every version, and the nodes compare the rest when they connect.
 fn new_cluster_id(
     config: &Config,
     head: &Head,

@@ -119,6 +119,8 @@ impl Error {
         Self::fixed(Code::FailedPrecondition, "etcdserver: bad leader transferee");
     pub const NO_LEADER: Self = Self::fixed(Code::Unavailable, "etcdserver: no leader");
     pub const TIMEOUT: Self = Self::fixed(Code::Unavailable, "etcdserver: request timed out");
+    pub const UNREADABLE: Self =
+        Self::fixed(Code::Unavailable, "quorate: this node could not read a value from its disk");
     pub const STOPPED: Self = Self::fixed(Code::Unavailable, "etcdserver: server stopped");
     pub const ELECTION_NO_LEADER: Self = Self::fixed(Code::Unknown, "election: no leader");
     pub const ELECTION_NOT_LEADER: Self = Self::fixed(Code::Unknown, "election: not leader");

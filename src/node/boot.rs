@@ -7,10 +7,11 @@ use std::time::Instant;
 use quorate_actors::lifecycle::Start;
 use quorate_actors::runtime::fatal::disk_failed;
 use quorate_config::{Config, Node};
+use quorate_core::floor::FloorStore;
 use quorate_core::kv::StateMachine;
 use quorate_core::raft::Boot;
 use quorate_core::store::{LogStore, StoreError};
-use quorate_core::types::{ClusterId, Index, Membership, NodeId};
+use quorate_core::types::{ClusterId, Index, Membership, NodeId, Position};
 use quorate_core::wal::{Keep, Recovered};
 use quorate_store::aside::{self, Opened};
 use quorate_store::checkpoint::{CheckpointError, SledCheckpoints};
@@ -68,8 +69,11 @@ fn load(
     }
     let mut data = DataDir::open(&node.data_dir, &wanted)?;
     let disk = Box::new(FileSystem::of(&node.data_dir));
+    let mut opened = open_checkpoints(config, node, &data)?;
+    if let Some(hash) = opened.1.restored_history() {
+        data.set_restored_history(hash)?;
+    }
     let settings = settings(config, node, &data);
-    let mut opened = open_checkpoints(config, node)?;
     let keep = Keep { after: opened.1.applied(), bytes: settings.raft.piece_bytes() };
     let log_files = Arc::new(Disk::new(&node.data_dir));
     let (log_store, boot) =
@@ -115,11 +119,13 @@ fn refuse_beside_a_restore(config: &Config) -> Result<(), Error> {
 
 /// Opens the checkpoint and loads its state. A damaged checkpoint is moved aside, since the leader
 /// can send the state again.
-fn open_checkpoints(config: &Config, node: &Node) -> Result<Opened, Error> {
+fn open_checkpoints(config: &Config, node: &Node, data: &DataDir) -> Result<Opened, Error> {
     let started = Instant::now();
     let path = node.data_dir.join("state");
     let cache = config.storage.sled_cache_bytes;
-    let opened = match SledCheckpoints::open(&path, cache) {
+    let opened = match SledCheckpoints::open_with_log(&path, cache, |state| {
+        replay_applied(state, node, data);
+    }) {
         Err(CheckpointError::Damaged { what, .. }) => {
             let aside = aside::put(&path).map_err(|error| damaged(node, &error))?;
             log::warn!(
@@ -144,6 +150,43 @@ fn open_checkpoints(config: &Config, node: &Node) -> Result<Opened, Error> {
         log::info!("checkpoint: {keys} keys as of {position}, loaded in {took} ms");
     }
     Ok((store, state))
+}
+
+/// Applies the log entries after the state's index. As on node startup, a log that predates an
+/// installed snapshot is ignored.
+///
+/// # Errors
+/// Returns the log's base position if there is a gap between the state and the log.
+pub fn replay(state: &mut StateMachine, found: Recovered) -> Result<(), Position> {
+    let boot = Boot {
+        settled: found.settled,
+        hard_state: found.hard_state,
+        base: found.base,
+        unloaded: found.unloaded,
+        entries: found.entries,
+        state: state.position(),
+        state_membership: state.membership().cloned(),
+    };
+    let (boot, _) = boot.reconciled();
+    if boot.base.index > state.applied() {
+        return Err(boot.base);
+    }
+    let from = state.applied();
+    for entry in boot.entries.iter().filter(|entry| entry.index > from) {
+        state.apply(entry);
+        state.trim_history();
+    }
+    Ok(())
+}
+
+/// Applies the entries that the node had applied before it stopped, as far as its log can be read.
+fn replay_applied(state: &mut StateMachine, node: &Node, data: &DataDir) {
+    let floor = FloorFile::open(&node.data_dir, data.incarnation()).ok().and_then(|it| it.found());
+    let Ok(mut log) = logs::inspect(&node.data_dir, data.log_owner()) else { return };
+    if let Some(last) = log.entries.iter().position(|entry| Some(entry.position()) == floor) {
+        log.entries.truncate(last + 1);
+        _ = replay(state, log);
+    }
 }
 
 fn recover(
@@ -258,7 +301,8 @@ fn reconcile(
     if boot.state.index < boot.base.index {
         log::warn!(
             "checkpoint: it holds the state up to {}, and the log begins after {}: this node votes, \
-             and serves again when its leader has sent it a snapshot. If no other node has the state, restore a backup",
+             and serves again when its leader has sent it a snapshot. If no other node has the state, stop this one and try \
+             quorate recover before you restore a backup",
             boot.state,
             boot.base
         );

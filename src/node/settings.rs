@@ -56,6 +56,7 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         id: node.id,
         cluster: config.cluster.name.clone(),
         cluster_id: data.cluster_id(),
+        restored_history: data.restored_history(),
         incarnation: data.incarnation(),
         joined: data.joined(),
         version: env!("CARGO_PKG_VERSION").to_owned(),

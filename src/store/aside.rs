@@ -9,7 +9,7 @@ use quorate_core::store::StoreError;
 use quorate_core::types::Index;
 use tempfile::Builder;
 
-use super::checkpoint::{CheckpointError, SledCheckpoints};
+use super::checkpoint::SledCheckpoints;
 use super::sled_db::io_error;
 
 /// An opened checkpoint, and its state.
@@ -69,25 +69,6 @@ fn put_within(path: &Path) -> io::Result<PathBuf> {
 
 fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
     std::fs::rename(from, to).map_err(|error| io_error("move aside", from, &error))
-}
-
-/// Loads the state of a stopped node. If its checkpoint does not reach index `least`, tries those
-/// that were moved aside. If `least` is 0, the log is complete and an empty state is enough.
-///
-/// # Errors
-/// The error of the current checkpoint, if no other is usable.
-pub fn best(path: &Path, cache_bytes: u64, least: Index) -> Result<StateMachine, CheckpointError> {
-    let own = SledCheckpoints::keys_of(path, cache_bytes).map(Option::unwrap_or_default);
-    let reaches = |state: &StateMachine| state.applied() >= least;
-    if own.as_ref().is_ok_and(reaches) || matches!(own, Err(CheckpointError::Store(_))) {
-        return own;
-    }
-    if least == Index(0) {
-        return Ok(StateMachine::default());
-    }
-    let others = found(path).into_iter();
-    let mut others = others.filter_map(|path| SledCheckpoints::keys_of(&path, cache_bytes).ok()?);
-    others.find(reaches).map_or(own, Ok)
 }
 
 /// Replaces `poor`, which does not reach index `least`, with a moved-aside checkpoint that does, if

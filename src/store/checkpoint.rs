@@ -115,37 +115,56 @@ impl SledCheckpoints {
         path: &Path,
         cache_bytes: u64,
     ) -> Result<(Self, Option<StateMachine>), CheckpointError> {
-        Self::open_with(path, cache_bytes, Self::load_values)
+        Self::open_with_log(path, cache_bytes, |_| ())
     }
 
-    /// Loads a state for its keys alone, so that damage to the history's values does not matter.
-    pub(crate) fn keys_of(
+    /// Like [`open`](Self::open). If a value of a key cannot be read, `replay` applies the committed
+    /// entries after the checkpoint. They may replace that value, which is then only an old one.
+    ///
+    /// # Errors
+    /// See [`open`](Self::open).
+    pub fn open_with_log(
         path: &Path,
         cache_bytes: u64,
-    ) -> Result<Option<StateMachine>, CheckpointError> {
-        let load = |store: &Self, state: &StateMachine| store.read(state.current_values());
-        Self::open_with(path, cache_bytes, load).map(|(_, state)| state)
-    }
-
-    fn open_with(
-        path: &Path,
-        cache_bytes: u64,
-        load_values: fn(&Self, &StateMachine) -> Result<(), CheckpointError>,
+        replay: impl FnOnce(&mut StateMachine),
     ) -> Result<(Self, Option<StateMachine>), CheckpointError> {
-        let opening = || {
+        opening(path, || {
             let mut store = Self::open_db(path, cache_bytes)?;
-            let state = store.load()?;
-            if let Some(state) = &state {
-                load_values(&store, state)?;
+            let mut state = store.load()?;
+            let mut is_ahead = false;
+            if let Some(state) = &mut state {
+                is_ahead = store.load_values(state, replay)?;
                 store.has_places = has_places(state);
                 store.values.allow_waste_for(state.summary().state_bytes);
             }
-            store.values.end_checkpoint(store.values.begin_checkpoint())?;
             store.drop_others().map_err(|error| store.unreadable(Unreadable::Sled(error)))?;
+            match state.as_mut().filter(|_| is_ahead) {
+                Some(state) => {
+                    drop(state.take_changes());
+                    store.save(state.point_in_time(), None)?;
+                }
+                None => store.values.end_checkpoint(store.values.begin_checkpoint())?,
+            }
             Ok((store, state))
-        };
-        let refused = |panic: String| not_opened(path, NotOpened::of_panic(path, &panic));
-        catching(opening).unwrap_or_else(|panic| Err(refused(panic)))
+        })
+    }
+
+    /// Loads a state for its keys alone, as they are after `replay`. Only their values must be
+    /// readable. This writes no checkpoint and removes no file.
+    ///
+    /// # Errors
+    /// See [`open`](Self::open).
+    pub fn keys_of(
+        path: &Path,
+        cache_bytes: u64,
+        replay: impl FnOnce(&mut StateMachine),
+    ) -> Result<StateMachine, CheckpointError> {
+        opening(path, || {
+            let mut store = Self::open_db(path, cache_bytes)?;
+            let mut state = store.load()?.unwrap_or_default();
+            replay(&mut state);
+            store.read(state.current_values()).map(|()| state)
+        })
     }
 
     /// Throttles checkpoints for a node that is serving. The writer pauses for as long as it has
@@ -229,7 +248,8 @@ impl SledCheckpoints {
             changes.noted().saturating_mul(usual).saturating_add(changes.history_bytes(state));
         let all = self.changed.saturating_add(new);
         let keeps_form = !self.in_one_tree && self.has_places == has_places(state);
-        let has_room = self.current.runs < MOST_RUNS && keeps_form;
+        let is_sound = !self.values.damage().needs_checkpoint;
+        let has_room = self.current.runs < MOST_RUNS && keeps_form && is_sound;
         self.current.generation > 0 && has_room && all < self.whole.max(LEAST_CHANGES) / 4 * 3
     }
 
@@ -312,6 +332,7 @@ impl CheckpointStore for SledCheckpoints {
         let spare = self.spare_bytes.saturating_sub(self.whole);
         let moves_values = self.values.retire_emptiest(spare);
         let unnamed = self.values.begin_checkpoint();
+        let moves_values = moves_values || unnamed.moves_values();
         match changes {
             Some(changes) if !moves_values && self.fits_as_changes(&state, &changes) => {
                 self.save_changes(state, changes)?;
@@ -356,6 +377,14 @@ impl CheckpointStore for SledCheckpoints {
     fn tidy(&mut self) -> Result<(), StoreError> {
         self.values.remove_unused()
     }
+}
+
+/// Runs `open`. sled panics at some damage, and so does an entry that needs a lost value.
+fn opening<T>(
+    path: &Path,
+    open: impl FnOnce() -> Result<T, CheckpointError>,
+) -> Result<T, CheckpointError> {
+    catching(open).unwrap_or_else(|panic| Err(not_opened(path, NotOpened::of_panic(path, &panic))))
 }
 
 fn has_places(state: &StateMachine) -> bool {

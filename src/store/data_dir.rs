@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 pub use super::dir_error::DataDirError;
 use super::dir_error::failed;
 use super::inodes::with_reserve;
-use super::locks::{self, lock, take};
+use super::locks::{self, lock_to_read, take};
 use super::restoring::{self, Restoring};
 
 /// The format of a new directory, which every version reads.
@@ -70,6 +70,9 @@ struct Identity {
     /// Whether the node joined an existing cluster.
     #[serde(default)]
     joined: bool,
+    /// See [`DataDir::restored_history`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    restored_history: Option<u64>,
 }
 
 impl DataDir {
@@ -137,6 +140,28 @@ impl DataDir {
     /// Any I/O error.
     pub fn set_initialized(&mut self) -> Result<(), DataDirError> {
         self.identity.initialized = true;
+        self.save_identity()
+    }
+
+    /// The hash of the history that this node was restored with, if it had one.
+    #[must_use]
+    pub fn restored_history(&self) -> Option<u64> {
+        self.identity.restored_history
+    }
+
+    /// Records that hash durably, unless one is recorded.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn set_restored_history(&mut self, hash: u64) -> Result<(), DataDirError> {
+        if self.identity.restored_history.is_some() {
+            return Ok(());
+        }
+        self.identity.restored_history = Some(hash & MOST);
+        self.save_identity()
+    }
+
+    fn save_identity(&self) -> Result<(), DataDirError> {
         write(&self.path, "identity.toml", &toml_of(&self.identity))
             .map_err(|error| failed("write", &self.path.join("identity.toml"), error))
     }
@@ -217,7 +242,8 @@ impl DataDir {
         Box::new(move || write(&path, "identity.toml", &text))
     }
 
-    /// Locks an existing directory and reads its identity, whichever node it belongs to.
+    /// Locks an existing directory and reads its identity, whichever node it belongs to. The disk may
+    /// be read-only.
     ///
     /// # Errors
     /// If it is not a data directory, or is damaged, in use or unreadable.
@@ -233,7 +259,7 @@ impl DataDir {
                 });
             }
         };
-        let lock = lock(path)?;
+        let lock = lock_to_read(path)?;
         Ok(Self { path: path.to_owned(), identity, peers: BTreeMap::new(), _lock: lock })
     }
 
@@ -318,6 +344,7 @@ fn first_identity(path: &Path, wanted: &Wanted) -> Result<Identity, DataDirError
         incarnation: u64::from_le_bytes(random) & MOST,
         initialized: false,
         joined: wanted.joins,
+        restored_history: None,
     };
     let written = write(path, "identity.toml", &toml_of(&identity));
     written.map_err(|error| failed("write", &path.join("identity.toml"), error))?;

@@ -16,6 +16,7 @@ use crate::presence::{Inode, inode};
 #[derive(Debug)]
 pub struct Disk {
     pub(crate) root: PathBuf,
+    is_writable: bool,
     /// The segments that were opened or listed, and that this value has not removed or renamed since.
     known: Mutex<BTreeMap<String, Inode>>,
 }
@@ -24,7 +25,12 @@ impl Disk {
     /// Uses an existing directory as the root.
     #[must_use]
     pub fn new(root: &Path) -> Self {
-        Self { root: root.to_owned(), known: Mutex::default() }
+        Self { root: root.to_owned(), is_writable: true, known: Mutex::default() }
+    }
+
+    /// Like [`new`](Self::new), but opens files only for reading.
+    pub(crate) fn read_only(root: &Path) -> Self {
+        Self { is_writable: false, ..Self::new(root) }
     }
 
     /// The paths of the log's segments.
@@ -59,7 +65,7 @@ impl Disk {
 impl Fs for Disk {
     fn open(&self, path: &str, create: bool) -> io::Result<Box<dyn File>> {
         let mut options = OpenOptions::new();
-        options.read(true).write(true).create(create).truncate(false).mode(0o600);
+        options.read(true).write(self.is_writable).create(create).truncate(false).mode(0o600);
         let full_path = self.root.join(path);
         let file = with_reserve(&full_path, || options.open(&full_path))?;
         self.note(path);

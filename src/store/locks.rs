@@ -4,8 +4,12 @@ use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use super::dir_error::{DataDirError, failed};
+
+/// How long sled's threads may hold the lock of a database that was closed.
+const RELEASE_TIME: Duration = Duration::from_secs(5);
 
 /// Whether no node has taken a directory yet.
 pub(super) fn is_new(path: &Path) -> bool {
@@ -41,29 +45,55 @@ pub(super) fn lock(dir: &Path) -> Result<File, DataDirError> {
     let mut options = OpenOptions::new();
     let opened =
         options.read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
-    let mut file = opened.map_err(|error| failed("open", &path, error))?;
+    let mut file = locked(dir, opened.map_err(|error| failed("open", &path, error))?)?;
+    let written = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
+    written.map_err(|error| failed("write", &path, error))?;
+    Ok(file)
+}
+
+/// Like [`lock`], but also on a disk that cannot be written: a lock needs no write (flock(2)).
+pub(super) fn lock_to_read(dir: &Path) -> Result<File, DataDirError> {
+    match lock(dir) {
+        Err(in_use @ DataDirError::InUse { .. }) => Err(in_use),
+        Err(error) => {
+            let path = Some(dir.join("LOCK")).filter(|path| path.exists());
+            locked(dir, File::open(path.as_deref().unwrap_or(dir)).map_err(|_| error)?)
+        }
+        taken => taken,
+    }
+}
+
+fn locked(dir: &Path, mut file: File) -> Result<File, DataDirError> {
     match file.try_lock() {
-        Ok(()) => {}
+        Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
             let mut holder = String::new();
             let _ = file.read_to_string(&mut holder);
             let holder = holder.trim();
             let holder = if holder.is_empty() { "(unknown)" } else { holder }.to_owned();
-            return Err(DataDirError::InUse { path: dir.display().to_string(), holder });
+            Err(DataDirError::InUse { path: dir.display().to_string(), holder })
         }
-        Err(TryLockError::Error(error)) => return Err(failed("lock", &path, error)),
+        Err(TryLockError::Error(error)) => Err(failed("lock", &dir.join("LOCK"), error)),
     }
-    let written = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
-    written.map_err(|error| failed("write", &path, error))?;
-    Ok(file)
+}
+
+/// Waits until a database that this process has closed can be opened again.
+pub(super) fn await_release(db: &Path) {
+    let started = Instant::now();
+    while is_held(db) && started.elapsed() < RELEASE_TIME {
+        std::thread::sleep(Duration::from_millis(5));
+    }
 }
 
 /// Whether any lock in a data directory is held. The locks of a node that has stopped can outlive
 /// it for a moment: in sled's threads, or in a child process that has not called `exec` yet.
 #[must_use]
 pub fn is_locked(path: &Path) -> bool {
-    let files = ["LOCK", "state/db", "log/db"].map(|name| File::open(path.join(name)));
-    files.into_iter().flatten().any(|file| match file.try_lock() {
+    ["LOCK", "state/db", "log/db"].iter().any(|name| is_held(&path.join(name)))
+}
+
+fn is_held(path: &Path) -> bool {
+    File::open(path).is_ok_and(|file| match file.try_lock() {
         // Closing the file would not unlock it if a child process has just inherited it.
         Ok(()) => file.unlock().is_err(),
         Err(error) => matches!(error, TryLockError::WouldBlock),

@@ -7,6 +7,7 @@ use quorate_core::store::{LogStore, StoreError};
 use quorate_core::wal::{self, Identity, Keep, Options, Recovered, Wal};
 
 use super::disk::Disk;
+use super::locks::await_release;
 use super::sled_log::SledLog;
 
 /// The engine of an existing log, as a value of `storage.log`; `None` if there is no log.
@@ -60,7 +61,9 @@ pub fn inspect(data_dir: &Path, identity: Identity) -> Result<Recovered, StoreEr
     // The sizes matter only for writing.
     let options = Options { segment_bytes: u64::MAX, preallocate_bytes: 0, identity };
     if kept_in(data_dir) == Some("sled") {
-        return open(data_dir, "sled", options, Keep::ALL).map(|(_, found)| found);
+        let found = open(data_dir, "sled", options, Keep::ALL).map(|(_, found)| found)?;
+        await_release(&data_dir.join("log/db"));
+        return Ok(found);
     }
-    wal::inspect(&Disk::new(data_dir), &options)
+    wal::inspect(&Disk::read_only(data_dir), &options)
 }

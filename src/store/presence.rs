@@ -35,7 +35,8 @@ impl Presence {
         Self { lasting, log, values }
     }
 
-    /// Compares the directory with what the node has open.
+    /// Compares the directory with what the node has open. A file of values is only given up, since
+    /// the current values are in memory.
     ///
     /// # Errors
     /// Names a file that is gone, replaced or read-only.
@@ -49,10 +50,11 @@ impl Presence {
             }
             access(path, Access::WRITE_OK).map_err(|error| format!("{name}: {error}"))?;
         }
-        match self.log.missing_segment().or_else(|| self.values.missing()) {
-            Some(path) => Err(format!("{} was removed or replaced", path.display())),
-            None => Ok(()),
+        if let Some(path) = self.log.missing_segment() {
+            return Err(format!("{} was removed or replaced", path.display()));
         }
+        self.values.check();
+        Ok(())
     }
 
     /// Checks that a start could open the files that the node has open.

@@ -3,21 +3,21 @@
 //!
 //! Files are only appended to, and never again after a restart. A file is removed once no value in
 //! it is used. If the others waste too much, a checkpoint moves the values out of the emptiest.
+//! It also moves them out of a damaged file, from memory or from what can still be read.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorate_core::kv::{Place, ValueFile, ValueStore, Writer};
+use quorate_core::kv::{Damage, Place, ValueFile, ValueStore, Writer};
 use quorate_core::store::StoreError;
 
 use self::file::{Folder, StoredFile};
 use crate::disk::make_dir;
 use crate::inodes::with_reserve;
-use crate::presence::{Inode, inode};
 use crate::sled_db::io_error;
 
 mod file;
@@ -74,25 +74,17 @@ impl ValueFiles {
         })
     }
 
-    /// Sets what ends the node if a value cannot be read. Without it, that is a panic.
+    /// Sets what ends the node if a current value cannot be read. Without it, that is a panic.
     pub fn halt_with(&self, halt: Halt) {
         self.folder.halt.get_or_init(|| halt);
     }
 
-    /// The file that marks a failed read, if it exists. All values must then be verified.
-    pub(crate) fn doubt(&self) -> Option<PathBuf> {
-        Some(self.folder.doubt()).filter(|path| path.exists())
-    }
-
-    /// A file that is still in use, but that somebody else has removed or replaced.
-    pub(crate) fn missing(&self) -> Option<PathBuf> {
-        let files: Vec<_> =
-            lock(&self.files).iter().map(|(number, file)| (*number, file.inode)).collect();
-        let is_gone = |(number, known): &(u64, Option<Inode>)| {
-            inode(&self.folder.file(*number)).ok() != *known
-                && lock(&self.files).contains_key(number)
-        };
-        files.into_iter().find(is_gone).map(|(number, _)| self.folder.file(number))
+    /// Gives up the files that somebody else has removed, replaced or cut short.
+    pub(crate) fn check(&self) {
+        for file in self.all().iter().filter(|file| !file.is_damaged.load(Ordering::Acquire)) {
+            let is_in_use = |_: &String| lock(&self.files).contains_key(&file.number());
+            file.fault().filter(is_in_use).inspect(|fault| file.give_up(fault));
+        }
     }
 
     /// Makes all that was appended durable.
@@ -155,7 +147,8 @@ impl ValueStore for ValueFiles {
         let failed = |error| io_error("write", &self.folder.path, &error);
         let mut slot = lock(&self.heads[writer as usize]);
         // After a failure the file's length is unknown, so the head is not put back.
-        let head = slot.take().map_or_else(|| self.create(), Ok).map_err(failed)?;
+        let head = slot.take().filter(|head| !head.stored.usage().is_retired());
+        let head = head.map_or_else(|| self.create(), Ok).map_err(failed)?;
         let places = self.append_to(&head, values).map_err(failed)?;
         *slot = Some(head).filter(|head| head.stored.length() < FILE_BYTES);
         if writer == Writer::State {
@@ -181,6 +174,14 @@ impl ValueStore for ValueFiles {
     fn wants_checkpoint(&self) -> bool {
         self.has_much_to_reclaim()
     }
+
+    fn damage(&self) -> Damage {
+        let is_needed = |file: &Arc<StoredFile>| {
+            file.is_damaged.load(Ordering::Acquire) && file.is_named.load(Ordering::Relaxed)
+        };
+        let needs_checkpoint = self.all().iter().any(is_needed);
+        Damage { needs_checkpoint, ..lock(&self.folder.damage).clone() }
+    }
 }
 
 fn list(folder: &Arc<Folder>) -> io::Result<BTreeMap<u64, Arc<StoredFile>>> {
@@ -193,7 +194,7 @@ fn list(folder: &Arc<Folder>) -> io::Result<BTreeMap<u64, Arc<StoredFile>>> {
         let entry = entry?;
         let number = entry.file_name().to_str().and_then(|name| name.parse().ok());
         if let Some(number) = number.filter(|number| folder.file(*number) == entry.path()) {
-            let file = StoredFile::new(folder, number, entry.metadata()?.len());
+            let file = StoredFile::new(folder, number, entry.path().metadata()?.len());
             files.insert(number, Arc::new(file));
         }
     }

@@ -10,6 +10,7 @@ use quorate_harness::json::{Gateway, b64};
 mod bad_days;
 mod calls;
 mod chunks;
+mod damaged_values;
 mod forwarding;
 mod greedy;
 mod grpc;

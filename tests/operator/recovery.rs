@@ -1,6 +1,8 @@
 //! The tools for a lost admin token and for a lost quorum.
 
-use quorate_harness::{Cluster, split, wait_until};
+use std::process::Command;
+
+use quorate_harness::{Cluster, run, split, wait_until};
 
 use super::quorate;
 
@@ -85,4 +87,25 @@ async fn audit_lines_escape_names_and_show_commands_as_typed() {
         cluster.endpoint(1)
     );
     wait_until(&wanted, || cluster.last_lines(1, 100).contains(&wanted));
+}
+
+#[tokio::test]
+#[ignore = "needs root, to mount"]
+async fn doctor_and_recover_work_on_a_read_only_disk() {
+    for log in ["segments", "sled"] {
+        let mut cluster = Cluster::start(quorate(), 1, &format!("log = \"{log}\"\n"));
+        let client = cluster.client().await;
+        client.put("large", vec![7; 100_000]).await.unwrap();
+        cluster.quorate(&["snapshot"]).success();
+        client.put("late", "1").await.unwrap();
+        cluster.kill(1);
+        let out = tempfile::tempdir().unwrap();
+        let script = r#"mount --bind -o ro "$1" "$1" && ! touch "$1/n1/new" && "$0" doctor "$1/n1" &&
+            "$0" recover --from "$1/n1" --out "$2/saved" && "$0" backup show "$2/saved""#;
+        let mut shell = Command::new("unshare");
+        shell.args(["--mount", "sh", "-c", script]).arg(quorate());
+        let said =
+            run(shell.arg(cluster.dir.path()).arg(out.path()).current_dir(out.path())).success();
+        assert!(said.contains("nothing is wrong") && said.contains("2 keys"), "{said}");
+    }
 }

@@ -18,6 +18,9 @@ mod disks;
 
 pub use disks::{Disk, judge_founder, judge_incarnation, judge_member};
 
+/// The header in which a dialler sends [`Settings::restored_history`]. Older versions ignore it.
+pub const RESTORED_HEADER: &str = "x-quorate-restored-history";
+
 /// The largest id that a configuration may give a node.
 const LARGEST_ID: u64 = 65_535;
 
@@ -104,8 +107,9 @@ pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused
         return Err(refused(
             RefusedWhy::Cluster,
             format!(
-                "node {from} and node {own} were first started with different members (cluster ids {:016x} and {:016x}): \
-                 the [[node]] lists of their first config.toml must be equal; use `dial` for proxies",
+                "node {from} and node {own} were first started with different members, or not restored from the same \
+                 state (cluster ids {:016x} and {:016x}): the [[node]] lists of their first config.toml must be equal; \
+                 use `dial` for proxies. If any was restored, restore the same file on all, with the same options",
                 hello.cluster_id, settings.cluster_id
             ),
         ));
@@ -128,6 +132,27 @@ pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused
         return Err(refused(RefusedWhy::Node, text));
     }
     Ok(())
+}
+
+/// Checks that a dialler was restored with the same history, which decides the outcome of a
+/// transaction that reads an old revision. A node that has joined, or is older, sends none.
+///
+/// # Errors
+/// The reason for refusing the dialler.
+pub fn judge_restore(
+    settings: &Settings,
+    from: NodeId,
+    theirs: Option<u64>,
+) -> Result<(), Refused> {
+    if settings.restored_history.zip(theirs).is_none_or(|(ours, theirs)| ours == theirs) {
+        return Ok(());
+    }
+    let text = format!(
+        "node {from} and node {} were restored from different states: the keys are equal, but the \
+         history is not, as after a compaction. Restore the same file on all nodes",
+        settings.id
+    );
+    Err(refused(RefusedWhy::Cluster, text))
 }
 
 /// Checks the challenge on the dialling side. Returns the answer, made with the same secret.

@@ -30,6 +30,7 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         id: NodeId(id),
         cluster: "demo".into(),
         cluster_id: ClusterId(7),
+        restored_history: None,
         incarnation: 100 + id,
         joined: false,
         version: "0".into(),

@@ -1,17 +1,20 @@
 //! A temporary copy of a directory for inspection. sled modifies its files whenever it opens them.
+//! The files of large values are only read, so the copy has links to them.
 
 use std::fs::Permissions;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
 use tempfile::{Builder, TempDir};
 
 use crate::cli::unfinished::Unfinished;
 
+const VALUES: &str = "values";
+
 /// A copy that is removed when it is dropped.
 #[derive(Debug)]
-pub(super) struct Copied {
+pub(in crate::cli) struct Copied {
     dir: TempDir,
     _unfinished: Unfinished,
 }
@@ -19,16 +22,17 @@ pub(super) struct Copied {
 impl Copied {
     /// Copies the subdirectory `name` of `data_dir` to a temporary directory next to `data_dir`. If
     /// that location is full or read-only, as is common for a mount point, the copy goes inside
-    /// `data_dir`.
+    /// `data_dir`, or else into the system's temporary directory.
     ///
     /// # Errors
     /// `StorageFull` if the copy does not fit, or any other I/O error.
-    pub(super) fn of(data_dir: &Path, name: &str) -> io::Result<Self> {
+    pub(in crate::cli) fn of(data_dir: &Path, name: &str) -> io::Result<Self> {
         let data_dir = data_dir.canonicalize()?;
         let beside = data_dir.parent().ok_or_else(|| io::ErrorKind::NotFound.into());
         beside
             .and_then(|beside| Self::made_in(beside, &data_dir, name))
             .or_else(|_| Self::made_in(&data_dir, &data_dir, name))
+            .or_else(|_| Self::made_in(&std::env::temp_dir(), &data_dir, name).map_err(with_advice))
     }
 
     fn made_in(place: &Path, data_dir: &Path, name: &str) -> io::Result<Self> {
@@ -53,12 +57,23 @@ impl Copied {
 
     /// The temporary directory that contains the copied subdirectory.
     #[must_use]
-    pub(super) fn path(&self) -> &Path {
+    pub(in crate::cli) fn path(&self) -> &Path {
         self.dir.path()
     }
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+fn with_advice(error: io::Error) -> io::Error {
+    io::Error::new(
+        error.kind(),
+        format!("{error} (set TMPDIR to a directory with room for a copy)"),
+    )
+}
+
 fn bytes(dir: &Path) -> io::Result<u64> {
+    if dir.ends_with(VALUES) {
+        return Ok(0);
+    }
     let mut sum = 0;
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
@@ -77,8 +92,11 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
         let name = entry.file_name();
         if path.is_dir() {
             copy(&path, &to.join(name))?;
+        } else if from.ends_with(VALUES) {
+            symlink(&path, to.join(name))?;
         } else {
-            std::fs::copy(&path, to.join(name))?;
+            std::fs::copy(&path, to.join(&name))?;
+            std::fs::set_permissions(to.join(name), Permissions::from_mode(0o600))?;
         }
     }
     Ok(())

@@ -25,7 +25,7 @@ pub fn alarms(status: &Status) -> Vec<String> {
     let lacks = has(LACKS_STATE).then(|| {
         format!(
             "n{node} has lost its state and waits for a snapshot from its leader; \
-             it answers no reads until then"
+             it answers no reads until then. If no node has the state: quorate recover"
         )
     });
     let ends = has(CERTIFICATE_ENDS).then(|| {

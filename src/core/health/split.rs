@@ -13,7 +13,8 @@ use crate::wire::client::{Conflict, Status};
 
 const KEEP_ALL: &str = "A write to one is not in the other. Keep every data directory, and check \
     the addresses. Stop the nodes that do not belong; quorate recover reads their data, and \
-    quorate member add brings them in with an empty directory";
+    quorate member add brings them in with an empty directory. After a restore, give all nodes the \
+    same file and options";
 
 /// If there are two clusters, describes the evidence and the remedy.
 pub(super) fn find(reports: &[&Status]) -> Option<String> {
@@ -54,8 +55,12 @@ fn refused(reports: &[&Status]) -> Option<String> {
     reports.iter().find_map(|report| {
         let others = names(in_conflict(report, Conflict::OTHER_CLUSTER));
         let own = report.node;
-        (!others.is_empty())
-            .then(|| format!("the cluster id of {others} differs from that of n{own}. {KEEP_ALL}"))
+        (!others.is_empty()).then(|| {
+            format!(
+                "the cluster id of {others} differs from that of n{own}, or they were restored from \
+                 different states. {KEEP_ALL}"
+            )
+        })
     })
 }
 

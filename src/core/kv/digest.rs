@@ -26,6 +26,7 @@ mod kind {
     pub(super) const HISTORY: u64 = 7;
     pub(super) const OWNER: u64 = 8;
     pub(super) const COPY: u64 = 9;
+    pub(super) const CHANGE: u64 = 10;
     pub(super) const EMPTY: u64 = 16;
     pub(super) const PUT: u64 = 17;
     pub(super) const APPEND: u64 = 18;
@@ -117,6 +118,12 @@ pub(super) fn history(head: &HistoryHead, bytes: u64) -> u64 {
     let rule = head.retained.iter().flatten().map(|retained| xxh3_64(&encode(&retained.rule)));
     let timeline = head.timeline.iter().map(|timeline| xxh3_64(&encode(timeline)));
     rule.chain(timeline).fold(plain, u64::wrapping_add)
+}
+
+/// The hash of a change and the `earlier` ones: its revision, kind, ended lease and replaced item.
+pub(super) fn change(earlier: u64, key: &[u8], numbers: [u64; 4]) -> u64 {
+    let [revision, is_gone, ended, before] = numbers;
+    row([kind::CHANGE, earlier, key.len() as u64, xxh3_64(key), revision, is_gone, ended, before])
 }
 
 /// The hash of a cached reply.

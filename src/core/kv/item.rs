@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::digest::{self, Tally};
 use super::record::{self, KeyRecord, RecordError};
-use super::value::Value;
 use super::value::stored::{Decoded, Encoded, Form, Loader};
+use super::value::{Lost, Value};
 use crate::wire::client::KeyValue;
 
 /// The estimated memory of an item apart from its key and value: its revisions, its hash and its
@@ -55,9 +55,9 @@ impl Item {
     }
 
     /// Converts the item to its stored form.
-    pub(super) fn to_stored(&self, form: Form) -> KeyRecord<Encoded<'_>> {
+    pub(super) fn to_stored(&self, form: Form, may_be_lost: bool) -> KeyRecord<Encoded<'_>> {
         let Self { create_revision, mod_revision, version, lease, .. } = *self;
-        let value = Encoded(&self.value, form);
+        let value = Encoded { value: &self.value, form, may_be_lost };
         KeyRecord { value, create_revision, mod_revision, version, lease }
     }
 
@@ -74,7 +74,9 @@ impl Item {
     }
 
     pub(super) fn encode(&self, form: Form) -> Bytes {
-        let record = self.to_stored(form);
+        // The reader refuses a snapshot or backup that lacks a key's value, and asks for a newer one.
+        // A checkpoint that lacks it must never replace the previous one.
+        let record = self.to_stored(form, form == Form::Whole);
         record::encode_with_room(&record, record.value.bytes())
     }
 
@@ -86,6 +88,11 @@ impl Item {
     /// Converts the item to the form used in replies. Long values are shared, not copied.
     pub(super) fn entry(&self, key: Bytes) -> KeyValue {
         KeyValue { value: self.value.bytes(), ..self.entry_without_value(key) }
+    }
+
+    /// Like [`Self::entry`], for an item that may have been replaced.
+    pub(super) fn read(&self, key: Bytes) -> Result<KeyValue, Lost> {
+        Ok(KeyValue { value: self.value.read()?, ..self.entry_without_value(key) })
     }
 
     /// Like [`Self::entry`], with an empty value. This never reads a file.

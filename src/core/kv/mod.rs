@@ -119,10 +119,10 @@ pub use snapshot::versions::Versions;
 pub use snapshot::{Chunk, backup};
 pub use state::StateMachine;
 pub use state::authorize::newest_access;
-pub use value::Value;
-pub use value::files::{LargeValues, Place, Usage, ValueFile, ValueStore, Writer};
+pub use value::files::{Damage, LargeValues, Place, Usage, ValueFile, ValueStore, Writer};
 pub use value::memory::MemoryFiles;
 pub use value::spill::{Replaced, Spill};
+pub use value::{Lost, Value};
 
 #[cfg(test)]
 mod tests;

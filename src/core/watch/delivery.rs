@@ -51,7 +51,7 @@ impl Watches {
         let mut reached = revision;
         if !self.live.is_empty() {
             each_revision(history.from(next), |changes| {
-                self.deliver(changes, None, false, out);
+                self.deliver(history, changes, None, out);
                 let sent = revision_of(changes);
                 let goes_on = sent + 1 < history.oldest() || has_time();
                 if !goes_on {
@@ -77,6 +77,11 @@ impl Watches {
         if self.connections.contains_key(&name.0) {
             out.add(name.0, name.1, Notice::End(compacted(next, oldest)));
         }
+    }
+
+    /// Ends a watch whose event of `revision` has a lost value.
+    fn end_damaged(&mut self, name: WatchId, revision: u64, history: &History, out: &mut Notices) {
+        self.end_compacted(name, revision, history.note_loss(revision).max(revision) + 1, out);
     }
 
     /// Whether [`publish`](Self::publish) or [`catch_up`](Self::catch_up) has anything left to do.
@@ -129,8 +134,7 @@ impl Watches {
                 return false;
             }
             count += changes.len();
-            let is_edge = history.compacted() == Some(revision_of(changes));
-            self.deliver(changes, Some(from), is_edge, out);
+            self.deliver(history, changes, Some(from), out);
             true
         });
         self.sweep = to + 1;
@@ -166,9 +170,9 @@ impl Watches {
     /// At the revision of a compaction, etcd has no previous entries, and Kubernetes expects none.
     fn deliver(
         &mut self,
+        history: &History,
         changes: &[&KeyChange],
         behind: Option<u64>,
-        is_compaction_edge: bool,
         out: &mut Notices,
     ) {
         let groups = watching(if behind.is_some() { &self.behind } else { &self.live }, changes);
@@ -176,6 +180,7 @@ impl Watches {
             return;
         }
         let revision = revision_of(changes);
+        let is_compaction_edge = behind.is_some() && history.compacted() == Some(revision);
         let mut encoder = EventEncoder::of(changes);
         for group in groups {
             // The watches of a group have the same keys, so only their filters can differ.
@@ -193,13 +198,19 @@ impl Watches {
                 } else if self.is_stream(name.0) {
                     let previous =
                         if is_compaction_edge { Previous::Never } else { watch.previous };
-                    let events = encoder.shared(selected, previous, &mut self.large_events);
-                    self.send_shared(name, events, behind.is_some(), out);
+                    if encoder.is_readable(selected, previous) {
+                        let events = encoder.shared(selected, previous, &mut self.large_events);
+                        self.send_shared(name, events, behind.is_some(), out);
+                    } else {
+                        self.end_damaged(name, revision, history, out);
+                    }
                 } else if let Some(event) = encoder.event(selected, watch.previous) {
                     self.send(name, event, out);
-                } else {
+                } else if encoder.is_readable(selected, watch.previous) {
                     self.remove(name);
                     out.add(name.0, name.1, Notice::End(too_long(revision)));
+                } else {
+                    self.end_damaged(name, revision, history, out);
                 }
             }
         }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 
 use super::{Previous, SharedEvents, StreamNotice, Watch, revision_of};
-use crate::kv::KeyChange;
+use crate::kv::{KeyChange, Value};
 use crate::wire::client::{Events, Failure, OpResult, encode_event};
 
 /// A message for a connection. It is sent with a request id or a watch id.
@@ -112,9 +112,10 @@ pub(super) struct EventEncoder<'a> {
 /// Each form is made when it is first needed: without, and with the previous entries.
 struct Selection {
     places: Arc<[usize]>,
-    /// `None` inside stands for a reply that would be too long.
+    /// `None` inside stands for a reply that would be too long, or has a lost value.
     encoded: [OnceCell<Option<Bytes>>; 2],
     shared: [OnceCell<Arc<SharedEvents>>; 2],
+    is_readable: [OnceCell<bool>; 2],
 }
 
 impl<'a> EventEncoder<'a> {
@@ -140,8 +141,8 @@ impl<'a> EventEncoder<'a> {
         places.sort_unstable();
         let places: Arc<[usize]> = places.into();
         Some(*self.known.entry(Arc::clone(&places)).or_insert_with(|| {
-            let (encoded, shared) = Default::default();
-            self.selections.push(Selection { places, encoded, shared });
+            let (encoded, shared, is_readable) = Default::default();
+            self.selections.push(Selection { places, encoded, shared, is_readable });
             Selected(self.selections.len() - 1)
         }))
     }
@@ -160,7 +161,20 @@ impl<'a> EventEncoder<'a> {
         Arc::clone(form(&selection.shared, with_previous).get_or_init(make))
     }
 
-    /// Encodes the selected changes. Returns `None` if the result would be too long.
+    /// Whether the selected changes have all their values. A stream reads them when a watch can no
+    /// longer end in good order, so they are verified here unless that would take long.
+    pub(super) fn is_readable(&self, selected: Selected, previous: Previous) -> bool {
+        let with_previous = previous != Previous::Never;
+        let selection = self.selection(selected);
+        *form(&selection.is_readable, with_previous).get_or_init(|| {
+            let changes = selection.places.iter().filter_map(|place| self.changes.get(*place));
+            let mut values = changes.flat_map(|change| change.values(with_previous)).flatten();
+            let is_brief = values.clone().map(Value::len).sum::<usize>() <= EVENT_BYTES;
+            values.all(|value| if is_brief { value.verify().is_ok() } else { !value.is_lost() })
+        })
+    }
+
+    /// Encodes the selected changes. Returns `None` if the result would be too long, or a value is lost.
     pub(super) fn event(&self, selected: Selected, previous: Previous) -> Option<Bytes> {
         let selection = self.selection(selected);
         let event = self.encode(selection, previous != Previous::Never);
@@ -175,10 +189,12 @@ impl<'a> EventEncoder<'a> {
         let encode = || {
             let changes = self.changes_of(selection);
             let bytes: usize = changes.iter().map(|change| change.told_bytes(with_previous)).sum();
-            (bytes <= EVENT_BYTES).then(|| {
-                let events = changes.iter().map(|change| change.event(with_previous)).collect();
-                encode_event(&Events { revision: revision_of(&changes), events })
-            })
+            if bytes > EVENT_BYTES {
+                return None;
+            }
+            let events = changes.iter().map(|change| change.read_event(with_previous).ok());
+            let events = events.collect::<Option<_>>()?;
+            Some(encode_event(&Events { revision: revision_of(&changes), events }))
         };
         form(&selection.encoded, with_previous).get_or_init(encode).clone()
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::queues::{NOTICE_BYTES, REPLAYED_BYTES};
 use super::{Notice, Notices, WatchId, Watches};
-use crate::kv::{History, KeyChange};
+use crate::kv::{History, KeyChange, Lost};
 use crate::types::Moment;
 use crate::wire::client::{Event, Failure, Watch};
 
@@ -81,6 +81,11 @@ impl SharedEvents {
     }
 
     /// The events after the first `skipped`. Each may read its values from files.
+    pub fn read_events(&self, skipped: usize) -> impl Iterator<Item = Result<Event, Lost>> {
+        self.changes.iter().skip(skipped).map(|change| change.read_event(self.with_previous))
+    }
+
+    /// Like [`read_events`](Self::read_events), for tests and the simulator; see [`KeyChange::event`].
     pub fn events(&self, skipped: usize) -> impl Iterator<Item = Event> {
         self.changes.iter().skip(skipped).map(|change| change.event(self.with_previous))
     }
@@ -88,7 +93,7 @@ impl SharedEvents {
 
 impl PartialEq for SharedEvents {
     fn eq(&self, other: &Self) -> bool {
-        self.revision == other.revision && self.events(0).eq(other.events(0))
+        self.revision == other.revision && self.read_events(0).eq(other.read_events(0))
     }
 }
 

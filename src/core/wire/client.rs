@@ -40,7 +40,7 @@ pub use status::{
     ALARMS, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER, Conflict,
     CopyStatus, DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE, LOW_SPACE, MemberInfo,
     MemberLevel, NOT_MEMBERS, PeerStatus, QUOTA_REACHED, RoundTrip, SLOW_DISK, StateHash, Status,
-    Successor,
+    Successor, VALUES_DAMAGED,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};

@@ -1,10 +1,13 @@
 //! Writes a state as a snapshot that both etcd and `quorate restore` read.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 use prost::Message;
 use quorate_core::kv::backup::Head;
 use quorate_core::kv::copy::Version;
-use quorate_core::kv::{Access, StateMachine, Value, Versions};
+use quorate_core::kv::{Access, Lost, StateMachine, Value, Versions};
 use sha2::{Digest, Sha256};
 
 use super::bolt::{self, Rows};
@@ -15,7 +18,7 @@ use super::users;
 const HISTORY_BYTES: usize = 64 << 20;
 
 /// The size and the pieces of a snapshot of `state`, which `head` describes. This sorts all keys, so it
-/// takes long.
+/// takes long. The pieces end early if a value is lost meanwhile.
 ///
 /// # Panics
 /// If the state [lacks keys](StateMachine::require_keys).
@@ -26,6 +29,7 @@ pub fn snapshot(state: StateMachine, head: Head) -> (u64, impl Iterator<Item = B
     let versions = Versions::of(state, HISTORY_BYTES);
     let meta = meta(versions.compacted());
     let encoded = rmp_serde::to_vec_named(&own).expect("writes into memory cannot fail");
+    let is_lost = Arc::new(AtomicBool::new(false));
     let small = |rows: Vec<(Bytes, Bytes)>| -> Box<dyn Rows> { Box::new(rows) };
     let buckets = vec![
         ("alarm", small(Vec::new())),
@@ -33,7 +37,7 @@ pub fn snapshot(state: StateMachine, head: Head) -> (u64, impl Iterator<Item = B
         ("authRoles", small(users::role_rows(own.access.users()))),
         ("authUsers", small(users::user_rows(own.access.users()))),
         ("cluster", small(Vec::new())),
-        ("key", Box::new(versions)),
+        ("key", Box::new(Keys { versions, is_lost: Arc::clone(&is_lost) })),
         ("lease", small(own.leases.iter().map(lease).collect())),
         ("members", small(Vec::new())),
         ("members_removed", small(Vec::new())),
@@ -41,7 +45,8 @@ pub fn snapshot(state: StateMachine, head: Head) -> (u64, impl Iterator<Item = B
         ("quorate", small(vec![("own".into(), encoded.into())])),
     ];
     let (bytes, pieces) = bolt::write(buckets, OWN_TRANSACTION);
-    (bytes + Sha256::output_size() as u64, with_digest(pieces))
+    let pieces = with_digest(pieces).take_while(move |_| !is_lost.load(Ordering::Relaxed));
+    (bytes + Sha256::output_size() as u64, pieces)
 }
 
 /// From 3.6 on, etcd takes a file with `confState` and `term` for one of 3.5, and upgrades it
@@ -64,28 +69,34 @@ fn lease((lease, ttl_ms): &(u64, u64)) -> (Bytes, Bytes) {
     (lease.to_be_bytes().to_vec().into(), stored.encode_to_vec().into())
 }
 
+struct Keys {
+    versions: Versions,
+    /// Set once a row has a stand-in for its value, so that it is never sent.
+    is_lost: Arc<AtomicBool>,
+}
+
 /// If no key has the newest revision, an empty row stands for it. etcd's tools write the same, and take
 /// the revision from the last row (`etcd:etcdutl/snapshot/v3_snapshot.go`).
-impl Rows for Versions {
+impl Rows for Keys {
     fn count(&self) -> usize {
-        let count = Versions::count(self);
-        let last = count.checked_sub(1).map_or(1, |last| self.revision(last).0);
-        count + usize::from(last < self.state().revision())
+        let count = self.versions.count();
+        let last = count.checked_sub(1).map_or(1, |last| self.versions.revision(last).0);
+        count + usize::from(last < self.versions.state().revision())
     }
 
     fn key(&self, row: usize) -> Bytes {
-        if row == Versions::count(self) {
-            return revision_key(self.state().revision(), 0, false);
+        if row == self.versions.count() {
+            return revision_key(self.versions.state().revision(), 0, false);
         }
-        let (revision, change) = self.revision(row);
-        revision_key(revision, change, self.get(row).1.is_none())
+        let (revision, change) = self.versions.revision(row);
+        revision_key(revision, change, self.versions.get(row).1.is_none())
     }
 
     fn value_bytes(&self, row: usize) -> usize {
-        if row == Versions::count(self) {
+        if row == self.versions.count() {
             return 0;
         }
-        let (version, value) = self.get(row);
+        let (version, value) = self.versions.get(row);
         // Protobuf leaves an empty field out, and gives any other a tag and a length.
         let field = match value.map_or(0, Value::len) {
             0 => 0,
@@ -95,11 +106,16 @@ impl Rows for Versions {
     }
 
     fn value(&self, row: usize) -> Bytes {
-        if row == Versions::count(self) {
+        if row == self.versions.count() {
             return Bytes::new();
         }
-        let (version, value) = self.get(row);
-        let value = value.map(Value::bytes).unwrap_or_default();
+        let (version, value) = self.versions.get(row);
+        let value = value.map_or_else(Bytes::new, |value| {
+            value.read().unwrap_or_else(|Lost| {
+                self.is_lost.store(true, Ordering::Relaxed);
+                vec![0; value.len()].into()
+            })
+        });
         entry_of(Version { value, ..version }).encode_to_vec().into()
     }
 }

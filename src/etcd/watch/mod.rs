@@ -277,6 +277,12 @@ impl WatchStream {
     pub fn next_message(&mut self) -> Option<Message> {
         self.outbox.pop()
     }
+
+    /// Whether events were dropped because a value is lost. No further message may be sent then.
+    #[must_use]
+    pub fn is_cut(&self) -> bool {
+        self.outbox.is_cut
+    }
 }
 
 fn response(watch_id: i64, revision: u64) -> WatchResponse {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use quorate_core::kv::Lost;
 use quorate_core::watch::SharedEvents;
 
 use super::{event, response};
@@ -32,6 +33,8 @@ pub(super) struct Outbox {
     queue: VecDeque<Queued>,
     /// By watch, the position and size of the message that further replayed events can join.
     open: BTreeMap<i64, (usize, usize)>,
+    /// Whether a fragment could not be made, because a value is lost.
+    pub(super) is_cut: bool,
 }
 
 impl Outbox {
@@ -81,7 +84,10 @@ impl Outbox {
         match self.queue.pop_front()? {
             Queued::Whole(message) => Some(message),
             Queued::Fragments { id, events, sent } => {
-                let response = fragment(id, &events, sent);
+                let Ok(response) = fragment(id, &events, sent) else {
+                    self.is_cut = true;
+                    return None;
+                };
                 if response.fragment {
                     let sent = sent + response.events.len();
                     self.queue.push_front(Queued::Fragments { id, events, sent });
@@ -93,10 +99,11 @@ impl Outbox {
 }
 
 /// The fragment that follows the first `sent` events.
-fn fragment(id: i64, all: &SharedEvents, sent: usize) -> WatchResponse {
+fn fragment(id: i64, all: &SharedEvents, sent: usize) -> Result<WatchResponse, Lost> {
     let mut response = response(id, all.revision);
     let mut bytes = 0;
-    for event in all.events(sent).map(|native| event(&native)) {
+    for native in all.read_events(sent) {
+        let event = event(&native?);
         bytes += prost::Message::encoded_len(&event);
         if bytes > MESSAGE_BYTES && !response.events.is_empty() {
             response.fragment = true;
@@ -104,5 +111,5 @@ fn fragment(id: i64, all: &SharedEvents, sent: usize) -> WatchResponse {
         }
         response.events.push(event);
     }
-    response
+    Ok(response)
 }

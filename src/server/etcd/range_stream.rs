@@ -81,7 +81,7 @@ impl Pages {
     async fn next(&mut self) -> Result<RangeResponse, Error> {
         let limit = self.entries.min(self.left);
         let page = RangeRequest { limit, ..self.request.clone() };
-        let mut page = cut(kv::list(&self.open.call, page).await?);
+        let mut page = cut(kv::list(&self.open.call, page).await?)?;
         let kvs = std::mem::take(&mut page.kvs);
         let more = page.more;
         let summary = self.summary.get_or_insert(page);
@@ -102,7 +102,7 @@ impl Pages {
 }
 
 /// Keeps the entries that fit into a message, and reads their large values.
-fn cut(Listed { mut range, values }: Listed) -> RangeResponse {
+fn cut(Listed { mut range, values }: Listed) -> Result<RangeResponse, Error> {
     let mut values = values.into_iter().peekable();
     let mut bytes = 0;
     let mut fitting = 0;
@@ -114,10 +114,10 @@ fn cut(Listed { mut range, values }: Listed) -> RangeResponse {
             break;
         }
         if let Some(value) = value {
-            entry.value = value.bytes();
+            entry.value = value.read().map_err(|_| Error::UNREADABLE)?;
         }
         fitting += 1;
     }
     range.kvs.truncate(fitting);
-    range
+    Ok(range)
 }

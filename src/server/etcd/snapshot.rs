@@ -32,19 +32,22 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
     let planned = tasks::spawn_blocking(move || (file::snapshot(state, head), download));
     let ((mut remaining_bytes, pieces), download) = planned.await.map_err(|_| Error::STOPPED)?;
     let view = Arc::clone(view);
-    let responses = stream::iter(pieces).then(move |blob| {
+    let mut pieces = pieces.fuse();
+    let responses = std::iter::from_fn(move || {
         let _held = &download;
+        let Some(blob) = pieces.next() else {
+            return (std::mem::take(&mut remaining_bytes) > 0).then_some(Err(Error::UNREADABLE));
+        };
         remaining_bytes -= blob.len() as u64;
         if remaining_bytes == 0 {
             view.note_backup();
         }
         let version = version.clone();
-        let response =
-            encoding.encode(&SnapshotResponse { header, remaining_bytes, blob, version });
-        async move {
-            tokio::task::yield_now().await;
-            Ok(response.into())
-        }
+        Some(Ok(encoding.encode(&SnapshotResponse { header, remaining_bytes, blob, version })))
+    });
+    let responses = stream::iter(responses).then(async |response| {
+        tokio::task::yield_now().await;
+        response.map(Into::into)
     });
     Ok(responses.boxed_local())
 }

@@ -6,8 +6,8 @@ use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_actors::peer::handshake::{
-    Disk, judge_certificate, judge_founder, judge_hello, judge_member as judge_disk, nonce,
-    proof_holds, prove, refused,
+    Disk, judge_certificate, judge_founder, judge_hello, judge_member as judge_disk, judge_restore,
+    nonce, proof_holds, prove, refused,
 };
 use quorate_core::wire::peer::{
     Challenge, Handshake, PeerHello, Prover, Refused, RefusedWhy, decode_handshake,
@@ -22,6 +22,7 @@ impl Acceptor {
         &self,
         shown: Option<&PeerCertificate>,
         is_empty: bool,
+        restored: Option<u64>,
         session: &mut Session,
         stream: &mut AggregatedMessageStream,
     ) -> Result<PeerHello, Refused> {
@@ -31,14 +32,17 @@ impl Acceptor {
                 "the handshake must begin with Hello".into(),
             ));
         };
-        judge_hello(&self.settings, &hello).inspect_err(|refused| {
-            // An unlisted node does not indicate a second cluster, nor does an empty one, which
-            // exits.
-            let is_listed = self.settings.configured.contains_key(&hello.from);
-            if is_listed && !is_empty && hello.cluster == self.settings.cluster {
-                self.view.conflicts.refused(hello.from, refused.why);
-            }
-        })?;
+        let judged = judge_hello(&self.settings, &hello);
+        judged.and_then(|()| judge_restore(&self.settings, hello.from, restored)).inspect_err(
+            |refused| {
+                // An unlisted node does not indicate a second cluster, nor does an empty one, which
+                // exits.
+                let is_listed = self.settings.configured.contains_key(&hello.from);
+                if is_listed && !is_empty && hello.cluster == self.settings.cluster {
+                    self.view.conflicts.refused(hello.from, refused.why);
+                }
+            },
+        )?;
         if let Some(PeerCertificate(certificate)) = shown {
             judge_certificate(
                 &self.settings,

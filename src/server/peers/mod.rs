@@ -11,6 +11,7 @@ use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, CloseReaso
 use futures_util::StreamExt;
 use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
 use quorate_actors::peer::complaints::plain_end;
+use quorate_actors::peer::handshake::RESTORED_HEADER;
 use quorate_actors::peer::link::LONGEST_HANDSHAKE;
 use quorate_actors::peer::pings::answer_ping;
 use quorate_actors::raft::RaftActor;
@@ -91,7 +92,9 @@ async fn open(
     let from = request.peer_addr().map(|address| address.to_string()).unwrap_or_default();
     let is_empty = request.headers().contains_key(first_start::HEADER);
     let shown = request.conn_data::<PeerCertificate>().cloned();
-    let from = From { address: from, level, shown, is_empty };
+    let restored = request.headers().get(RESTORED_HEADER);
+    let restored = restored.and_then(|hash| hash.to_str().ok()?.parse().ok());
+    let from = From { address: from, level, shown, is_empty, restored };
     tasks::spawn(serve(acceptor.clone(), session, stream, limit, from, lane));
     Ok(response)
 }
@@ -103,6 +106,8 @@ struct From {
     shown: Option<PeerCertificate>,
     /// Whether the peer declares that this is its first start.
     is_empty: bool,
+    /// The hash of the history that the peer was restored with.
+    restored: Option<u64>,
 }
 
 async fn serve(
@@ -110,10 +115,11 @@ async fn serve(
     mut session: Session,
     mut stream: AggregatedMessageStream,
     limit: FrameLimit,
-    From { address, level, shown, is_empty }: From,
+    From { address, level, shown, is_empty, restored }: From,
     lane: Lane,
 ) {
-    let shaking = acceptor.shake_hands(shown.as_ref(), is_empty, &mut session, &mut stream);
+    let shaking =
+        acceptor.shake_hands(shown.as_ref(), is_empty, restored, &mut session, &mut stream);
     let hello = match tokio::time::timeout(LONGEST_HANDSHAKE, shaking).await {
         Ok(Ok(hello)) => hello,
         Ok(Err(refusal)) => {

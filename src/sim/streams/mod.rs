@@ -2,7 +2,8 @@
 //!
 //! One real state machine with a retention applies writes, and is often replaced by a snapshot.
 //! Watches begin at old revisions, and their connections report what they have sent only when they
-//! are asked. Raft and the network are left to [`world`](crate::world).
+//! are asked. In some runs the files of values are damaged, and the state must still equal that of
+//! a replica without files. Raft and the network are left to [`world`](crate::world).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,8 +38,22 @@ type Checked = Result<(), String>;
 /// # Errors
 /// A description of how [`CLAIM`] was violated.
 pub fn run(seed: u64, coverage: &mut Coverage) -> Checked {
+    run_with(seed, None, coverage)?;
+    let mut chance = Chance::stream(seed, "damage", 0, 0);
+    if !chance.percent(25) {
+        return Ok(());
+    }
+    let every = 20 + chance.below(100);
+    run_with(seed, Some(every), coverage).map_err(|what| format!("with damaged files, {what}"))
+}
+
+fn run_with(seed: u64, damage_every: Option<u64>, coverage: &mut Coverage) -> Checked {
     let mut node = Node::new(Chance::stream(seed, "streams", 0, 0), coverage);
+    node.sound = damage_every.map(|_| node.state.point_in_time());
     for step in 1..=STEPS {
+        if damage_every.is_some_and(|every| step.is_multiple_of(every)) {
+            node.files.spoil();
+        }
         node.step(step).map_err(|what| format!("in step {step}, {what}"))?;
     }
     while node.publisher.has_work() || !node.asked.is_empty() {
@@ -52,6 +67,8 @@ struct Node<'a> {
     chance: Chance,
     coverage: &'a mut Coverage,
     state: StateMachine,
+    /// In a run with damage, a replica that keeps its values in memory.
+    sound: Option<StateMachine>,
     files: Arc<MemoryFiles>,
     spill: Spill,
     publisher: Publisher,
@@ -85,6 +102,7 @@ impl<'a> Node<'a> {
             chance,
             coverage,
             state,
+            sound: None,
             files,
             model: Model::default(),
             unreported: Vec::new(),
@@ -99,7 +117,16 @@ impl<'a> Node<'a> {
             4..14 => self.watch(step)?,
             _ => self.write(),
         }
+        let essence = |it: &StateMachine| (it.hash(), it.history().fingerprint());
+        if self.sound.as_ref().is_some_and(|sound| essence(sound) != essence(&self.state)) {
+            return Err("the state differs from that of a replica without damage".to_owned());
+        }
         self.catch_up()
+    }
+
+    fn apply(&mut self, command: &Command) {
+        apply(&mut self.state, command);
+        self.sound.iter_mut().for_each(|sound| apply(sound, command));
     }
 
     /// A group of keys. The lower its number, the more often it is drawn.
@@ -117,7 +144,7 @@ impl<'a> Node<'a> {
             0 => WriteOp::Compact { revision: self.old_revision() },
             1..10 => {
                 let clock = Command::Clock { advance_ms: 400, renewed: Vec::new() };
-                return apply(&mut self.state, &clock);
+                return self.apply(&clock);
             }
             10..20 => WriteOp::Delete { key: self.key(), return_previous },
             20..30 => WriteOp::DeleteRange {
@@ -130,7 +157,7 @@ impl<'a> Node<'a> {
             }
         };
         self.model.write(&op);
-        apply(&mut self.state, &Command::Write { session: 0, id: 0, acked: 0, value_bytes: 0, op });
+        self.apply(&Command::Write { session: 0, id: 0, acked: 0, value_bytes: 0, op });
     }
 
     fn old_revision(&mut self) -> u64 {
@@ -189,13 +216,16 @@ impl<'a> Node<'a> {
 
     /// `asked` is the watch that an answer belongs to.
     fn receive(&mut self, notices: Notices, asked: u64) -> Checked {
-        let oldest = self.state.history().oldest();
+        let history = self.state.history();
+        let lost = if self.sound.is_some() { history.verify_from(0) } else { 0 };
+        let oldest = history.oldest().max(lost + 1);
         for (connection, notices) in notices {
             for (id, notice) in notices {
                 match notice {
                     Notice::Stream(StreamNotice::Live(it) | StreamNotice::Replayed(it)) => {
                         self.unreported.push((connection, it.bytes));
-                        let keys = it.events(0).map(|event| event.entry.key).collect();
+                        let keys =
+                            it.changes.iter().map(|it| Bytes::copy_from_slice(it.key())).collect();
                         self.model.delivered((connection, id), it.revision, &keys)?;
                     }
                     Notice::Stream(StreamNotice::Answer { refusal: Some(_), .. }) => {

@@ -55,6 +55,7 @@ impl Checkpoint {
         let state = builder.finish();
         let state = state.unwrap_or_else(|error| panic!("the checkpoint cannot be read: {error}"));
         state.current_values().load().expect("a checkpoint names the right places");
+        assert!(state.history().lost_before().is_none(), "a checkpoint names the right places");
         state
     }
 }

@@ -9,7 +9,7 @@ use quorate_core::store::StoreError;
 
 use super::pieces::{Part, Reader, Run, Unreadable};
 use super::{CheckpointError, SledCheckpoints, damaged, not_opened};
-use crate::sled_db::{NotOpened, io_error};
+use crate::sled_db::{NotOpened, catching};
 
 impl SledCheckpoints {
     /// Loads the state; `None` if no checkpoint was ever written.
@@ -87,19 +87,23 @@ impl SledCheckpoints {
         }
     }
 
-    /// Reads the values of the keys into memory. After a failed read, verifies the history's too.
-    pub(super) fn load_values(&self, state: &StateMachine) -> Result<(), CheckpointError> {
-        let Some(doubt) = self.values.doubt() else { return self.read(state.current_values()) };
-        self.verify(state)?;
-        Ok(std::fs::remove_file(&doubt).map_err(|error| io_error("remove", &doubt, &error))?)
-    }
-
-    /// Reads the values of the history of a loaded state, which [`open`](Self::open) does not.
-    ///
-    /// # Errors
-    /// If one is damaged, or the disk fails.
-    pub fn verify(&self, state: &StateMachine) -> Result<(), CheckpointError> {
-        self.read(state.checkpoint_values())
+    /// Reads the values of the keys into memory. Returns whether that took `replay`.
+    pub(super) fn load_values(
+        &self,
+        state: &mut StateMachine,
+        replay: impl FnOnce(&mut StateMachine),
+    ) -> Result<bool, CheckpointError> {
+        let Err(error) = self.read(state.current_values()) else { return Ok(false) };
+        let before = state.applied();
+        let has_advanced = catching(|| replay(state)).is_ok() && state.applied() > before;
+        if !has_advanced || self.read(state.current_values()).is_err() {
+            return Err(error);
+        }
+        log::warn!(
+            "checkpoint: the log has replaced its damaged values, up to {}",
+            state.position()
+        );
+        Ok(true)
     }
 
     pub(super) fn read(&self, values: LargeValues) -> Result<(), CheckpointError> {

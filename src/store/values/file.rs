@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use quorate_core::kv::{Usage, ValueFile};
+use quorate_core::kv::{Damage, Usage, ValueFile};
 use quorate_core::store::StoreError;
 
 use super::lock;
@@ -26,22 +26,17 @@ pub type Halt = fn(&StoreError) -> !;
 pub(super) struct Folder {
     pub(super) path: PathBuf,
     pub(super) halt: OnceLock<Halt>,
+    pub(super) damage: Mutex<Damage>,
     open: Mutex<VecDeque<(u64, Arc<File>)>>,
 }
 
 impl Folder {
     pub(super) fn new(path: PathBuf) -> Self {
-        Self { path, halt: OnceLock::new(), open: Mutex::default() }
+        Self { path, halt: OnceLock::new(), damage: Mutex::default(), open: Mutex::default() }
     }
 
     pub(super) fn file(&self, number: u64) -> PathBuf {
         self.path.join(format!("{number:010}"))
-    }
-
-    /// A start does not read the history's values, unless this file exists. It is beside the folder,
-    /// which may be what is missing.
-    pub(super) fn doubt(&self) -> PathBuf {
-        self.path.with_file_name("verify-values")
     }
 
     fn open(&self, number: u64) -> io::Result<Arc<File>> {
@@ -58,7 +53,10 @@ impl Folder {
     pub(super) fn remove(&self, number: u64) -> Result<(), StoreError> {
         lock(&self.open).retain(|(open, _)| *open != number);
         let path = self.file(number);
-        std::fs::remove_file(&path).map_err(|error| io_error("remove", &path, &error))
+        match std::fs::remove_file(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(|error| io_error("remove", &path, &error)),
+        }
     }
 }
 
@@ -68,13 +66,14 @@ pub(super) struct StoredFile {
     folder: Arc<Folder>,
     number: u64,
     /// Which file it was when it was created or found.
-    pub(super) inode: Option<Inode>,
+    inode: Option<Inode>,
     usage: Usage,
     pub(super) length: AtomicU64,
     /// Whether values are still appended to it.
     pub(super) is_head: AtomicBool,
     /// Whether the durable checkpoint may name it.
     pub(super) is_named: AtomicBool,
+    pub(super) is_damaged: AtomicBool,
 }
 
 impl StoredFile {
@@ -87,11 +86,37 @@ impl StoredFile {
             length: AtomicU64::new(length),
             is_head: AtomicBool::new(false),
             is_named: AtomicBool::new(false),
+            is_damaged: AtomicBool::new(false),
         }
     }
 
     pub(super) fn length(&self) -> u64 {
         self.length.load(Ordering::Acquire)
+    }
+
+    /// What somebody else has done to the file, if its name and size show it.
+    pub(super) fn fault(&self) -> Option<String> {
+        let length = self.length();
+        let path = self.folder.file(self.number);
+        let what = match path.metadata() {
+            Ok(found) if Some([found.dev(), found.ino()]) == self.inode => {
+                (found.len() < length).then_some("was cut short")?
+            }
+            Ok(_) | Err(_) => "was removed or replaced",
+        };
+        Some(format!("{} {what}", path.display()))
+    }
+
+    /// Counts a damage, and makes the next checkpoint save what is left of the file.
+    pub(super) fn give_up(&self, cause: &str) {
+        let mut damage = lock(&self.folder.damage);
+        damage.count += 1;
+        if !self.is_damaged.swap(true, Ordering::AcqRel) {
+            log::warn!("values: {cause}");
+            cause.clone_into(&mut damage.cause);
+            self.is_named.store(true, Ordering::Relaxed);
+            self.usage.retire();
+        }
     }
 
     /// The bytes that no value uses. A head has none, because nothing can be done about them yet.
@@ -124,9 +149,11 @@ impl ValueFile for StoredFile {
         self.folder.file(self.number).display().to_string()
     }
 
+    fn note_damage(&self, error: &StoreError) {
+        self.give_up(&error.to_string());
+    }
+
     fn fail(&self, error: &StoreError) -> ! {
-        // Without the mark, the node would start and fail again at the same read.
-        drop(File::create(self.folder.doubt()));
         match self.folder.halt.get() {
             Some(halt) => halt(error),
             None => panic!("{error}"),

@@ -1,4 +1,4 @@
-//! Frees the space of values that have ended. Only the checkpoint's thread calls what changes a file.
+//! Frees the space of values that have ended. Only the checkpoint's thread removes a file.
 //!
 //! A file may go once no value in memory has a place in it, and the durable checkpoint does not name
 //! it. A checkpoint names no file that was unused, or retired, when it began.
@@ -18,8 +18,15 @@ const MUCH_BYTES: u64 = 64 << 20;
 /// The files that a checkpoint which has begun will not name.
 pub(crate) struct Unnamed(Vec<Arc<StoredFile>>);
 
+impl Unnamed {
+    /// Whether earlier runs may name a file that still has values, so that all records must be written.
+    pub(crate) fn moves_values(&self) -> bool {
+        self.0.iter().any(|file| file.usage().is_retired() && file.is_named.load(Ordering::Relaxed))
+    }
+}
+
 impl ValueFiles {
-    fn all(&self) -> Vec<Arc<StoredFile>> {
+    pub(super) fn all(&self) -> Vec<Arc<StoredFile>> {
         lock(&self.files).values().cloned().collect()
     }
 

@@ -166,3 +166,40 @@ fn nodes_that_were_restored_with_different_histories_are_not_one_cluster() {
     }
     wait_until("two clusters", || moved.quorate(&["status"]).code == Some(1));
 }
+
+#[tokio::test]
+async fn nodes_restored_with_different_histories_refuse_each_other_and_equal_ones_do_not() {
+    let source = start(1, "");
+    let node = Gateway::at(source.endpoint(1));
+    let last = ["1", "2", "3"].map(|value| put(&node, "k", value, 0))[2];
+    let save = |name: &str| {
+        let file = source.dir.path().join(name).to_str().unwrap().to_owned();
+        source.quorate(&["backup", "save", "--format=etcd", &file]).success();
+        // etcd's own files have no bucket of this name, and no checksum in a member's directory.
+        let mut bytes = std::fs::read(&file).unwrap();
+        bytes.truncate(bytes.len() - 32);
+        let bucket = bytes.windows(7).rposition(|name| name == b"quorate").unwrap();
+        bytes[bucket + 6] = b'f';
+        std::fs::write(&file, bytes).unwrap();
+        file
+    };
+    let before = save("before.db");
+    node.ok("/kv/compaction", &json!({"revision": last}));
+    let after = save("after.db");
+    let mut cluster = Setup::new(quorate(), 3).prepare();
+    for (id, file) in [(1, &before), (2, &before), (3, &after)] {
+        cluster.quorate(&["restore", file, "--planned-move", "--id", &id.to_string()]).success();
+        cluster.start_node(id);
+    }
+    for _ in 0..2 {
+        let text = "restored from different states";
+        wait_until(text, || cluster.quorate(&["doctor"]).text().contains(text));
+        wait_until(text, || cluster.last_lines(3, 100).contains("the history is not"));
+        let node = Gateway::at(cluster.endpoint(1));
+        node.wait_until_healthy();
+        put(&node, "k", "4", 0);
+        assert_eq!(cluster.status(3).await.unwrap().revision, last);
+        cluster.quorate(&["snapshot"]);
+        cluster.restart_all();
+    }
+}

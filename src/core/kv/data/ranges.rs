@@ -40,12 +40,13 @@ pub(in crate::kv) struct Scanned {
 
 impl Scanned {
     /// Fills a page from `found`, which must be in the requested order. Also counts up to `counted`
-    /// entries beyond the page.
+    /// entries beyond the page. `read` converts an item with its value.
     pub(in crate::kv) fn of<'a>(
         mut found: impl Iterator<Item = (&'a [u8], &'a Item)>,
         scan: &Scan,
         page: Page,
         counted: usize,
+        mut read: impl FnMut(&Item, Bytes) -> KeyValue,
     ) -> Self {
         if scan.count_only {
             return Self {
@@ -54,7 +55,7 @@ impl Scanned {
             };
         }
         let mut builder = PageBuilder::new(scan, page);
-        let more = found.any(|(key, item)| !builder.try_push(key, item));
+        let more = found.any(|(key, item)| !builder.try_push(key, item, &mut read));
         let count = builder.entries.len() as u64;
         let beyond = if more { 1 + found.take(counted).fold(0, |sum, _| sum + 1) } else { 0 };
         Self { entries: builder.entries, count: count + beyond, more }
@@ -83,15 +84,24 @@ impl PageBuilder {
 
     /// Adds an entry if it fits, and returns whether it did. The first entry always fits, so that
     /// paging makes progress.
-    fn try_push(&mut self, key: &[u8], item: &Item) -> bool {
+    fn try_push(
+        &mut self,
+        key: &[u8],
+        item: &Item,
+        read: impl FnOnce(&Item, Bytes) -> KeyValue,
+    ) -> bool {
         let value = if self.keys_only { 0 } else { item.value.len() };
         self.bytes += key.len() + value + ENTRY_BYTES;
         let is_full = self.bytes > self.most_bytes && !self.entries.is_empty();
         if self.entries.len() == self.limit || is_full {
             return false;
         }
-        let entry = if self.keys_only { Item::entry_without_value } else { Item::entry };
-        self.entries.push(entry(item, Bytes::copy_from_slice(key)));
+        let key = Bytes::copy_from_slice(key);
+        self.entries.push(if self.keys_only {
+            item.entry_without_value(key)
+        } else {
+            read(item, key)
+        });
         true
     }
 }
@@ -108,8 +118,9 @@ impl Data {
             return Scanned { count: count(counted), ..Scanned::default() };
         }
         let mut builder = PageBuilder::new(scan, page);
-        let more =
-            self.between(start, end, scan.reverse).any(|(key, item)| !builder.try_push(key, item));
+        let more = self
+            .between(start, end, scan.reverse)
+            .any(|(key, item)| !builder.try_push(key, item, Item::entry));
         let found = builder.entries.len();
         let count = if more { count(found.saturating_add(counted)) } else { found as u64 };
         Scanned { entries: builder.entries, count, more }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::retention::Weight;
 use crate::kv::item::Item;
 use crate::kv::keyed::small_bytes::SmallBytes;
-use crate::kv::value::Value;
+use crate::kv::value::{Lost, Value};
 use crate::wire::client::{Event, EventKind, KeyValue};
 
 /// The estimated size of a change, apart from its key and the replaced value. Replicas must agree on
@@ -73,32 +73,44 @@ impl KeyChange {
         self.now.as_deref()
     }
 
+    /// Whether the replaced value is known to be lost.
+    pub(super) fn is_lost(&self) -> bool {
+        self.before.as_ref().is_some_and(|before| before.value.is_lost())
+    }
+
     /// Converts the change to a watch event. This may read its values from files.
+    ///
+    /// # Errors
+    /// If a file is damaged.
     ///
     /// # Panics
     /// When the history was not opened from this revision on.
-    #[must_use]
-    pub fn event(&self, with_previous: bool) -> Event {
-        self.event_of(with_previous, Item::entry)
+    pub fn read_event(&self, with_previous: bool) -> Result<Event, Lost> {
+        let mut event = self.event_without_values(with_previous);
+        let entries = [Some(&mut event.entry), event.previous.as_mut().and_then(Option::as_mut)];
+        for (entry, value) in entries.into_iter().zip(self.values(with_previous)) {
+            if let Some((entry, value)) = entry.zip(value) {
+                entry.value = value.read()?;
+            }
+        }
+        Ok(event)
     }
 
-    /// Like [`event`](Self::event), with empty values; see [`values`](Self::values).
+    /// Like [`read_event`](Self::read_event), for tests and the simulator.
     ///
     /// # Panics
-    /// See [`event`](Self::event).
+    /// Also if a value is lost.
+    #[must_use]
+    pub fn event(&self, with_previous: bool) -> Event {
+        self.read_event(with_previous).expect("no value is lost")
+    }
+
+    /// Like [`read_event`](Self::read_event), with empty values; see [`values`](Self::values).
+    ///
+    /// # Panics
+    /// See [`read_event`](Self::read_event).
     #[must_use]
     pub fn event_without_values(&self, with_previous: bool) -> Event {
-        self.event_of(with_previous, Item::entry_without_value)
-    }
-
-    /// The event's new value and its previous one.
-    #[must_use]
-    pub fn values(&self, with_previous: bool) -> [Option<&Value>; 2] {
-        let previous = self.before.as_ref().filter(|_| with_previous);
-        [self.now.as_deref(), previous].map(|item| item.map(|item| &item.value))
-    }
-
-    fn event_of(&self, with_previous: bool, entry: fn(&Item, Bytes) -> KeyValue) -> Event {
         assert!(self.now.is_some() || self.kind == EventKind::Delete, "the history is closed");
         let key = self.key.bytes();
         let gone = || KeyValue {
@@ -109,12 +121,22 @@ impl KeyChange {
             version: 0,
             lease: self.ended,
         };
-        let previous = || self.before.as_ref().map(|item| entry(item, key.clone()));
+        let previous = || self.before.as_ref().map(|item| item.entry_without_value(key.clone()));
         Event {
             kind: self.kind(),
             previous: with_previous.then(previous),
-            entry: self.now.as_ref().map_or_else(gone, |item| entry(item, key.clone())),
+            entry: self
+                .now
+                .as_ref()
+                .map_or_else(gone, |item| item.entry_without_value(key.clone())),
         }
+    }
+
+    /// The event's new value and its previous one.
+    #[must_use]
+    pub fn values(&self, with_previous: bool) -> [Option<&Value>; 2] {
+        let previous = self.before.as_ref().filter(|_| with_previous);
+        [self.now.as_deref(), previous].map(|item| item.map(|item| &item.value))
     }
 
     /// The estimated size of the encoded event, in bytes.

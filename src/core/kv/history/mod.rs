@@ -36,6 +36,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use super::item::{FIRST_REVISION, Item};
 use super::keyed::small_bytes::SmallBytes;
@@ -45,6 +46,7 @@ use crate::wire::client::{ErrorCode, EventKind, Failure};
 mod change;
 pub(super) mod forgotten;
 mod index;
+mod losses;
 mod opening;
 pub(super) mod retention;
 pub(super) mod stored;
@@ -124,6 +126,8 @@ pub struct History {
     begun_after: u64,
     /// See [`History::compacted`].
     compacted: Option<u64>,
+    /// The newest change whose replaced value is lost; see `losses.rs`. Clones share it.
+    lost: Arc<AtomicU64>,
     /// Whether new changes also hold their new item.
     is_open: bool,
     /// While the history is open, all changes from this revision on hold their new item.

@@ -1,6 +1,7 @@
 //! The stored form of a shared history: a head and numbered chunks, in checkpoints and snapshots.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -55,7 +56,7 @@ impl StoredChunk {
         let mut stamps = self.chunk.stamps.iter().enumerate().peekable();
         let changes = self.chunk.changes.iter().map(|change| {
             let KeyChange { revision, kind, second, stamp, ended, key, before, .. } = change;
-            let before = before.as_ref().map(|item| item.to_stored(form));
+            let before = before.as_ref().map(|item| item.to_stored(form, true));
             let second = if *second > self.since { (*second).into() } else { 0 };
             let second = (second != 0 || stamp.is_some()).then_some(second);
             let new = stamps.next_if(|(place, _)| Some(*place) == stamp.map(usize::from));
@@ -115,6 +116,16 @@ impl History {
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
         if self.is_shared { digest::history(&self.head(), self.bytes()) } else { 0 }
+    }
+
+    /// A hash of the metadata and all changes, in linear time. Nodes of different versions compare
+    /// it, so it must never change.
+    pub(in crate::kv) fn contents_hash(&self) -> u64 {
+        self.from(self.oldest()).fold(self.fingerprint(), |earlier, change| {
+            let is_gone = u64::from(change.kind == EventKind::Delete);
+            let before = change.before().map_or(0, |item| item.hash);
+            digest::change(earlier, change.key(), [change.revision, is_gone, change.ended, before])
+        })
     }
 
     /// The chunk with this number, if it is retained.
@@ -187,6 +198,9 @@ impl History {
             };
             if self.is_of_large_removal(&change) {
                 self.large_weight += change.weight();
+            }
+            if change.is_lost() {
+                self.lost.fetch_max(revision, Ordering::Relaxed);
             }
             chunk.push(change, self.chunks.len(), &mut self.index);
         }

@@ -10,6 +10,7 @@ use super::data::ranges::{COUNTED, Page, Scanned};
 use super::keyed::PREFETCH_MIN_KEYS;
 use super::pacemaker::Timed;
 use super::state::StateMachine;
+use super::value::Lost;
 use crate::types::Index;
 use crate::wire::client::{Consistency, ErrorCode, Failure, Get, OpResult, Range, Success};
 
@@ -162,7 +163,10 @@ impl StateMachine {
         match op {
             ReadOp::Get(get) => self.get(get),
             ReadOp::Range(range, page) => self.range(range, *page),
-            ReadOp::Select(selection) => self.select(selection, None).map(Selected::whole),
+            ReadOp::Select(selection) => {
+                let whole = self.select(selection, None)?.whole();
+                whole.map_err(|Lost| self.unreadable(selection.range.revision))
+            }
             ReadOp::Tokens => Ok(Success::Tokens(self.access.told())),
             ReadOp::Lease(lease, with_keys) => {
                 let clock_ms = self.sessions.clock_ms();
@@ -183,7 +187,9 @@ impl StateMachine {
         let past = self.past(range.revision)?;
         let Scanned { entries, count, more } = match past {
             None => self.data.scan(&Scan::from(range), page, counted),
-            Some(past) => past.scan(&Scan::from(range), page, counted),
+            Some(past) => past
+                .scan(&Scan::from(range), page, counted)
+                .map_err(|Lost| self.unreadable(range.revision))?,
         };
         let revision = self.revision();
         let index = self.applied.index.0;
@@ -217,7 +223,10 @@ impl StateMachine {
             Ok(past) => past.unwrap_or_else(|| Past::new(&self.data, self.history(), revision)),
             Err(failure) => return Some(Err(failure)),
         };
-        let (Scanned { entries, count, more }, values) = selection.read(&past, known, steps)?;
+        let Ok((Scanned { entries, count, more }, values)) = selection.read(&past, known, steps)?
+        else {
+            return Some(Err(self.unreadable(selection.range.revision)));
+        };
         let range = Success::Range { revision, index: self.applied.index.0, entries, count, more };
         Some(Ok(Selected { range, values }))
     }
@@ -260,7 +269,20 @@ impl StateMachine {
         if revision < oldest || !self.history().is_kept() {
             return Err(compacted(revision, oldest.min(now)));
         }
+        if let Some(first) = self.history().lost_before().filter(|first| revision < *first) {
+            return Err(lost(revision, first));
+        }
         Ok(Some(Past::new(&self.data, self.history(), revision)))
+    }
+
+    /// The failure for a read at `revision` that has met a lost value; 0 means the current one.
+    #[must_use]
+    pub fn unreadable(&self, revision: u64) -> Failure {
+        if (1..self.revision()).contains(&revision) {
+            return lost(revision, self.history().note_loss(revision + 1).max(revision + 1));
+        }
+        let text = "this node could not read a value from its disk: nothing was done, try again";
+        Failure::new(ErrorCode::Overloaded, text)
     }
 
     /// Reads one key. Ignores `consistency`, `min_revision` and `max_age_ms`.
@@ -273,7 +295,8 @@ impl StateMachine {
             None => self.data.map().get(&get.key),
             Some(past) => past.get(&get.key),
         };
-        let entry = found.map(|item| item.entry(get.key.clone()));
+        let entry = found.map(|item| item.read(get.key.clone())).transpose();
+        let entry = entry.map_err(|Lost| self.unreadable(get.revision))?;
         Ok(Success::Get { revision: self.revision(), index: self.applied.index.0, entry })
     }
 
@@ -306,4 +329,12 @@ fn compacted(revision: u64, oldest: u64) -> Failure {
     let message = format!("revision {revision} is not kept any more: the oldest one is {oldest}");
     let revision = Some(oldest);
     Failure { revision, ..Failure::new(ErrorCode::Compacted, message) }
+}
+
+fn lost(revision: u64, oldest: u64) -> Failure {
+    let message = format!(
+        "revision {revision} is damaged on this node: the oldest one here is {oldest}, and other \
+         nodes may have more"
+    );
+    Failure { revision: Some(oldest), ..Failure::new(ErrorCode::Compacted, message) }
 }

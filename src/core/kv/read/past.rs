@@ -10,6 +10,7 @@ use crate::kv::data::ranges::{Page, Scanned};
 use crate::kv::digest::Tally;
 use crate::kv::history::History;
 use crate::kv::item::Item;
+use crate::kv::value::Lost;
 
 /// A view of the data at the current revision, or at one that the history still covers.
 pub(in crate::kv) struct Past<'a> {
@@ -37,20 +38,32 @@ impl<'a> Past<'a> {
     }
 
     /// Like [`Data::scan`], at this revision.
-    pub(in crate::kv) fn scan(&self, scan: &Scan, page: Page, counted: usize) -> Scanned {
+    pub(in crate::kv) fn scan(
+        &self,
+        scan: &Scan,
+        page: Page,
+        counted: usize,
+    ) -> Result<Scanned, Lost> {
         let start = scan.keys.start();
         let end = scan.keys.end();
         let end = end.as_deref();
         let budget = Budget::unlimited();
         let count = |most| self.existing(start, end, &budget).take(most).count() as u64;
         if scan.count_only {
-            return Scanned { count: count(counted), ..Scanned::default() };
+            return Ok(Scanned { count: count(counted), ..Scanned::default() });
         }
-        let mut found = Scanned::of(self.entries(start, end, scan.reverse, &budget), scan, page, 0);
+        let mut is_lost = false;
+        let entries = self.entries(start, end, scan.reverse, &budget);
+        let mut found = Scanned::of(entries, scan, page, 0, |item, key| {
+            item.read(key.clone()).unwrap_or_else(|Lost| {
+                is_lost = true;
+                item.entry_without_value(key)
+            })
+        });
         if found.more {
             found.count = count(counted.saturating_add(found.entries.len() + 1));
         }
-        found
+        if is_lost { Err(Lost) } else { Ok(found) }
     }
 
     /// The entries of `[start, end)`, in order or backwards.

@@ -10,7 +10,7 @@ use super::past::{Entry, Past};
 use crate::kv::budget::Budget;
 use crate::kv::data::ranges::Scanned;
 use crate::kv::item::Item;
-use crate::kv::value::Value;
+use crate::kv::value::{Lost, Value};
 use crate::wire::client::{KeyValue, Range, Success};
 
 /// Sorting by value costs one more step for this many bytes of a value.
@@ -30,6 +30,9 @@ pub struct Selection {
     pub create_revisions: RangeInclusive<u64>,
 }
 
+/// A range, and the large values that its entries lack.
+type Found = (Scanned, Vec<(usize, Value)>);
+
 /// The result of a selection. A list may be the whole store, and may take long to send. So its large
 /// values are apart, and take memory only once they are read.
 #[derive(Debug)]
@@ -43,16 +46,18 @@ pub struct Selected {
 impl Selected {
     /// Reads all values.
     ///
+    /// # Errors
+    /// If a file is damaged.
+    ///
     /// # Panics
     /// If entries were removed from the range.
-    #[must_use]
-    pub fn whole(mut self) -> Success {
+    pub fn whole(mut self) -> Result<Success, Lost> {
         if let Success::Range { entries, .. } = &mut self.range {
             for (position, value) in self.values {
-                entries.get_mut(position).expect("each value has an entry").value = value.bytes();
+                entries.get_mut(position).expect("each value has an entry").value = value.read()?;
             }
         }
-        self.range
+        Ok(self.range)
     }
 }
 
@@ -86,10 +91,10 @@ impl Selection {
         past: &Past<'_>,
         known: Option<&KnownCount>,
         steps: u64,
-    ) -> Option<(Scanned, Vec<(usize, Value)>)> {
+    ) -> Option<Result<Found, Lost>> {
         if self.range.count_only {
             let count = self.count(past, known, steps)?;
-            return Some((Scanned { count, ..Scanned::default() }, Vec::new()));
+            return Some(Ok((Scanned { count, ..Scanned::default() }, Vec::new())));
         }
         let limit = usize::try_from(self.range.limit).ok().filter(|limit| *limit > 0);
         let limit = limit.unwrap_or(usize::MAX);
@@ -112,6 +117,10 @@ impl Selection {
         }
         let count = if found.len() < needed { seen } else { self.count(past, known, steps)? };
         let more = found.len() > limit;
+        if self.order == Order::Value && found.iter().any(|(_, item)| item.value.verify().is_err())
+        {
+            return Some(Err(Lost));
+        }
         if !is_by_key {
             self.sort_first(&mut found, limit);
         }
@@ -121,7 +130,7 @@ impl Selection {
         let values =
             values.filter(|(_, value)| !self.range.keys_only && value.as_large().is_some());
         let values = values.map(|(position, value)| (position, value.clone())).collect();
-        Some((Scanned { entries, count, more }, values))
+        Some(Ok((Scanned { entries, count, more }, values)))
     }
 
     fn count(&self, past: &Past<'_>, known: Option<&KnownCount>, steps: u64) -> Option<u64> {
@@ -155,7 +164,10 @@ impl Selection {
             Order::Version => item.version.cmp(&other.version),
             Order::CreateRevision => item.create_revision.cmp(&other.create_revision),
             Order::ModRevision => item.mod_revision.cmp(&other.mod_revision),
-            Order::Value => item.value.with(|one| other.value.with(|other| one.cmp(other))),
+            Order::Value => match item.value.as_small().zip(other.value.as_small()) {
+                Some((one, other)) => one.cmp(other),
+                None => item.value.read().ok().cmp(&other.value.read().ok()),
+            },
         };
         let ordering = if self.range.reverse { ascending.reverse() } else { ascending };
         ordering.then_with(|| key.cmp(other_key))

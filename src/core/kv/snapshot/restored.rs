@@ -79,6 +79,16 @@ impl StateMachine {
         }
     }
 
+    /// The hash of the history that a restore has kept, while nothing is applied after it. The state's
+    /// hash, and so the cluster's id, leave the history out. Only a restore makes a state that has a
+    /// shared history at its first entry.
+    #[must_use]
+    pub fn restored_history(&self) -> Option<u64> {
+        let history = self.history();
+        let is_restored = self.applied.index == Index(1) && history.shared_bound().is_some();
+        is_restored.then(|| history.contents_hash())
+    }
+
     /// Whether this state was restored and still has the backup's revision.
     #[must_use]
     pub fn awaits_revision(&self) -> bool {

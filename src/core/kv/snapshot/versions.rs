@@ -116,7 +116,7 @@ impl Listed {
     }
 }
 
-/// The first revision of the newest changes that fit in `bytes`.
+/// The first revision of the newest changes that fit in `bytes`, and whose values can be read.
 fn first_revision(state: &StateMachine, bytes: usize) -> u64 {
     let history = state.history();
     if !history.is_kept() {
@@ -137,5 +137,6 @@ fn first_revision(state: &StateMachine, bytes: usize) -> u64 {
         left -= size;
         first = revision + 1;
     }
-    first
+    let lost = history.verify_from(first);
+    first.max(lost + 1)
 }

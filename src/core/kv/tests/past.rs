@@ -8,6 +8,10 @@ use crate::kv::{Builder, Counts, Order, Selected, Selection, Step, Transaction};
 use crate::raft::Random;
 use crate::wire::client::{EventKind, Get, KeyRange, Range};
 
+fn whole(selected: Selected) -> Success {
+    selected.whole().unwrap()
+}
+
 /// All entries at each revision.
 type Model = BTreeMap<u64, Vec<KeyValue>>;
 
@@ -110,11 +114,11 @@ fn check_reads(state: &StateMachine, model: &Model, counts: &mut Counts, random:
     let selection = any_selection(random, revision);
     let range = &selection.range;
     let known = counts.nearest(range, state.revision());
-    let found = state.select(&selection, known).map(Selected::whole);
+    let found = state.select(&selection, known).map(whole);
     assert_eq!(found, expected(state, then, &selection), "{selection:?} after {known:?}");
     let hurried = state.select_within(&selection, known, random.below(60));
     assert!(
-        hurried.is_none_or(|hurried| hurried.map(Selected::whole) == found),
+        hurried.is_none_or(|hurried| hurried.map(whole) == found),
         "{selection:?} is cut short"
     );
     found.iter().for_each(|found| counts.remember(range, found, 0));
@@ -181,7 +185,7 @@ fn an_old_revision_takes_few_steps_however_much_changed_since() {
     }
     let range = Range { revision: replica.revision(), ..Range::of(KeyRange::prefix("a/")) };
     let selection = Selection::of(range);
-    let then = entries(replica.state.select(&selection, None).map(Selected::whole));
+    let then = entries(replica.state.select(&selection, None).map(whole));
     for _ in 0..10_000 {
         for op in [put("a/busy", "new"), put("b", "other"), delete("b")] {
             replica.write(op).unwrap();
@@ -189,10 +193,7 @@ fn an_old_revision_takes_few_steps_however_much_changed_since() {
     }
     replica.write(delete("a/removed")).unwrap();
     for state in [&replica.state, &sent_as_snapshot(&replica.state)] {
-        assert_eq!(
-            entries(state.select_within(&selection, None, 100).unwrap().map(Selected::whole)),
-            then
-        );
+        assert_eq!(entries(state.select_within(&selection, None, 100).unwrap().map(whole)), then);
     }
     replica.write(WriteOp::Compact { revision: replica.revision() }).unwrap();
     replica.state.trim_history();
@@ -212,15 +213,14 @@ fn only_the_first_page_of_a_large_range_counts_all_keys() {
         let mut selection = Selection::of(range);
         let mut counts = Counts::default();
         assert!(replica.state.select_within(&selection, None, 250).is_none());
-        let mut page = replica.state.select(&selection, None).map(Selected::whole);
+        let mut page = replica.state.select(&selection, None).map(whole);
         for left in (100..=12_000).rev().step_by(100) {
             assert!(matches!(page, Ok(Success::Range { count, .. }) if count == left));
             counts.remember(&selection.range, page.as_ref().unwrap(), 0);
             selection.range = selection.range.beyond(&entries(page).last().unwrap().key);
             replica.write(put("b", "meanwhile")).unwrap();
             let known = counts.nearest(&selection.range, replica.revision());
-            page =
-                replica.state.select_within(&selection, known, 250).unwrap().map(Selected::whole);
+            page = replica.state.select_within(&selection, known, 250).unwrap().map(whole);
         }
     }
 }

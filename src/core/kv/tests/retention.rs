@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use super::history::{entries, keeping};
 use super::*;
-use crate::kv::{Builder, MemoryFiles, Retention, Spill, Writer};
+use crate::kv::{
+    Builder, MemoryFiles, Order, ReadOp, Retention, Selection, Spill, Step, Transaction, Writer,
+};
 use crate::raft::Random;
-use crate::wire::client::{KeyRange, Range};
+use crate::wire::client::{Get, KeyRange, Range};
 
 const MINUTE: u64 = 60_000;
 const ROOMY: Retention = Retention {
@@ -226,4 +228,57 @@ fn any_command(random: &mut Random) -> Command {
         _ => put(&any_key(random), &format!("{:.<1$}", random.below(999), 100 << random.below(4))),
     };
     Command::Write { session: 0, id: 0, acked: 0, value_bytes: 1 << 20, op }
+}
+
+/// Two replicas with `a` written at revisions 2 to 9. The first has lost the values of 2 to 4.
+fn damaged_and_sound() -> (Replica, Replica, Arc<MemoryFiles>) {
+    let files = Arc::<MemoryFiles>::default();
+    let mut spill = Spill::new(Arc::clone(&files) as _, 0);
+    let [mut damaged, mut sound] = [(); 2].map(|()| retaining(50_000, ROOMY));
+    for revision in 2..10 {
+        write(&mut sound, "a", 1_000);
+        write(&mut damaged, "a", 1_000);
+        spill.add(damaged.state.take_replaced()).unwrap();
+        if revision == 5 {
+            files.spoil();
+        }
+    }
+    (damaged, sound, files)
+}
+
+#[test]
+fn a_read_of_a_lost_value_is_compacted_and_later_revisions_are_not() {
+    let at = |revision| Range { revision, ..Range::of(KeyRange::all()) };
+    let by_value = Selection { order: Order::Value, ..Selection::of(at(4)) };
+    for read in [
+        ReadOp::Get(Get { key: bytes("a"), revision: 4, ..Get::default() }),
+        ReadOp::Range(Box::new(at(4)), at_most(9)),
+        ReadOp::Select(Box::new(Selection::of(at(4)))),
+        ReadOp::Select(Box::new(by_value)),
+    ] {
+        let (damaged, sound, _) = damaged_and_sound();
+        let failure = damaged.state.read(&read).unwrap_err();
+        assert_eq!((failure.code, failure.revision), (ErrorCode::Compacted, Some(5)));
+        assert_eq!(damaged.state.history().lost_before(), Some(5));
+        assert_eq!(all_at(&damaged.state, 5), all_at(&sound.state, 5));
+    }
+}
+
+#[test]
+fn replicas_that_lack_old_values_decide_and_evict_like_the_others() {
+    let (damaged, sound, files) = damaged_and_sound();
+    let follower = sent(&damaged.state, &files);
+    follower.current_values().load().unwrap();
+    let again = restarted(&follower, &files);
+    assert_eq!([&follower, &again].map(|it| it.history().lost_before()), [Some(5); 2]);
+    let success = vec![Step::Require(2), Step::Write(put("copy", "x"))];
+    let op = WriteOp::Transaction(Box::new(Transaction { success, ..Transaction::default() }));
+    let ends = [damaged.state, follower, again, sound.state].map(|state| {
+        let mut replica = Replica { state };
+        replica.write(op.clone()).unwrap();
+        replica.advance(60 * MINUTE);
+        (0..44).for_each(|_| _ = write(&mut replica, "a", 1_000));
+        (replica.state.hash(), replica.state.history().fingerprint(), oldest(&replica))
+    });
+    assert!(ends[0].2 > 2 && ends.iter().all(|end| *end == ends[0]), "{ends:?}");
 }

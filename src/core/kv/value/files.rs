@@ -36,6 +36,22 @@ pub trait ValueStore: Debug + Send + Sync {
     fn wants_checkpoint(&self) -> bool {
         false
     }
+
+    /// The damage that was found since the files were opened.
+    fn damage(&self) -> Damage {
+        Damage::default()
+    }
+}
+
+/// The damage that a [`ValueStore`] has found.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Damage {
+    /// How many values and files were found damaged.
+    pub count: u64,
+    /// What was wrong with the latest file.
+    pub cause: String,
+    /// Whether the checkpoint still depends on a damaged file.
+    pub needs_checkpoint: bool,
 }
 
 /// What appends values. Each has a file of its own, so that none waits for another, and values that
@@ -66,6 +82,9 @@ pub trait ValueFile: Debug + Send + Sync {
 
     /// The file's name, for messages.
     fn path(&self) -> String;
+
+    /// Notes that a value cannot be read. The file should then be [retired](Usage::retire).
+    fn note_damage(&self, error: &StoreError);
 
     /// Ends the node, because a value that it needs cannot be read.
     fn fail(&self, error: &StoreError) -> !;
@@ -138,8 +157,17 @@ impl Place {
         Err(StoreError::Damaged { path: self.file.path(), offset: self.offset.into(), what })
     }
 
-    pub(super) fn fail(&self, error: &StoreError) -> ! {
-        self.file.fail(error)
+    pub(super) fn note_damage(&self, error: &StoreError) {
+        self.file.note_damage(error);
+    }
+
+    pub(super) fn fail(&self) -> ! {
+        let what = "a current value cannot be read".to_owned();
+        self.file.fail(&StoreError::Damaged {
+            path: self.file.path(),
+            offset: self.offset.into(),
+            what,
+        })
     }
 }
 
@@ -167,7 +195,7 @@ impl<'a> FromIterator<&'a Value> for LargeValues {
 
 impl LargeValues {
     /// Appends the values that have no place that lasts, and calls `written` after each batch with
-    /// its size.
+    /// its size. Lost values stay where they are.
     ///
     /// # Errors
     /// If the disk fails, or `written` does.
@@ -177,18 +205,18 @@ impl LargeValues {
         writer: Writer,
         mut written: impl FnMut(usize) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        // Only a checkpoint needs a place that lasts.
-        let is_good = |place: &Place| writer != Writer::Checkpoint || place.lasts();
-        let lacks_place = |large: &&Arc<Large>| !large.copies().place.as_ref().is_some_and(is_good);
-        let mut unwritten = self.0.iter().filter(lacks_place).peekable();
+        let unwritten = self.0.iter().filter(|large| !large.has_lasting_place());
+        let mut unwritten =
+            unwritten.filter_map(|large| Some((large, large.read().ok()?))).peekable();
         while unwritten.peek().is_some() {
             let mut size = 0;
             let mut batch = Vec::new();
-            while let Some(large) = unwritten.next_if(|_| size < BATCH_BYTES) {
+            let mut bytes = Vec::new();
+            while let Some((large, read)) = unwritten.next_if(|_| size < BATCH_BYTES) {
                 size += large.length;
                 batch.push(large);
+                bytes.push(read);
             }
-            let bytes: Vec<_> = batch.iter().map(|large| large.bytes()).collect();
             for (large, place) in batch.into_iter().zip(store.append(writer, &bytes)?) {
                 // Another writer may have been first, and a checkpoint may name its place by now.
                 let mut copies = large.copies();
@@ -199,8 +227,7 @@ impl LargeValues {
         Ok(())
     }
 
-    /// Reads the values that are only in files into memory. A value that was replaced is only
-    /// verified.
+    /// Reads the values that are only in files into memory. Values that were replaced stay there.
     ///
     /// # Errors
     /// If a value is damaged, or the disk fails.
@@ -223,11 +250,16 @@ impl LargeValues {
     pub fn load_some(&mut self, has_time: impl Fn() -> bool) -> Result<bool, StoreError> {
         while let Some(large) = self.0.pop() {
             let copies = large.copies();
-            let Some(place) = copies.place.clone().filter(|_| copies.bytes.is_none()) else {
+            if copies.bytes.is_some() || copies.is_replaced {
                 continue;
-            };
+            }
+            let place = copies.place.clone().ok_or_else(|| StoreError::Damaged {
+                path: "the values".to_owned(),
+                offset: 0,
+                what: "a file of current values is missing or cut short".to_owned(),
+            })?;
             drop(copies);
-            let bytes = place.read(large.hash)?;
+            let bytes = large.read_from(&place)?;
             let mut copies = large.copies();
             if !copies.is_replaced {
                 copies.bytes = Some(bytes);

@@ -1,5 +1,6 @@
 //! A [`ValueStore`] in memory, for the simulator and for tests.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::files::{Place, Usage, ValueFile, ValueStore, Writer};
@@ -13,6 +14,7 @@ pub struct MemoryFiles(Mutex<Vec<Arc<MemoryFile>>>);
 struct MemoryFile {
     number: u64,
     bytes: Vec<u8>,
+    is_damaged: AtomicBool,
     usage: Usage,
 }
 
@@ -30,6 +32,11 @@ impl MemoryFiles {
         self.files().iter().for_each(|file| file.usage.retire());
     }
 
+    /// Changes each value in the files that were written so far.
+    pub fn spoil(&self) {
+        self.files().iter().for_each(|file| file.is_damaged.store(true, Ordering::Relaxed));
+    }
+
     fn files(&self) -> MutexGuard<'_, Vec<Arc<MemoryFile>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -42,6 +49,7 @@ impl ValueStore for MemoryFiles {
         files.push(Arc::new(MemoryFile {
             number,
             bytes: values.concat(),
+            is_damaged: AtomicBool::new(false),
             usage: Usage::default(),
         }));
         drop(files);
@@ -73,11 +81,18 @@ impl ValueFile for MemoryFile {
         let rest = usize::try_from(offset).ok().and_then(|offset| self.bytes.get(offset..));
         let found = rest.and_then(|rest| rest.get(..bytes.len()));
         bytes.copy_from_slice(found.expect("a place is within its file"));
+        if let Some(first) = bytes.first_mut() {
+            *first ^= u8::from(self.is_damaged.load(Ordering::Relaxed));
+        }
         Ok(())
     }
 
     fn path(&self) -> String {
         format!("file {}", self.number)
+    }
+
+    fn note_damage(&self, _: &StoreError) {
+        self.usage.retire();
     }
 
     fn fail(&self, error: &StoreError) -> ! {

@@ -8,6 +8,9 @@
 //!
 //! So the history, a snapshot that is being sent and a list that is being read cost about a hundred
 //! bytes for each old value. Where a value is changes no result, so replicas need not agree on it.
+//!
+//! A value that is only in a file may be [`Lost`]. No write reads a replaced value, so that changes no
+//! result either. Readers of the history, or of a copy of the state, must use [`Value::read`].
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -15,6 +18,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::keyed::small_bytes::Inline;
+use crate::store::StoreError;
 
 pub(super) mod files;
 pub(super) mod memory;
@@ -27,6 +31,10 @@ use files::Place;
 const SMALL_BYTES: usize = 256;
 /// The estimated memory of a large value that is only in a file. It must never change.
 const COLD_BYTES: usize = 96;
+
+/// A value cannot be read, because its file is damaged or missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lost;
 
 /// An immutable byte string that is cheap to clone.
 #[derive(Clone, Debug)]
@@ -46,13 +54,15 @@ pub(super) struct Large {
     copies: Mutex<Copies>,
 }
 
-/// Where a large value is. It always has its bytes, or a place, or both.
+/// Where a large value is. It has its bytes, or a place, or both, unless it was lost when it was loaded.
 #[derive(Debug)]
 struct Copies {
     bytes: Option<Arc<[u8]>>,
     place: Option<Place>,
     /// Whether the value has left the current state, so that it must not be loaded to stay.
     is_replaced: bool,
+    /// Whether it has neither, or the latest read of its place has failed.
+    is_lost: bool,
 }
 
 impl Value {
@@ -78,7 +88,8 @@ impl Value {
     }
 
     fn large(length: usize, hash: u64, bytes: Option<Arc<[u8]>>, place: Option<Place>) -> Self {
-        let copies = Mutex::new(Copies { bytes, place, is_replaced: false });
+        let is_lost = bytes.is_none() && place.is_none();
+        let copies = Mutex::new(Copies { bytes, place, is_replaced: false, is_lost });
         Self(Kind::Large(Arc::new(Large { length, hash, copies })))
     }
 
@@ -98,6 +109,31 @@ impl Value {
     }
 
     /// The bytes, which are shared unless they are few. This reads a file if it must.
+    ///
+    /// # Errors
+    /// If that file is damaged.
+    pub fn read(&self) -> Result<Bytes, Lost> {
+        match &self.0 {
+            Kind::Small(bytes) => Ok(bytes.bytes()),
+            Kind::Large(large) => large.read().map(Bytes::from_owner),
+        }
+    }
+
+    /// Checks that the value can be read.
+    ///
+    /// # Errors
+    /// See [`read`](Self::read).
+    pub fn verify(&self) -> Result<(), Lost> {
+        self.as_large().map_or(Ok(()), |large| large.read().map(drop))
+    }
+
+    /// Whether the value is known to be lost. This reads no file.
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.as_large().is_some_and(|large| large.copies().is_lost)
+    }
+
+    /// Like [`read`](Self::read), for a value that the node cannot do without.
     #[must_use]
     pub fn bytes(&self) -> Bytes {
         match &self.0 {
@@ -145,14 +181,35 @@ impl Large {
         self.copies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn bytes(&self) -> Arc<[u8]> {
+    fn read(&self) -> Result<Arc<[u8]>, Lost> {
         let copies = self.copies();
         if let Some(bytes) = &copies.bytes {
-            return Arc::clone(bytes);
+            return Ok(Arc::clone(bytes));
         }
-        let place = copies.place.clone().expect("a value that is not in memory has a place");
+        let place = copies.place.clone().ok_or(Lost)?;
         drop(copies);
-        place.read(self.hash).unwrap_or_else(|error| place.fail(&error))
+        self.read_from(&place).map_err(|_| Lost)
+    }
+
+    fn read_from(&self, place: &Place) -> Result<Arc<[u8]>, StoreError> {
+        let read = place.read(self.hash);
+        let was_lost = std::mem::replace(&mut self.copies().is_lost, read.is_err());
+        read.inspect_err(|error| {
+            if !was_lost {
+                place.note_damage(error);
+            }
+        })
+    }
+
+    fn bytes(&self) -> Arc<[u8]> {
+        self.read().unwrap_or_else(|Lost| {
+            let place = self.copies().place.clone();
+            place.expect("a value that is needed is missing from its file").fail()
+        })
+    }
+
+    fn has_lasting_place(&self) -> bool {
+        self.copies().place.as_ref().is_some_and(Place::lasts)
     }
 
     /// Drops the bytes from memory. The value must have a place.

@@ -56,7 +56,7 @@ impl Spill {
     /// Like [`add`](Self::add), for a disk without room: only values that are in a file leave memory.
     pub fn hold(&mut self, replaced: Replaced) {
         for large in replaced.values.into_iter().filter_map(|(value, _)| value.upgrade()) {
-            if large.copies().place.is_some() {
+            if large.has_lasting_place() {
                 large.release(true);
             } else {
                 self.recent.push(&large);

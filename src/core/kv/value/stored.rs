@@ -1,4 +1,5 @@
-//! A value in a record: its bytes, or in a checkpoint its place in a file.
+//! A value in a record: its bytes, or in a checkpoint its place in a file. A lost value keeps its
+//! length and hash, so a history that lacks it still evicts as all other replicas do.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,8 +9,11 @@ use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::files::{BATCH_BYTES, LargeValues, ValueStore, Writer};
-use super::{SMALL_BYTES, Value};
+use super::{Lost, SMALL_BYTES, Value};
 use crate::kv::record::RecordError;
+
+/// The file in the place of a lost value.
+const NO_FILE: u64 = u64::MAX;
 
 /// How records hold large values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,27 +25,38 @@ pub(in crate::kv) enum Form {
 }
 
 /// A value to encode.
-pub(in crate::kv) struct Encoded<'a>(pub(in crate::kv) &'a Value, pub(in crate::kv) Form);
+pub(in crate::kv) struct Encoded<'a> {
+    pub(in crate::kv) value: &'a Value,
+    pub(in crate::kv) form: Form,
+    /// Whether the record is of any use without the value.
+    pub(in crate::kv) may_be_lost: bool,
+}
 
 impl Encoded<'_> {
     /// The file, the offset, the length and the hash.
     fn place(&self) -> Option<[u64; 4]> {
-        let large = self.0.as_large().filter(|_| self.1 == Form::Placed)?;
+        let large = self.value.as_large().filter(|_| self.form == Form::Placed)?;
         let (file, offset) = large.copies().place.as_ref().filter(|it| it.lasts())?.position();
         Some([file, offset, large.length as u64, large.hash])
     }
 
     /// About how many bytes the encoded value has.
     pub(in crate::kv) fn bytes(&self) -> usize {
-        if self.1 == Form::Placed { self.0.cold_bytes() } else { self.0.len() }
+        if self.form == Form::Placed { self.value.cold_bytes() } else { self.value.len() }
     }
 }
 
 impl Serialize for Encoded<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.place() {
-            Some(place) => place.serialize(serializer),
-            None => self.0.with(|bytes| serializer.serialize_bytes(bytes)),
+        if let Some(place) = self.place() {
+            return place.serialize(serializer);
+        }
+        let Some(large) = self.value.as_large().filter(|_| self.may_be_lost) else {
+            return self.value.with(|bytes| serializer.serialize_bytes(bytes));
+        };
+        match large.read() {
+            Ok(bytes) => serializer.serialize_bytes(&bytes),
+            Err(Lost) => [NO_FILE, 0, large.length as u64, large.hash].serialize(serializer),
         }
     }
 }
@@ -112,11 +127,13 @@ impl Loader {
     ) -> Result<Value, RecordError> {
         let value = match decoded {
             Decoded::Bytes(bytes) => Value::copied(bytes),
-            Decoded::Place(place) => self.find(place)?,
+            Decoded::Place(place) => self.find(place, is_replaced)?,
         };
         let Some(large) = value.as_large() else { return Ok(value) };
         large.copies().is_replaced = is_replaced;
-        if let Self::Snapshot(arriving) = self {
+        if let Self::Snapshot(arriving) = self
+            && !value.is_lost()
+        {
             arriving.batch.0.push(Arc::clone(large));
             arriving.batch_bytes += large.length;
             arriving.bytes += large.length as u64;
@@ -127,14 +144,24 @@ impl Loader {
         Ok(value)
     }
 
-    fn find(&self, [file, offset, length, hash]: [u64; 4]) -> Result<Value, RecordError> {
-        let Self::Checkpoint(store) = self else {
-            return Err(RecordError("a record names a file instead of a value".to_owned()));
+    /// A checkpoint's current value may be lost too, which shows when it is loaded.
+    fn find(&self, place: [u64; 4], is_replaced: bool) -> Result<Value, RecordError> {
+        let [file, offset, length, hash] = place;
+        let refused = |why: &str| RecordError(why.to_owned());
+        let place = match self {
+            Self::Checkpoint(store) => store.find(file, offset, length),
+            _ if file != NO_FILE => {
+                return Err(refused("a record names a file instead of a value"));
+            }
+            _ if is_replaced => None,
+            Self::Memory | Self::Snapshot(_) => {
+                return Err(refused("the node could not read the value of a key: try again"));
+            }
         };
-        let missing = || RecordError(format!("file {file} of the values is missing or cut short"));
-        let place = store.find(file, offset, length).ok_or_else(missing)?;
-        let length = usize::try_from(length).ok().filter(|length| *length > SMALL_BYTES);
-        Ok(Value::large(length.ok_or_else(missing)?, hash, None, Some(place)))
+        let length = u32::try_from(length).ok().map(|length| length as usize);
+        let length = length.filter(|length| *length > SMALL_BYTES);
+        let length = length.ok_or_else(|| refused("a large value has an impossible length"))?;
+        Ok(Value::large(length, hash, None, place))
     }
 
     /// Writes the batch.

@@ -40,6 +40,9 @@ pub const CLOCKS_DIFFER: &str = "clocks_differ";
 /// Alarm: one sync of the node's log after another is slow.
 pub const SLOW_DISK: &str = "slow_disk";
 
+/// Alarm: a file of the node's large values is damaged, or its history lacks old values.
+pub const VALUES_DAMAGED: &str = "values_damaged";
+
 /// Alarm: the node's data directory is gone, incomplete or read-only. It counts in no quorum.
 pub const DIRECTORY_LOST: &str = "directory_lost";
 
@@ -56,11 +59,12 @@ pub const NOT_MEMBERS: &str = "not_members";
 pub const DUPLICATE_MEMBER: &str = "duplicate_member";
 
 /// Every alarm.
-pub const ALARMS: [&str; 12] = [
+pub const ALARMS: [&str; 13] = [
     LOW_SPACE,
     QUOTA_REACHED,
     DISK_HANGS,
     LACKS_STATE,
+    VALUES_DAMAGED,
     CERTIFICATE_ENDS,
     CLOCKS_DIFFER,
     SLOW_DISK,

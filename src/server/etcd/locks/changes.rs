@@ -30,7 +30,10 @@ impl Changes {
             for (_, notice) in self.subscription.next().await {
                 match notice {
                     Notice::Stream(StreamNotice::Live(new) | StreamNotice::Replayed(new)) => {
-                        self.events.extend(new.events(0));
+                        let Ok(new) = new.read_events(0).collect::<Result<Vec<_>, _>>() else {
+                            return Ok(None);
+                        };
+                        self.events.extend(new);
                     }
                     Notice::End(failure)
                     | Notice::Stream(StreamNotice::Answer { refusal: Some(failure), .. }) => {

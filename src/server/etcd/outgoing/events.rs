@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_actors::budget::{Budgets, Turn};
-use quorate_core::kv::{KeyChange, Value};
+use quorate_core::kv::{KeyChange, Lost, Value};
 use quorate_core::watch::SharedEvents;
 use quorate_etcd::watch::{Message, event};
 use quorate_etcd::{Error, json};
@@ -96,10 +96,10 @@ impl Outgoing {
 }
 
 impl Parts for Events {
-    fn next_part(&mut self, piece: &mut BytesMut) -> Option<Bytes> {
+    fn next_part(&mut self, piece: &mut BytesMut) -> Result<Option<Bytes>, Lost> {
         let Some(events) = self.revisions.front() else {
             assert!(self.encoding == Encoding::Json, "a response is shorter than it was measured");
-            return Some(Bytes::from_static(b"]}"));
+            return Ok(Some(Bytes::from_static(b"]}")));
         };
         let is_first = !std::mem::replace(&mut self.has_begun, true);
         let comma = usize::from(is_first && self.encoding == Encoding::Json);
@@ -112,14 +112,14 @@ impl Parts for Events {
                 self.encoding,
                 is_first,
                 piece,
-            );
+            )?;
         }
         self.done += 1;
         if whole.is_some() || self.done == events.changes.len() {
             self.revisions.pop_front();
             self.done = 0;
         }
-        whole
+        Ok(whole)
     }
 }
 
@@ -144,7 +144,7 @@ fn encode_for_all<'a>(
         let turn = budgets.share_events(length)?;
         let mut all = BytesMut::with_capacity(length);
         for change in &events.changes {
-            encode(change, events.with_previous, encoding, false, &mut all);
+            encode(change, events.with_previous, encoding, false, &mut all).ok()?;
         }
         Some(Bytes::from_owner(Counted(all.freeze(), turn)))
     });
@@ -166,12 +166,14 @@ fn encode(
     encoding: Encoding,
     is_first: bool,
     out: &mut BytesMut,
-) {
-    let event = event(&change.event(with_previous));
+) -> Result<(), Lost> {
+    let event = event(&change.read_event(with_previous)?);
     if encoding == Encoding::Protobuf {
         out.reserve(prost::encoding::message::encoded_len(EVENTS_FIELD, &event));
-        return prost::encoding::message::encode(EVENTS_FIELD, &event, out);
+        prost::encoding::message::encode(EVENTS_FIELD, &event, out);
+        return Ok(());
     }
     out.put_bytes(b',', usize::from(!is_first));
     out.extend_from_slice(&json::encode(&event));
+    Ok(())
 }

@@ -3,12 +3,15 @@
 //! it. What it holds in memory counts towards its connection's share until it is sent.
 
 use std::iter::Chain;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::LocalBoxStream;
 use prost::Message;
 use quorate_actors::budget::Turn;
 use quorate_actors::runtime::tasks;
+use quorate_core::kv::Lost;
 use quorate_etcd::Error;
 use serde::Serialize;
 
@@ -40,24 +43,46 @@ pub(super) struct Outgoing {
     /// Whether a piece was only a part of `encoded`.
     is_split: bool,
     turn: Option<Turn>,
+    /// Set if a value turns out to be lost.
+    is_spoiled: Option<Arc<AtomicBool>>,
 }
 
 /// The rest of a response, which is encoded when it is needed.
 trait Parts: Send {
     /// Appends the next part to `piece`, or returns it if it exists already. Some part must be left.
-    fn next_part(&mut self, piece: &mut BytesMut) -> Option<Bytes>;
+    fn next_part(&mut self, piece: &mut BytesMut) -> Result<Option<Bytes>, Lost>;
+}
+
+/// The rest of a response whose value was lost after it had been verified. The length may have been
+/// sent, so this fills it with a byte that no decoder of JSON or protocol buffers accepts.
+struct Spoiled(usize);
+
+impl Parts for Spoiled {
+    fn next_part(&mut self, _: &mut BytesMut) -> Result<Option<Bytes>, Lost> {
+        let length = self.0.min(PIECE_BYTES);
+        self.0 -= length;
+        Ok(Some(vec![0xff; length].into()))
+    }
 }
 
 impl Parts for Chain<Outgoing, std::array::IntoIter<Bytes, 1>> {
-    fn next_part(&mut self, _: &mut BytesMut) -> Option<Bytes> {
-        Some(self.next().expect("a piece is left"))
+    fn next_part(&mut self, _: &mut BytesMut) -> Result<Option<Bytes>, Lost> {
+        Ok(Some(self.next().expect("a piece is left")))
     }
 }
 
 impl Outgoing {
     fn of(encoded: Bytes, turn: Option<Turn>) -> Self {
         let length = encoded.len();
-        Self { length, encoded, parts: None, piece_bytes: PIECE_BYTES, is_split: false, turn }
+        Self {
+            length,
+            encoded,
+            parts: None,
+            piece_bytes: PIECE_BYTES,
+            is_split: false,
+            turn,
+            is_spoiled: None,
+        }
     }
 
     /// A response that begins with `head`, after which `parts` have `length` bytes.
@@ -86,6 +111,11 @@ impl Outgoing {
     /// How many bytes are left.
     pub(super) fn length(&self) -> usize {
         self.length
+    }
+
+    /// Sets `flag` if the response gets [spoiled](Spoiled). A stream must end then.
+    pub(super) fn reporting_to(self, flag: &Arc<AtomicBool>) -> Self {
+        Self { is_spoiled: Some(Arc::clone(flag)), ..self }
     }
 
     pub(super) fn has_turn(&self) -> bool {
@@ -122,12 +152,16 @@ impl Outgoing {
         piece.extend_from_slice(&self.encoded);
         while piece.len() < self.piece_bytes.min(self.length) {
             match parts.next_part(&mut piece) {
-                Some(part) if part.len() >= self.piece_bytes => {
+                Ok(Some(part)) if part.len() >= self.piece_bytes => {
                     self.encoded = part;
                     return Some(piece.freeze()).filter(|piece| !piece.is_empty());
                 }
-                Some(part) => piece.extend_from_slice(&part),
-                None => {}
+                Ok(Some(part)) => piece.extend_from_slice(&part),
+                Ok(None) => {}
+                Err(Lost) => {
+                    self.is_spoiled.iter().for_each(|flag| flag.store(true, Ordering::Relaxed));
+                    *parts = Box::new(Spoiled(self.length - piece.len()));
+                }
             }
         }
         assert!(piece.len() <= self.length, "a response is longer than it was measured");

@@ -5,7 +5,7 @@ use std::vec::IntoIter;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
-use quorate_core::kv::Value;
+use quorate_core::kv::{Lost, Value};
 use quorate_etcd::messages::{KeyValue, RangeResponse};
 use quorate_etcd::{Error, json};
 
@@ -41,7 +41,8 @@ impl Outgoing {
         let values = || listed.values.iter().map(|(_, value)| value.len()).sum::<usize>();
         if is_few && listed.range.encoded_len() + values() <= PIECE_BYTES {
             for (position, value) in listed.values {
-                listed.range.kvs[position].value = value.bytes();
+                listed.range.kvs[position].value =
+                    value.read().map_err(|Lost| Error::UNREADABLE)?;
             }
             return Ok(Self::of(encoding.encode(&listed.range), None));
         }
@@ -83,10 +84,10 @@ impl Outgoing {
 }
 
 impl Parts for Entries {
-    fn next_part(&mut self, piece: &mut BytesMut) -> Option<Bytes> {
+    fn next_part(&mut self, piece: &mut BytesMut) -> Result<Option<Bytes>, Lost> {
         let (position, mut entry) = self.entries.next().expect("an entry is left");
         if let Some((_, value)) = self.values.next_if(|(at, _)| *at == position) {
-            entry.value = value.bytes();
+            entry.value = value.read()?;
         }
         let is_last = self.entries.len() == 0;
         if self.encoding == Encoding::Protobuf {
@@ -96,7 +97,7 @@ impl Parts for Entries {
             piece.extend_from_slice(&json::encode(&entry));
             piece.put_bytes(b',', usize::from(!is_last));
         }
-        is_last.then(|| self.tail.clone())
+        Ok(is_last.then(|| self.tail.clone()))
     }
 }
 

@@ -1,6 +1,8 @@
 //! Runs a [`WatchStream`] between a client and the node's watches.
 
 use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,6 +37,7 @@ pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, requests: Messages)
             token_changes: 0,
             denied: 0,
             opened: Instant::now(),
+            is_spoiled: Arc::default(),
             encoding,
             open,
         };
@@ -58,6 +61,8 @@ struct Watching {
     /// How many watches have lost their right, and are still to be ended at the node.
     denied: usize,
     opened: Instant,
+    /// Whether a response lacked a value. The client resumes on a new stream, and is refused there.
+    is_spoiled: Arc<AtomicBool>,
 }
 
 impl Watching {
@@ -65,8 +70,12 @@ impl Watching {
     async fn next(&mut self) -> Result<Outgoing, Error> {
         loop {
             self.check_rights()?;
-            if let Some(message) = self.stream.next_message() {
-                return self.encode(message).await;
+            let message = self.stream.next_message();
+            if self.stream.is_cut() || self.is_spoiled.load(Ordering::Relaxed) {
+                return Err(Error::UNREADABLE);
+            }
+            if let Some(message) = message {
+                return Ok(self.encode(message).await?.reporting_to(&self.is_spoiled));
             }
             if let Some(op) = self.stream.own_request() {
                 let why = if self.denied > 0 { WatchEnd::Rights } else { WatchEnd::Cancelled };

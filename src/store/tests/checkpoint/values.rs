@@ -90,14 +90,15 @@ fn files_stay_within_bounds_and_a_crash_at_any_time_finds_the_last_checkpoint() 
     }
 }
 
+const HARMS: [fn(&Path); 3] = [
+    |file| std::fs::remove_file(file).unwrap(),
+    |file| std::fs::write(file, [0; 999]).unwrap(),
+    flip_first_byte,
+];
+
 #[test]
 fn a_missing_short_or_changed_file_is_damage() {
-    let harms: [fn(&Path); 3] = [
-        |file| std::fs::remove_file(file).unwrap(),
-        |file| std::fs::write(file, [0; 999]).unwrap(),
-        flip_first_byte,
-    ];
-    for harm in harms {
+    for harm in HARMS {
         let dir = TempDir::new().unwrap();
         let (mut store, _) = open(dir.path()).unwrap();
         let mut state = retaining(MIB);
@@ -110,25 +111,43 @@ fn a_missing_short_or_changed_file_is_damage() {
 }
 
 #[test]
-fn a_failed_read_of_an_old_value_makes_the_next_start_verify_all_of_them() {
-    let dir = TempDir::new().unwrap();
-    let (mut store, _) = open(dir.path()).unwrap();
-    let mut state = retaining(MIB);
-    (0..2).for_each(|_| put(&mut state, 1, 1_000));
-    save(&mut store, &mut state);
-    drop(store);
-    flip_first_byte(&files(dir.path())[0]);
-    let (store, found) = open(dir.path()).unwrap();
-    let read_all = || found.unwrap().records(&Bytes::new()).count();
-    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(read_all)).is_err());
-    drop(store);
-    assert!(is_damaged(dir.path()));
-    let keys = || crate::aside::best(dir.path(), CACHE, state.applied()).ok();
-    // sled releases its lock in the background.
-    let recovered = (0..100_000).find_map(|_| keys()).unwrap();
-    assert_eq!(recovered.recompute_hash(), state.hash());
-    drop(recovered);
-    flip_first_byte(&files(dir.path())[0]);
-    same(open(dir.path()).unwrap().1.as_ref(), &state);
-    assert!(!dir.path().join("verify-values").exists());
+fn a_damaged_old_value_costs_only_the_history_before_it() {
+    for harm in HARMS {
+        let dir = TempDir::new().unwrap();
+        let (mut store, _) = open(dir.path()).unwrap();
+        let mut state = retaining(MIB);
+        (0..2).for_each(|_| put_alike(&mut state, 1, 1_000));
+        Spill::new(store.values(), 0).add(state.take_replaced()).unwrap();
+        put_alike(&mut state, 1, 1_000);
+        save(&mut store, &mut state);
+        drop(store);
+        harm(&files(dir.path())[0]);
+        for _ in 0..2 {
+            let (mut store, found) = open(dir.path()).unwrap();
+            let mut found = found.unwrap();
+            assert_eq!(found.history().verify_from(0), 3);
+            assert_eq!(found.recompute_hash(), state.hash());
+            assert_eq!(found.history().fingerprint(), state.history().fingerprint());
+            save(&mut store, &mut found);
+            assert!(!store.values().damage().needs_checkpoint);
+        }
+    }
+}
+
+#[test]
+fn a_checkpoint_writes_the_current_values_of_a_damaged_file_again() {
+    for harm in &HARMS[..2] {
+        let dir = TempDir::new().unwrap();
+        let (mut store, _) = open(dir.path()).unwrap();
+        let mut state = retaining(MIB);
+        put(&mut state, 1, 1_000);
+        save(&mut store, &mut state);
+        harm(&files(dir.path())[0]);
+        store.values().check();
+        assert!(store.values().damage().needs_checkpoint);
+        save(&mut store, &mut state);
+        assert!(!store.values().damage().needs_checkpoint);
+        drop(store);
+        same(open(dir.path()).unwrap().1.as_ref(), &state);
+    }
 }

@@ -98,6 +98,7 @@ fn start(
         id: member.id,
         cluster: "test".into(),
         cluster_id: ClusterId(7),
+        restored_history: None,
         incarnation: member.id.0,
         joined: false,
         version: "0".into(),

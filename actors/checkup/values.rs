@@ -1,0 +1,60 @@
+//! Follows the damage to the files of large values: raises the alarm, and has a checkpoint save what
+//! is left of a damaged file.
+
+use std::time::{Duration, Instant};
+
+use quorate_core::kv::Damage;
+
+use crate::gateway::Gateway;
+use crate::messages::{Capture, Purpose};
+
+/// How long the alarm lasts after a damage that has cost nothing.
+const HARMLESS_ALARM: Duration = Duration::from_secs(60);
+
+/// What the previous rounds have found.
+#[derive(Default)]
+pub(super) struct Values {
+    damage: Damage,
+    has_asked: bool,
+    /// When the latest damage was found, unless values were lost by it.
+    harmless_since: Option<Instant>,
+}
+
+impl Values {
+    pub(super) fn examine(&mut self, gateway: &Gateway) {
+        let view = &gateway.view;
+        let damage = view.space.values.damage();
+        if damage != self.damage {
+            if damage.count > self.damage.count {
+                self.harmless_since = Some(Instant::now());
+            }
+            self.damage = damage;
+            self.has_asked = false;
+            let history = view.state.read().history().clone();
+            history.review_losses();
+        } else if damage.needs_checkpoint && !self.has_asked && !view.findings.is_directory_lost() {
+            // This is a round later, because the rest of the directory may be about to go too. Raft
+            // would not ask for a checkpoint without a new entry.
+            self.has_asked = true;
+            gateway.local.state_machine.do_send(Capture { purpose: Purpose::Checkpoint });
+        }
+        let lost_before = view.state.read().history().lost_before();
+        self.harmless_since.take_if(|at| lost_before.is_some() || at.elapsed() > HARMLESS_ALARM);
+        view.findings.lock().values = self.alarm(lost_before);
+    }
+
+    fn alarm(&self, lost_before: Option<u64>) -> Option<String> {
+        let cause = &self.damage.cause;
+        let Some(first) = lost_before else {
+            return self.harmless_since.map(|_| {
+                format!("is rewriting a damaged file of values ({cause}): check its disk")
+            });
+        };
+        let cause = if cause.is_empty() { "found at its start, or in a snapshot" } else { cause };
+        Some(format!(
+            "has damaged old values ({cause}). It has all keys, but its history begins at revision \
+             {first}: check the disk. The alarm ends when the cluster's history has moved past that \
+             revision, or with quorate compact {first}"
+        ))
+    }
+}

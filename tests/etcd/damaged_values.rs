@@ -1,0 +1,181 @@
+//! A damaged old value costs a node the history before it, and nothing else.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use quorate_etcd::messages::{RangeRequest, RangeResponse, WatchResponse};
+use quorate_harness::greedy::watch_from;
+use quorate_harness::{Cluster, split, wait_until};
+use serde_json::{Value, json};
+
+use crate::grpc::client::{RANGE, all_keys};
+use crate::{Gateway, Grpc, b64, start};
+
+const SHORT_LOG: &str =
+    "segment_bytes = 1_048_576\n[raft]\ntrailing_entries = 0\ncatch_up_bytes = 0\n";
+/// More than a node keeps in memory of replaced values.
+const PUTS: u64 = 16;
+const VALUE_BYTES: usize = 500_000;
+
+fn value(revision: u64) -> Vec<u8> {
+    let mut value = format!("value of {revision}.").into_bytes();
+    value.resize(VALUE_BYTES, b'x');
+    value
+}
+
+fn put(node: &Gateway, revision: u64) {
+    node.ok("/kv/put", &json!({"key": b64("k/a"), "value": b64(value(revision))}));
+}
+
+/// Writes `k/a` from revision 2 on, once the history has its limits.
+fn fill(cluster: &Cluster, id: u64) {
+    let node = Gateway::at(cluster.endpoint(id));
+    (2..2 + PUTS).for_each(|revision| put(&node, revision));
+    wait_until("values in files", || {
+        node.ok("/lease/grant", &json!({"TTL": 600}));
+        cluster.quorate(&["snapshot"]);
+        cluster.data_dir(id).join("state/values").exists()
+    });
+}
+
+/// The file that has the value of a revision, and its offset there.
+fn place(cluster: &Cluster, id: u64, revision: u64) -> (PathBuf, usize) {
+    let start = &value(revision)[..16];
+    let files = fs::read_dir(cluster.data_dir(id).join("state/values")).unwrap();
+    let find = |path: PathBuf| {
+        let bytes = fs::read(&path).unwrap();
+        let number = bytes.chunks(VALUE_BYTES).position(|value| value.starts_with(start))?;
+        Some((path, number * VALUE_BYTES))
+    };
+    files.map(|entry| entry.unwrap().path()).find_map(find).unwrap()
+}
+
+fn flip(file: &Path, offset: usize) {
+    quorate_harness::cluster::flip(file, offset + 100);
+}
+
+fn read_at(revision: u64) -> Value {
+    json!({"key": b64("k/a"), "revision": revision})
+}
+
+fn assert_compacted(node: &Gateway, revision: u64) {
+    let (status, answer) = node.post("/kv/range", &read_at(revision));
+    assert!(status == 400 && answer.to_string().contains("compacted"), "{status}");
+}
+
+fn assert_has(node: &Gateway, revision: u64) {
+    assert!(node.ok("/kv/range", &read_at(revision))["kvs"][0]["value"] == b64(value(revision)));
+}
+
+fn await_alarm(cluster: &Cluster, id: u64) {
+    let text = format!("n{id} has damaged old values");
+    wait_until(&text, || cluster.quorate(&["doctor"]).text().contains(&text));
+}
+
+#[tokio::test]
+async fn whatever_meets_a_damaged_old_value_ends_no_node() {
+    for reader in ["range", "grpc", "watch", "get", "backup"] {
+        let mut cluster = start(1, SHORT_LOG);
+        fill(&cluster, 1);
+        let (file, offset) = place(&cluster, 1, 3);
+        flip(&file, offset);
+        let node = Gateway::at(cluster.endpoint(1));
+        let grpc = Grpc::at(cluster.endpoint(1)).await;
+        match reader {
+            "range" => assert_compacted(&node, 3),
+            "grpc" => {
+                let old = RangeRequest { revision: 3, ..all_keys() };
+                let refused = grpc.start(RANGE, &old).only::<RangeResponse>().await.unwrap_err();
+                assert!(format!("{refused:?}").contains("compacted"), "{refused:?}");
+            }
+            "watch" => {
+                let mut watch = watch_from(&grpc, 2);
+                let mut response = WatchResponse::default();
+                while !response.canceled {
+                    response = watch.next().await.unwrap();
+                }
+                assert_eq!(response.compact_revision, 5);
+            }
+            "get" => {
+                let refused = cluster.quorate(&split("get k/a --revision 3"));
+                assert!(refused.err.contains("the oldest one here is 4"), "{}", refused.err);
+            }
+            _ => {
+                let saved = cluster.dir.path().join("saved.db");
+                let saved = saved.to_str().unwrap();
+                cluster.quorate(&["backup", "save", "--format=etcd", saved]).success();
+                cluster.quorate(&["backup", "verify", saved]).success();
+            }
+        }
+        await_alarm(&cluster, 1);
+        assert_has(&node, 4);
+        cluster.restart_all();
+        node.wait_until_healthy();
+        assert_has(&node, 1 + PUTS);
+        assert_compacted(&node, 3);
+        cluster.quorate(&["compact", "4"]).success();
+        wait_until("no alarm", || !cluster.quorate(&["status"]).text().contains("old values"));
+    }
+}
+
+#[test]
+fn a_node_goes_on_after_all_its_files_of_values_were_removed() {
+    let mut cluster = start(1, SHORT_LOG);
+    fill(&cluster, 1);
+    fs::remove_dir_all(cluster.data_dir(1).join("state/values")).unwrap();
+    await_alarm(&cluster, 1);
+    let node = Gateway::at(cluster.endpoint(1));
+    assert_has(&node, 1 + PUTS);
+    // The checkpoint that has found the loss is durable before the next one begins.
+    node.ok("/lease/grant", &json!({"TTL": 600}));
+    cluster.quorate(&["snapshot"]).success();
+    cluster.restart_all();
+    node.wait_until_healthy();
+    assert_has(&node, 1 + PUTS);
+}
+
+#[test]
+fn a_value_that_only_the_log_has_replaced_stops_neither_recover_nor_a_start() {
+    let mut cluster = start(1, SHORT_LOG);
+    fill(&cluster, 1);
+    let node = Gateway::at(cluster.endpoint(1));
+    put(&node, 2 + PUTS);
+    cluster.kill(1);
+    let (file, offset) = place(&cluster, 1, 1 + PUTS);
+    flip(&file, offset);
+    let dir = cluster.dir.path().display();
+    cluster.quorate(&split(&format!("recover --from {dir}/n1 --out {dir}/saved"))).success();
+    cluster.start_node(1);
+    node.wait_until_healthy();
+    assert_has(&node, 2 + PUTS);
+    await_alarm(&cluster, 1);
+}
+
+/// The follower is the leader's only way to a quorum, so nothing can be committed before it has its
+/// snapshot.
+#[tokio::test]
+async fn a_snapshot_with_a_lost_value_arrives_and_the_replicas_stay_equal() {
+    let mut cluster = start(3, SHORT_LOG);
+    cluster.kill(3);
+    cluster.leader_of(&[1, 2]).await;
+    fill(&cluster, 1);
+    cluster.kill(2);
+    let (file, offset) = place(&cluster, 1, 3);
+    flip(&file, offset);
+    cluster.lose_checkpoint(3);
+    cluster.start_node(3);
+    let nodes = [1, 2, 3].map(|id| Gateway::at(cluster.endpoint(id)));
+    await_alarm(&cluster, 3);
+    assert_has(&nodes[2], 4);
+    cluster.start_node(2);
+    nodes[1].wait_until_healthy();
+    for (node, key, status) in [(&nodes[0], "refused", 400), (&nodes[1], "done", 200)] {
+        let steps = json!([{"request_range": read_at(3)}, {"request_put": {"key": b64(key)}}]);
+        assert_eq!(node.post("/kv/txn", &json!({"success": steps})).0, status);
+        for node in &nodes {
+            let found = node.ok("/kv/range", &json!({"key": b64(key)}));
+            assert_eq!(found["kvs"].is_array(), status == 200);
+        }
+    }
+    cluster.settled().await;
+}
