@@ -20,6 +20,9 @@ import (
 // errBroken is what gRPC reports for a broken connection.
 var errBroken = status.Error(codes.Unavailable, "transport is closing")
 
+// errHeldUp is returned by a fault whose attempt counts as sent, but has not arrived.
+var errHeldUp = errors.New("held up")
+
 // A fault runs in place of one attempt at a write. send makes the attempt.
 type fault func(key string, send func() error) error
 
@@ -71,10 +74,16 @@ func (c *client) spy(
 	headers, _ := metadata.FromOutgoingContext(ctx)
 	key := strings.Join(headers.Get("idempotency-key"), ",")
 	send := func() error { return invoker(ctx, method, request, reply, conn, options...) }
-	if fault := c.note(method, key); fault != nil {
-		return fault(key, send)
+	fault := c.note(method, key)
+	if fault == nil {
+		return send()
 	}
-	return send()
+	if err := fault(key, send); err != errHeldUp {
+		return err
+	}
+	// This call has no effect, but tells the options that a server was reached.
+	_ = invoker(c.ctx, "/no.Such/Method", request, reply, conn, options...)
+	return errBroken
 }
 
 // note records an attempt, and returns its fault, if it has one.

@@ -100,7 +100,7 @@ func TestALateReleaseLeavesALaterLockAlone(t *testing.T) {
 				if givesUp {
 					cancel()
 				}
-				return errBroken
+				return errHeldUp
 			})
 			_, err = c.call(ctx, line[1], &named{Name: held})
 			cancel()
