@@ -40,7 +40,7 @@ pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> 
             ..Watch::of(Watched::Key(key.clone()))
         })
     };
-    let (mut watching, oldest) = match begun(1).await {
+    let (mut watching, mut oldest) = match begun(1).await {
         Ok(watching) => (watching, 1),
         Err(Error::Compacted { revision, .. }) => (begun(revision).await?, revision),
         Err(error) => return Err(error.into()),
@@ -48,7 +48,18 @@ pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> 
     let mut changes = Vec::new();
     let mut seen_up_to = oldest - 1;
     while seen_up_to < now {
-        let batch = watching.next().await?;
+        let batch = match watching.next().await {
+            // The node has met a damaged value, or the history has moved on.
+            Err(Error::Compacted { revision, .. }) if (oldest + 1..=now).contains(&revision) => {
+                warn(common.json(), &format!("the changes before revision {revision} are gone"));
+                watching = begun(revision).await?;
+                oldest = revision;
+                seen_up_to = revision - 1;
+                changes.clear();
+                continue;
+            }
+            batch => batch?,
+        };
         seen_up_to = batch.revision;
         if seen_up_to <= now {
             changes.extend(batch.events.into_iter().map(|event| (seen_up_to, event)));

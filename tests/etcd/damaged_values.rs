@@ -11,8 +11,9 @@ use serde_json::{Value, json};
 use crate::grpc::client::{RANGE, all_keys};
 use crate::{Gateway, Grpc, b64, start};
 
-const SHORT_LOG: &str =
-    "segment_bytes = 1_048_576\n[raft]\ntrailing_entries = 0\ncatch_up_bytes = 0\n";
+/// Values go to files once the history has a quarter of its size.
+const SHORT_LOG: &str = "history_bytes = 12_000_000\nsegment_bytes = 1_048_576\n\
+                         [raft]\ntrailing_entries = 0\ncatch_up_bytes = 0\n";
 /// More than a node keeps in memory of replaced values.
 const PUTS: u64 = 16;
 const VALUE_BYTES: usize = 500_000;
@@ -27,14 +28,16 @@ fn put(node: &Gateway, revision: u64) {
     node.ok("/kv/put", &json!({"key": b64("k/a"), "value": b64(value(revision))}));
 }
 
-/// Writes `k/a` from revision 2 on, once the history has its limits.
+/// Writes `k/a` from revision 2 on, and waits until a checkpoint has put the values in files.
 fn fill(cluster: &Cluster, id: u64) {
     let node = Gateway::at(cluster.endpoint(id));
     (2..2 + PUTS).for_each(|revision| put(&node, revision));
     wait_until("values in files", || {
         node.ok("/lease/grant", &json!({"TTL": 600}));
         cluster.quorate(&["snapshot"]);
-        cluster.data_dir(id).join("state/values").exists()
+        let files = fs::read_dir(cluster.data_dir(id).join("state/values")).into_iter().flatten();
+        let bytes: u64 = files.map(|file| file.unwrap().metadata().unwrap().len()).sum();
+        bytes >= PUTS * VALUE_BYTES as u64
     });
 }
 
@@ -74,7 +77,7 @@ fn await_alarm(cluster: &Cluster, id: u64) {
 
 #[tokio::test]
 async fn whatever_meets_a_damaged_old_value_ends_no_node() {
-    for reader in ["range", "grpc", "watch", "get", "backup"] {
+    for reader in ["range", "grpc", "watch", "get", "history", "backup"] {
         let mut cluster = start(1, SHORT_LOG);
         fill(&cluster, 1);
         let (file, offset) = place(&cluster, 1, 3);
@@ -99,6 +102,10 @@ async fn whatever_meets_a_damaged_old_value_ends_no_node() {
             "get" => {
                 let refused = cluster.quorate(&split("get k/a --revision 3"));
                 assert!(refused.err.contains("the oldest one here is 4"), "{}", refused.err);
+            }
+            "history" => {
+                let changes = cluster.quorate(&split("history k/a")).success();
+                assert!(changes.contains("value of 4.") && !changes.contains("value of 2."));
             }
             _ => {
                 let saved = cluster.dir.path().join("saved.db");

@@ -196,7 +196,7 @@ async fn nodes_restored_with_different_histories_refuse_each_other_and_equal_one
         wait_until(text, || cluster.quorate(&["doctor"]).text().contains(text));
         wait_until(text, || cluster.last_lines(3, 100).contains("the history is not"));
         let node = Gateway::at(cluster.endpoint(1));
-        node.wait_until_healthy();
+        cluster.leader_of(&[1, 2]).await;
         put(&node, "k", "4", 0);
         assert_eq!(cluster.status(3).await.unwrap().revision, last);
         cluster.quorate(&["snapshot"]);
