@@ -27,7 +27,7 @@ impl SlowDials {
         }
     }
 
-    /// The socket's next event. An earlier attempt that opens first takes its place. Safe to cancel.
+    /// The socket's next event. An earlier attempt that opens first replaces it. Safe to cancel.
     pub(crate) async fn event_of(&mut self, socket: &mut Socket) -> Event {
         poll_fn(|context| self.poll(socket, context)).await
     }

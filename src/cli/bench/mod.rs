@@ -22,7 +22,7 @@ mod workload;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use quorate_client::{Client, Consistency, MemberInfo};
+use quorate_client::{Client, Consistency};
 
 use super::args::{BenchArgs, BenchWhat, Common, word};
 use super::connect::builder;
@@ -34,7 +34,7 @@ use machine::Machine;
 use record::Measurements;
 use report::{Generator, Report};
 use schedule::Schedule;
-use servers::{Readings, Servers};
+use servers::{Nodes, Readings, Servers};
 use settings::Settings;
 use workload::Workload;
 
@@ -112,8 +112,8 @@ async fn measure(
     workload: Workload,
 ) -> Result<(Measurements, Usage), Failed> {
     let members = match clients.first() {
-        Some(client) => client.members().await.unwrap_or_default(),
-        None => Vec::new(),
+        Some(client) => Nodes::of(client).await.unwrap_or_default(),
+        None => Nodes::default(),
     };
     let origin = Instant::now();
     let schedule = Schedule::of(settings, SEED);
@@ -127,7 +127,7 @@ async fn measure(
 /// Shows progress, and samples the resource use of the nodes and of this process.
 async fn observe(
     settings: &Settings,
-    members: &[MemberInfo],
+    members: &Nodes,
     origin: Instant,
     bar: &ProgressBar,
 ) -> Usage {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_client::MemberInfo;
+use quorate_client::{Client, Error, MemberInfo};
 use serde_json::{Value, json};
 
 use super::record::float;
@@ -19,16 +19,30 @@ struct Reading {
     resident_bytes: Option<f64>,
 }
 
+/// The members, and the store that the nodes at their addresses must have.
+#[derive(Default)]
+pub(super) struct Nodes {
+    members: Vec<MemberInfo>,
+    store: u64,
+}
+
+impl Nodes {
+    pub(super) async fn of(client: &Client) -> Result<Self, Error> {
+        Ok(Self { members: client.members().await?, store: client.status().await?.store })
+    }
+}
+
 /// One sample from each node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Readings(Vec<(u64, String, Option<Reading>)>);
 
 impl Readings {
     /// Queries all members concurrently.
-    pub(super) async fn take(members: &[MemberInfo]) -> Self {
+    pub(super) async fn take(nodes: &Nodes) -> Self {
+        let Nodes { ref members, store } = *nodes;
         let ask = |member: &MemberInfo| {
             let address = member.client.clone();
-            tokio::task::spawn_blocking(move || ask(&address))
+            tokio::task::spawn_blocking(move || ask(&address, store))
         };
         let asked: Vec<_> = members.iter().map(ask).collect();
         let mut readings = Vec::new();
@@ -40,10 +54,18 @@ impl Readings {
     }
 }
 
-fn ask(address: &str) -> Option<Reading> {
-    let request = http_get(address, "/metrics").config();
-    let mut answer = request.timeout_global(Some(TIMEOUT)).build().call().ok()?;
-    read(&answer.body_mut().read_to_string().ok()?)
+fn ask(address: &str, store: u64) -> Option<Reading> {
+    let status: Value = serde_json::from_str(&get(address, "/v1/status")?).ok()?;
+    // A member's address may lead to another cluster from here.
+    if status["store"].as_u64().unwrap_or(0) != store {
+        return None;
+    }
+    read(&get(address, "/metrics")?)
+}
+
+fn get(address: &str, page: &str) -> Option<String> {
+    let request = http_get(address, page).config().timeout_global(Some(TIMEOUT));
+    request.build().call().ok()?.body_mut().read_to_string().ok()
 }
 
 fn read(text: &str) -> Option<Reading> {

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::record::{float, histogram, latency_json};
 use super::report::times;
-use super::servers::{Readings, Servers};
+use super::servers::{Nodes, Readings, Servers};
 use crate::cli::args::{BenchArgs, Common};
 use crate::cli::connect::builder;
 use crate::cli::output::{Failed, exit, print_line};
@@ -54,7 +54,7 @@ pub(super) async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Faile
     }
     let watching = begin(&clients, watchers).await?;
     let writer = builder(common)?.connect().await?;
-    let members = writer.members().await?;
+    let members = Nodes::of(&writer).await?;
     let now = Instant::now();
     let tally = Tally {
         sent: RefCell::default(),

@@ -329,7 +329,7 @@ impl Session {
         self.greet(address);
     }
 
-    /// Like [`Self::connected_to`], for a connection that took `opening`, perhaps in an earlier race.
+    /// Like [`Self::connected_to`], if the connection took `opening`, perhaps in an earlier race.
     pub fn connected_after(&mut self, now: Moment, address: &str, opening: Duration) {
         self.connected_to(now, address);
         self.dialing.opening = opening;

@@ -123,7 +123,7 @@ impl World {
     }
 }
 
-/// The reply of a node of `cluster`, which names it, its store and its members if the request was `hello`.
+/// The reply of a node of `cluster`, which introduces the node if the request was `hello`.
 pub(super) fn reply(
     id: u64,
     result: &OpResult,

@@ -11,7 +11,7 @@ use crate::wire::scan::{Reader, Token};
 pub struct Introduction {
     /// The cluster's name. Nodes up to 0.3.0 leave it out of a refusal.
     pub cluster: Option<String>,
-    /// The store's number, or 0 if the node knows none. Nodes up to 0.4.0 leave it out of a refusal.
+    /// The store's number, or 0 if it is unknown. Nodes up to 0.4.0 leave it out of a refusal.
     pub store: u64,
     /// The members' client addresses. Only a welcome has them, and not up to 0.3.0.
     pub members: Vec<String>,
