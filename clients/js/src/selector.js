@@ -25,6 +25,8 @@ export class Selector {
   /** @type {Leader | undefined} The leader that the latest connection was meant to reach. */
   #expectedLeader;
   #dialMs = MIN_DIAL_MS;
+  /** Whether the latest dial took so long that a redirect could use up the deadline. */
+  #isSlow = false;
 
   /**
    * @param {Route} route
@@ -48,6 +50,7 @@ export class Selector {
     const socket = await dialNearest(dial, addresses, signal, { limitMs, onFailure });
     if (socket) {
       this.route.current = socket.address;
+      this.#isSlow = socket.openingMs > PATIENCE_MS;
       this.#dialMs = Math.max(this.#dialMs, 4 * socket.openingMs);
     } else {
       if (performance.now() - startedAt > limitMs / 2) this.#dialMs = 2 * limitMs;
@@ -88,6 +91,7 @@ export class Selector {
   relayArguments(needsLeader = true) {
     if (this.relay) return { relay: "always" };
     if (this.relay === false || !needsLeader) return { signs: true };
+    if (this.#isSlow) return { relay: "always" };
     return { relay: "near", unreachable: this.unreachable?.id };
   }
 

@@ -25,6 +25,8 @@ class Selector:
         self._expected_leader: Leader | None = None
         """The leader that the latest connection was meant to reach."""
         self._dial_seconds = MIN_DIAL_SECONDS
+        self._is_slow = False
+        """Whether the latest dial took so long that a redirect could use up the deadline."""
 
     def have_all_failed(self) -> bool:
         """Return whether this round has no address left."""
@@ -50,6 +52,8 @@ class Selector:
             return {"relay": "always"}
         if self.relay is False or not needs_leader:
             return {"signs": True}
+        if self._is_slow:
+            return {"relay": "always"}
         if self.unreachable:
             return {"relay": "near", "unreachable": self.unreachable.id}
         return {"relay": "near"}
@@ -71,6 +75,7 @@ class Selector:
     def on_open(self, socket: Socket) -> None:
         """Note the winner of a race."""
         self._dial_seconds = max(self._dial_seconds, 4 * socket.opening_seconds)
+        self._is_slow = socket.opening_seconds > SILENCE_SECONDS
         self._expected_leader = self._named_leader if self._redirected_by else None
         self._forget_redirect()
 

@@ -169,6 +169,10 @@ impl Session {
     /// What `hello` asks of a follower. Without a wish, the client neither races nor probes.
     pub(super) fn wish(&self) -> Option<Relay> {
         let wish = self.config.relay.filter(|_| !self.config.pinned)?;
+        // A second handshake as slow as this one could use up the deadline.
+        if self.dialing.opening > self.config.silence {
+            return Some(Relay::Always);
+        }
         let unreachable = self.dialing.unreachable_leader().filter(|_| wish == Relay::Near);
         Some(unreachable.map_or(wish, |leader| Relay::Unreachable(leader.id)))
     }

@@ -71,10 +71,11 @@ impl Session {
     }
 
     /// Sends `hello` on the newly established connection.
-    pub(super) fn greet(&mut self, address: &str) {
+    pub(super) fn greet(&mut self, address: &str, opening: Option<Duration>) {
         let Link::Connecting { .. } = &self.link else { return };
         self.link = Link::Greeting { address: address.to_owned() };
         self.dialing.opened(self.now, address);
+        self.dialing.opening = opening.unwrap_or(self.dialing.opening);
         self.patience.has_signs = false;
         self.patience.round_trip = self.dialing.opening;
         self.heard = self.now;

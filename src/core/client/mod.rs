@@ -326,14 +326,13 @@ impl Session {
     /// Reports that the connection is established, and which address won the race.
     pub fn connected_to(&mut self, now: Moment, address: &str) {
         self.advance(now);
-        self.greet(address);
+        self.greet(address, None);
     }
 
     /// Like [`Self::connected_to`], if the connection took `opening`, perhaps in an earlier race.
     pub fn connected_after(&mut self, now: Moment, address: &str, opening: Duration) {
-        self.connected_to(now, address);
-        self.dialing.opening = opening;
-        self.patience.round_trip = opening;
+        self.advance(now);
+        self.greet(address, Some(opening));
     }
 
     /// Reports that a part of a long message has arrived.

@@ -214,6 +214,8 @@ fn a_slow_link_gets_time_for_its_round_trips() {
     let mut rig = Rig::new(near);
     rig.session.connected_after(rig.now, A, Duration::from_millis(5_000));
     rig.run();
+    let Op::Hello(hello) = rig.sent.pop().expect("hello").op else { panic!("no hello") };
+    assert_eq!(hello.relay, Some(Relay::Always), "a redirect would take as long again");
     rig.after(2_500);
     rig.welcome(9, 1, 1);
     let token = rig.call(put());
