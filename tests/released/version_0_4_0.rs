@@ -3,6 +3,8 @@
 
 use std::path::Path;
 
+use quorate_etcd::messages::{RangeRequest, RangeResponse};
+use quorate_harness::grpc::{Grpc, RANGE, all_keys};
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::{Cluster, Setup};
 use serde_json::{Value, json};
@@ -13,33 +15,34 @@ use super::{move_members, on_copies, path, unpack_all};
 
 const VERSION: &str = "0.4.0";
 
-/// The number and the digest of all keys at a revision; 0 is the newest.
-fn digest(node: &Gateway, revision: &Value) -> Value {
-    let request = json!({"key": b64([0]), "range_end": b64([0]), "revision": revision});
-    let answer = node.ok("/kv/range", &request);
-    let keys = answer["kvs"].as_array().unwrap();
-    let line = |key: &Value| {
-        let fields = ["key", "value", "create_revision", "mod_revision", "version"];
-        fields.map(|field| key[field].as_str().unwrap_or_default()).join(" ") + "\n"
-    };
-    let lines: String = keys.iter().map(line).collect();
-    json!({"count": keys.len(), "sha256": format!("{:x}", Sha256::digest(lines))})
+/// The number and the digest of all keys at a revision; 0 is the newest. They are read by gRPC,
+/// because an unoptimized node needs many seconds for so much JSON.
+async fn digest(cluster: &Cluster, id: u64, revision: i64) -> Value {
+    let node = Grpc::at(cluster.endpoint(id)).await;
+    let call = node.start(RANGE, &RangeRequest { revision, ..all_keys() });
+    let keys = call.only::<RangeResponse>().await.unwrap().kvs;
+    let mut digest = Sha256::new();
+    for it in &keys {
+        let numbers = format!("{} {} {}", it.create_revision, it.mod_revision, it.version);
+        digest.update(format!("{} {} {numbers}\n", b64(&it.key), b64(&it.value)));
+    }
+    json!({"count": keys.len(), "sha256": format!("{:x}", digest.finalize())})
 }
 
-fn assert_keys_and_lease(cluster: &Cluster, id: u64, expected: &Value) -> Gateway {
+async fn assert_keys_and_lease(cluster: &Cluster, id: u64, expected: &Value) {
     let node = Gateway::at(cluster.endpoint(id));
     node.wait_until_healthy();
-    assert_eq!(digest(&node, &json!(0)), expected["keys"]);
+    assert_eq!(digest(cluster, id, 0).await, expected["keys"]);
     let leases = node.ok("/lease/leases", &json!({}));
     let leases: Vec<_> = leases["leases"].as_array().unwrap().iter().map(|it| &it["ID"]).collect();
     assert_eq!(json!(leases), expected["leases"]);
-    node
 }
 
-fn assert_everything(cluster: &Cluster, id: u64, expected: &Value) {
-    let node = assert_keys_and_lease(cluster, id, expected);
-    assert_eq!(digest(&node, &json!(30)), expected["keys at revision 30"]);
-    let before = digest(&node, &expected["revision before the delete"]);
+async fn assert_everything(cluster: &Cluster, id: u64, expected: &Value) {
+    assert_keys_and_lease(cluster, id, expected).await;
+    assert_eq!(digest(cluster, id, 30).await, expected["keys at revision 30"]);
+    let revision = expected["revision before the delete"].as_i64().unwrap();
+    let before = digest(cluster, id, revision).await;
     assert_eq!(before, expected["keys at the revision before the delete"]);
 }
 
@@ -60,13 +63,15 @@ async fn the_store_and_its_backup_open_whole(log: &str) {
 
     let mut cluster = on_copies(VERSION, "fixture", log);
     (1..=3).for_each(|id| cluster.start_node(id));
-    (1..=3).for_each(|id| assert_everything(&cluster, id, &expected));
+    for id in 1..=3 {
+        assert_everything(&cluster, id, &expected).await;
+    }
     move_members(&cluster, &[]).await;
     assert_times(&cluster, &expected);
     // This version's checkpoint refers to the old files of values.
     cluster.quorate(&["snapshot"]).success();
     cluster.restart_all();
-    assert_everything(&cluster, 1, &expected);
+    assert_everything(&cluster, 1, &expected).await;
     assert_times(&cluster, &expected);
     cluster.client().await.put("written/now", "more").await.unwrap();
     cluster.settled().await;
@@ -75,7 +80,7 @@ async fn the_store_and_its_backup_open_whole(log: &str) {
     let mut restored = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
     restored.quorate(&["restore", path(&dir.path().join(backup))]).success();
     restored.start_node(1);
-    assert_keys_and_lease(&restored, 1, &expected);
+    assert_keys_and_lease(&restored, 1, &expected).await;
 }
 
 #[tokio::test]
