@@ -26,7 +26,7 @@ pub(super) async fn lease(call: &Call, key: (u64, u64), ttl: i64) -> Result<i64,
 }
 
 /// Creates the key, unless it exists or another attempt came first. Returns its revision.
-pub(super) async fn create(
+pub(super) async fn take_place(
     keyed: &Call,
     place: &LeaderKey,
     value: Option<&Bytes>,

@@ -122,7 +122,7 @@ impl Waiter {
     async fn join(&mut self, value: Option<&Bytes>) -> Result<bool, Error> {
         if let Some(keyed) = &self.keyed {
             self.read_for_write().await?;
-            if let Some(revision) = once::create(keyed, &self.place, value).await? {
+            if let Some(revision) = once::take_place(keyed, &self.place, value).await? {
                 self.joined(revision);
                 return Ok(false);
             }
