@@ -176,8 +176,10 @@ async fn a_snapshot_with_a_lost_value_arrives_and_the_replicas_stay_equal() {
     assert_has(&nodes[2], 4);
     cluster.start_node(2);
     nodes[1].wait_until_healthy();
-    for (node, key, status) in [(&nodes[0], "refused", 400), (&nodes[1], "done", 200)] {
-        let steps = json!([{"request_range": read_at(3)}, {"request_put": {"key": b64(key)}}]);
+    for (node, revision, status) in [(&nodes[0], 3, 400), (&nodes[2], 4, 200)] {
+        let key = &format!("after reading {revision}");
+        let steps =
+            json!([{"request_range": read_at(revision)}, {"request_put": {"key": b64(key)}}]);
         assert_eq!(node.post("/kv/txn", &json!({"success": steps})).0, status);
         for node in &nodes {
             let found = node.ok("/kv/range", &json!({"key": b64(key)}));

@@ -81,7 +81,12 @@ impl Watches {
 
     /// Ends a watch whose event of `revision` has a lost value.
     fn end_damaged(&mut self, name: WatchId, revision: u64, history: &History, out: &mut Notices) {
-        self.end_compacted(name, revision, history.note_loss(revision).max(revision) + 1, out);
+        // Of the change that replaced the value, only the previous entry is lost.
+        let needs_previous =
+            self.watches.get(&name).is_some_and(|it| it.previous != Previous::Never);
+        let oldest =
+            history.note_loss(revision + u64::from(!needs_previous)) + u64::from(needs_previous);
+        self.end_compacted(name, revision, oldest.max(revision + 1), out);
     }
 
     /// Whether [`publish`](Self::publish) or [`catch_up`](Self::catch_up) has anything left to do.
