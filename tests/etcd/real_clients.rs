@@ -76,8 +76,9 @@ async fn the_go_client_has_no_failed_call_while_one_of_its_nodes_cannot_serve() 
         let cluster = faulty_cluster();
         let (broken, others) = follower_and_others(&cluster).await;
         let mut command = Command::new(&program);
-        command.arg("--elsewhere").arg(cluster.endpoint(broken));
-        command.args(others.iter().map(|id| cluster.endpoint(*id)));
+        // The proxies in front of the nodes do not carry HTTP/2.
+        let address = |id: &u64| cluster.addresses_of(*id).1;
+        command.arg("--elsewhere").arg(address(&broken)).args(others.iter().map(address));
         let client = Printing::start(command);
         assert_eq!(client.next(1), "break the first node");
         match fault {

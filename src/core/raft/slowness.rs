@@ -127,8 +127,11 @@ impl Node {
     /// without it, since this node could not even store a vote.
     pub(super) fn disk_has_stalled(&self, now: Moment, leader: &Leader) -> bool {
         let timeout = self.config.election_timeout;
-        let heard =
-            |id: NodeId| leader.progress.get(&id).filter(|it| now.since(it.last_contact) < timeout);
+        // A voter that has just connected may get nothing but the entries that are being read.
+        let is_there = |it: &&Progress| {
+            now.since(it.last_contact) < timeout || (it.connected && it.fetching.is_some())
+        };
+        let heard = |id: NodeId| leader.progress.get(&id).filter(is_there);
         // Voters that wait for a read from this disk cannot show how fast they are.
         let cannot_compare = || {
             let waits = |it: &Progress| it.fetching.is_some();

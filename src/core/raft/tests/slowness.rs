@@ -66,7 +66,7 @@ fn leadership_is_handed_over_on_slow_disks() {
         writes(&mut cluster, ms * 4);
         let ticket = cluster.ticket();
         cluster.feed(1, Input::TransferLeadership { ticket, to: Some(NodeId(2)) });
-        cluster.run_until(ms * 4, "the new leader", |cluster| cluster.is_leader(2));
+        cluster.run_until(ms * 4, "the new leader", |cluster| cluster.leader() == Some(2));
         writes(&mut cluster, ms * 4);
     }
 }

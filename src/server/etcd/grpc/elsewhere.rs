@@ -1,7 +1,7 @@
 //! Makes etcd's Go client repeat a refused call at the next of its addresses.
 //!
 //! That client takes its nodes in turn, whatever their health. It repeats a write only after an error
-//! with one of two texts (`isSafeRetryMutableRPC` in etcd's `clientv3/retry.go`), and it gives a watch
+//! with one of two texts (`isSafeRetryMutableRPC` in etcd's package `clientv3`), and it gives a watch
 //! up after `no leader`. Closing the connection would move it too, but would also lock out `status`
 //! and serializable reads, which are needed most at a node in trouble.
 
