@@ -27,7 +27,7 @@ const MAX_AGE_MS: u64 = 200;
 #[derive(Default)]
 pub(super) struct Checks {
     /// The longest write delay that a node has measured. A call may take four of them longer.
-    write_delay: Duration,
+    pub(super) write_delay: Duration,
     /// When each index was first seen applied on any node.
     applied: BTreeMap<Index, Moment>,
     calls: u64,

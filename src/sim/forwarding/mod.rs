@@ -57,7 +57,8 @@ pub const CLAIMS: [(&str, &str); 5] = [
 
 const STEP: Duration = Duration::from_millis(10);
 const CALLS_END: Moment = Moment(10_000_000);
-/// By then every call has timed out, and every session has been idle for long enough.
+/// By then every call has timed out, and every session has been idle for long enough. Calls take
+/// longer once writes have been slow.
 const END: Moment = Moment(23_000_000);
 
 type Checked = Result<(), Violation>;
@@ -92,7 +93,7 @@ pub fn run(seed: u64, coverage: &mut Coverage) -> Result<(), Violation> {
         memberships: vec![disk::founders(voters)],
         coverage,
     };
-    while scene.now < END {
+    while scene.now < END + scene.checks.write_delay * 8 {
         scene.now = scene.now + STEP;
         saboteur.step(&mut servers, &mut scene);
         scene.step(&mut servers).map_err(|Violation { invariant, what }| {

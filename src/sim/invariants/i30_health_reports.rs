@@ -5,6 +5,7 @@
 //! and then writing.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate_core::health::{Condition, assess, longest_lag, report};
 use quorate_core::types::{Index, Moment, NodeId, Term};
@@ -13,9 +14,10 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// For the leader of each term, its clock and commit index at the last check.
+/// For the leader of each term, its clock and commit index at the last check, and the longest write
+/// delay that it has measured. A member may lag by two writes of that length, or wait for two syncs.
 #[derive(Debug, Default)]
-pub(super) struct HealthReports(BTreeMap<(NodeId, Term), (Moment, Index)>);
+pub(super) struct HealthReports(BTreeMap<(NodeId, Term), (Moment, Index, Duration)>);
 
 impl Invariant for HealthReports {
     fn id(&self) -> &'static str {
@@ -32,11 +34,13 @@ impl Invariant for HealthReports {
         if !status.settled {
             return Ok(());
         }
-        let look = self.0.entry((node, status.term)).or_insert((now, status.commit));
-        if now.since(look.0) <= longest_lag(status.election_timeout) {
+        let look =
+            self.0.entry((node, status.term)).or_insert((now, status.commit, Duration::ZERO));
+        look.2 = look.2.max(status.write_delay);
+        if now.since(look.0) <= longest_lag(status.election_timeout) + look.2 * 4 {
             return Ok(());
         }
-        let (then, commit) = std::mem::replace(look, (now, status.commit));
+        let (then, commit, _) = std::mem::replace(look, (now, status.commit, status.write_delay));
         let members = assess(&[&report(status, now)]).members;
         let well = members.iter().filter(|it| it.condition == Condition::Well);
         for id in well.map(|it| it.member.id) {

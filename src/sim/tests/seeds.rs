@@ -38,6 +38,6 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "b53610ffcdae558e 00085815526c12cf"
+        "423aa657586e0619 e2637d00e2d4afe0"
     );
 }

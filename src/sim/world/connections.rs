@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::kv::{Command, drawn, session_lifetime_ms};
 use quorate_core::types::{Index, NodeId, StoreId};
-use quorate_core::wire::client::{Hello, Limits, OpResult, Relay, Success, Welcome};
+use quorate_core::wire::client::{Hello, Limits, OpResult, Success, Welcome};
 
 use super::World;
 use super::ending::PROBE;
@@ -68,7 +68,7 @@ impl World {
             Ok(token) => self.conns.entry(conn).and_modify(|known| known.token = token),
             Err(failure) => return self.answer(conn, 0, &Err(failure)),
         };
-        self.bind(conn, node, hello.session, hello.relay.filter(|wish| *wish != Relay::Never));
+        self.bind(conn, node, hello.session, hello.relay);
     }
 
     /// Opens or resumes the session.

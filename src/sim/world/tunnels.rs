@@ -89,11 +89,15 @@ impl World {
         let Some(wish) = wish.filter(|_| self.level(node) >= V0_3) else {
             return self.enter(conn, node, session);
         };
-        let waits = Some((Moment(self.now), session));
+        // Such a client only asks for signs of life.
+        let waits = (wish != Relay::Never).then_some((Moment(self.now), session));
         let Some(relays) = self.relays(node) else { return };
         let signs = SignsOfLife::default();
         relays.guests.insert(conn, Guest { wish, waits, tunnel: None, unanswered: 1, signs });
-        self.tend_relays(node);
+        match waits {
+            Some(_) => self.tend_relays(node),
+            None => self.enter(conn, node, session),
+        }
     }
 
     /// Follows the leader, decides on waiting connections, and sends signs of life.
