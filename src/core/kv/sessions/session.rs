@@ -137,11 +137,12 @@ impl Session {
 
     /// What [`Self::once`] would answer, unless it would execute the request.
     pub(super) fn kept(&self, id: u64, request: RequestHash) -> Option<OpResult> {
-        if id <= self.forgotten {
-            return Some(Err(if id == 0 { id_zero() } else { stale(id, self.forgotten) }));
+        match self.replies.get(id) {
+            Some(reply) if reply.result == Ok(BARRED) => Some(Err(barred(id))),
+            Some(reply) => Some(self.repeat(reply, request)),
+            None if id == 0 => Some(Err(id_zero())),
+            None => (id <= self.forgotten).then(|| Err(stale(id, self.forgotten))),
         }
-        let reply = self.replies.get(id)?;
-        Some(if reply.result == Ok(BARRED) { Err(barred(id)) } else { self.repeat(reply, request) })
     }
 
     /// The answer to a write whose id has a reply already.
