@@ -42,6 +42,9 @@ impl Protocol for Http {
         if let Some(token) = &to.token {
             node = node.with("Authorization", &format!("Bearer {token}"));
         }
+        if to.at == At::Follower {
+            node = node.with("Host", &to.advertised);
+        }
         if to.at == At::AskedFollower {
             node = node.with("Quorate-Relay", "always");
         }
