@@ -314,10 +314,12 @@ impl Node {
         self.out.notes.push(note);
     }
 
-    /// Draws the next election's timeout from `[T, 2T)` (Raft §5.2).
+    /// Draws the next election's timeout from `[T, 2T)` (Raft §5.2), or from a wider range after a
+    /// slow election that this node did not win.
     pub(super) fn reset_election_deadline(&mut self, now: Moment) {
         let base = u64::try_from(self.config.election_timeout.as_micros()).unwrap_or(u64::MAX / 4);
-        let drawn = base + self.random.below(base);
+        let extra = u64::try_from(self.slowness.extra_spread.as_micros()).unwrap_or(0);
+        let drawn = base + self.random.below(base + extra);
         self.election_deadline = now + Duration::from_micros(drawn);
     }
 

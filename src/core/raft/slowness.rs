@@ -24,6 +24,9 @@ const LONGEST_WRITE_DELAY: Duration = Duration::from_secs(6);
 /// it, and a new segment takes a second sync.
 const FASTER_BY: u32 = 4;
 
+/// By how many election timeouts their range may be widened.
+const WIDEST_SPREAD: u32 = 8;
+
 /// The shortest silence of a disk that counts as a hang.
 pub(super) const HANGS: Duration = Duration::from_secs(1);
 
@@ -53,14 +56,22 @@ pub(super) struct Slowness {
     seen: (Term, Index),
     /// When this node last began to campaign.
     pub(super) campaigned: Moment,
+    /// How much wider the range of election timeouts is, until a leader is known.
+    pub(super) extra_spread: Duration,
     /// When the node last could serve, or had a reason to expect it soon.
     able_at: Moment,
 }
 
 impl Slowness {
     pub(super) fn new(now: Moment, term: Term, last: Index) -> Self {
-        let write_delay = Duration::ZERO;
-        Self { write_delay, timed: None, seen: (term, last), campaigned: now, able_at: now }
+        Self {
+            write_delay: Duration::ZERO,
+            timed: None,
+            seen: (term, last),
+            campaigned: now,
+            extra_spread: Duration::ZERO,
+            able_at: now,
+        }
     }
 }
 
@@ -96,6 +107,17 @@ impl Node {
     pub(super) fn set_write_delay(&mut self, took: Duration) {
         let delay = if self.is_slow(took) { took.min(LONGEST_WRITE_DELAY) } else { Duration::ZERO };
         self.slowness.write_delay = delay;
+    }
+
+    /// Handles a refused vote. If it took long, the usual range of timeouts is too narrow: the next
+    /// candidates would again all begin before they hear of each other (Raft §5.2).
+    pub(super) fn spread_elections(&mut self, now: Moment) {
+        let took = now.since(self.slowness.campaigned);
+        if self.is_slow(took) {
+            let widest = self.config.election_timeout * WIDEST_SPREAD;
+            self.slowness.extra_spread = (took * 3).min(widest);
+            self.reset_election_deadline(now);
+        }
     }
 
     /// Whether a step took so long that two of them would outlast an election timeout.

@@ -3,6 +3,7 @@
 //! | event | not before | not after |
 //! |---|---|---|
 //! | a voter asks for pre-votes | an election timeout without its leader | two of them |
+//! | the same after a vote was refused late | an election timeout | ten of them |
 //! | the same after its leader's sockets closed | one heartbeat | two heartbeats |
 //! | a leader steps down | an election timeout without a quorum | the same, or three write delays |
 //! | the same for its disk | an election timeout, and a voter has stored more | four times what the others took |
@@ -36,6 +37,9 @@ pub(super) struct Timers {
     grace: Moment,
     /// The write delay after the previous drain.
     write_delay: Duration,
+    campaigned: Moment,
+    /// Whether a vote was refused late, and no leader has been known since.
+    is_split_slowly: bool,
     earliest_election: Moment,
     latest_election: Moment,
     leading: Option<Leading>,
@@ -68,6 +72,8 @@ impl Timers {
             last_drain: now,
             grace: now,
             write_delay: Duration::ZERO,
+            campaigned: now,
+            is_split_slowly: false,
             earliest_election: now + config.election_timeout,
             latest_election: now + config.election_timeout * 2,
             leading: None,
@@ -91,6 +97,12 @@ impl Timers {
                 self.extend_wait(now);
             }
             Message::FastHeartbeat { .. } => self.extend_wait(now),
+            Message::RequestVoteReply { granted: false, .. }
+                if now.since(self.campaigned) >= self.config.election_timeout / 2 =>
+            {
+                self.is_split_slowly = true;
+                self.extend_wait(now);
+            }
             Message::AppendEntriesReply { term, .. } | Message::HeartbeatReply { term, .. }
                 if *term == own.term && !(is_blank(message) && own.membership.votes(from)) =>
             {
@@ -109,7 +121,8 @@ impl Timers {
     }
 
     fn extend_wait(&mut self, now: Moment) {
-        self.latest_election = now + self.config.election_timeout * 2;
+        let timeouts = if self.is_split_slowly { 10 } else { 2 };
+        self.latest_election = now + self.config.election_timeout * timeouts;
     }
 
     /// Checks a drain. `disk_waits` is the age of the oldest unsynced write.
@@ -129,6 +142,7 @@ impl Timers {
         if disk_waits + STEP >= self.config.election_timeout / 2 && status.leader.is_none() {
             self.extend_wait(now + STEP);
         }
+        self.is_split_slowly &= status.leader.is_none();
         let mut notes = effects.notes.iter();
         let judged = notes.try_for_each(|note| self.noted(now, note, status, disk_waits));
         let judged = judged.and_then(|()| match status.role {
@@ -154,9 +168,11 @@ impl Timers {
                 self.earliest_election = now + timeout;
                 self.extend_wait(now);
             }
-            (Note::Follows { .. } | Note::Voted { .. } | Note::Campaigns { .. }, _) => {
+            (Note::Campaigns { .. }, _) => {
+                self.campaigned = self.last_drain;
                 self.extend_wait(now);
             }
+            (Note::Follows { .. } | Note::Voted { .. }, _) => self.extend_wait(now),
             (Note::Leads { .. }, leading) => {
                 *leading = Some(Leading::new(self.last_drain, now));
                 self.grace = self.grace.max(now + status.write_delay * 3);

@@ -283,17 +283,22 @@ impl Node {
 
     /// Counts a vote. `received` has already dropped replies from other terms.
     ///
-    /// A new vote after the timeout resumes the election. Each election would otherwise be given up
-    /// for the next one, if a vote takes longer than the timeout to be stored or to arrive.
+    /// A new answer after the timeout resumes the election. Each election would otherwise be given
+    /// up for the next one, if a vote takes longer than the timeout to be stored or to arrive.
     pub(super) fn vote_answered(&mut self, now: Moment, from: NodeId, granted: bool) {
-        if let Some(mut votes) = self.open_ballot.take_if(|it| granted && !it.contains_key(&from)) {
-            votes.insert(from, true);
+        let resumed = self.open_ballot.take_if(|votes| !votes.contains_key(&from));
+        let is_late = resumed.is_some();
+        if let Some(votes) = resumed {
             self.role = Role::Candidate(votes);
-            self.own_vote_durable(now);
-        } else if let Role::Candidate(votes) = &mut self.role {
-            votes.entry(from).or_insert(granted);
-            self.count_votes(now);
         }
+        let Role::Candidate(votes) = &mut self.role else { return };
+        let is_new = !votes.contains_key(&from);
+        votes.entry(from).or_insert(granted);
+        if is_new && !granted {
+            self.spread_elections(now);
+        }
+        // The own vote may have become durable while this node was not a candidate.
+        if is_late { self.own_vote_durable(now) } else { self.count_votes(now) }
     }
 
     /// Restarts the election timer after a slow write of the term or vote. The messages that waited
@@ -335,6 +340,9 @@ impl Node {
         self.open_ballot = None;
         self.leader = leader;
         self.has_newer_log &= leader.is_none();
+        if leader.is_some() {
+            self.slowness.extra_spread = Duration::ZERO;
+        }
         if changed {
             self.stop_asking();
             self.note(Note::Follows { term, leader });

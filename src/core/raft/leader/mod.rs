@@ -9,6 +9,7 @@ pub(super) mod progress;
 pub(super) mod repeats;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use super::effects::Refusal;
 use super::election::transfer::Transfer;
@@ -77,6 +78,7 @@ impl Node {
     pub(super) fn become_leader(&mut self, now: Moment) {
         let last = self.log.last().index;
         self.set_write_delay(now.since(self.slowness.campaigned));
+        self.slowness.extra_spread = Duration::ZERO;
         // The first replies take as long as the votes did.
         let grace = now + (self.patience() - self.config.election_timeout);
         let others = self.others();
