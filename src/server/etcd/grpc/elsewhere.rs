@@ -69,7 +69,7 @@ mod tests {
         let start = Instant::now();
         let first_to_insist = |every_ms| {
             let elsewhere = Elsewhere::default();
-            (0..100).find(|n| elsewhere.insists(start + Duration::from_millis(n * every_ms)))
+            (0..100_u64).find(|n| elsewhere.insists(start + Duration::from_millis(n * every_ms)))
         };
         assert_eq!(first_to_insist(100), Some(10));
         assert_eq!(first_to_insist(600), None);
