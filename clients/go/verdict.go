@@ -52,6 +52,7 @@ var verdictsByText = map[string]verdict{
 	"election: not leader":                                     answered,
 	`"leader" field must be provided`:                          answered,
 	noLeader:                                                   busy,
+	"there is no connection available":                         busy,
 	"etcdserver: too many requests":                            busy,
 	"etcdserver: invalid auth token":                           loggedOut,
 	"etcdserver: user name is empty":                           loggedOut,

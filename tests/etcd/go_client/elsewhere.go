@@ -44,8 +44,8 @@ func elsewhere() {
 		equal(events(watch, 1), []string{"PUT last=one"})
 	}
 	if fault == "cut off\n" {
-		_, err := alone.Put(clientv3.WithRequireLeader(ctx), "never", "")
-		equal(err, rpctypes.ErrNoLeader)
+		refused := <-alone.Watch(clientv3.WithRequireLeader(ctx), "last")
+		equal(refused.Err(), rpctypes.ErrNoLeader)
 	}
 	must(alone.Status(ctx, endpoints[0]))
 	fmt.Println("all passed")
@@ -55,6 +55,9 @@ func elsewhere() {
 func count(client *clientv3.Client, key string) {
 	for version := int64(1); version <= 20; version++ {
 		call, cancel := context.WithTimeout(ctx, 30*time.Second)
+		if version > 5 {
+			call = clientv3.WithRequireLeader(call)
+		}
 		lease := must(client.Grant(call, 600)).ID
 		must(client.Put(call, key, "", clientv3.WithLease(lease)))
 		equal(must(client.Get(call, key)).Kvs[0].Version, version)

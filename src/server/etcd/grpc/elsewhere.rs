@@ -20,28 +20,34 @@ const TRY_ANOTHER: Error =
 /// address outlasts an outage of 7 s, which is how long etcd holds a call.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A client that comes back for this long has no better node.
+/// A client that opens streams here for this long has no better node.
 const INSISTS: Duration = Duration::from_secs(1);
 /// A longer gap between two refusals shows that the client was served elsewhere.
-const GAP: Duration = Duration::from_millis(500);
+const GAP: Duration = Duration::from_millis(750);
 
 /// The refusals on one connection.
 #[derive(Default)]
 pub(super) struct Elsewhere {
-    /// The first and the latest refusal of a call that requires a leader, without a gap between.
+    /// The first and the latest refusal of a stream that requires a leader, without a gap between.
     run: Cell<Option<(Instant, Instant)>>,
 }
 
 impl Elsewhere {
     /// The error for a call that was refused with `no leader`, and has had no effect.
-    pub(super) async fn refusal(&self, view: &View, requires_leader: bool) -> Error {
+    pub(super) async fn refusal(
+        &self,
+        view: &View,
+        requires_leader: bool,
+        is_stream: bool,
+    ) -> Error {
         let (is_unable, has_leader) = {
             let raft = view.lock();
             (raft.inability.is_some(), raft.leader.is_some())
         };
-        // A program that requires a leader wants to learn that there is none.
+        // A single call fails when its attempts run out. A stream is opened again for ever, so its
+        // program would never learn that it has no leader.
         let is_sent_on = if requires_leader && !has_leader {
-            view.others_may_serve() && !self.insists(Instant::now())
+            view.others_may_serve() && !(is_stream && self.insists(Instant::now()))
         } else {
             is_unable
         };
@@ -72,6 +78,6 @@ mod tests {
             (0..100_u64).find(|n| elsewhere.insists(start + Duration::from_millis(n * every_ms)))
         };
         assert_eq!(first_to_insist(100), Some(10));
-        assert_eq!(first_to_insist(600), None);
+        assert_eq!(first_to_insist(800), None);
     }
 }

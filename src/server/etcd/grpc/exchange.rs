@@ -111,7 +111,8 @@ pub(super) async fn exchange(
                 && (!exchange.has_begun || method.is_one_step())
             {
                 let view = &client.api.gateway.view;
-                *error = Box::pin(client.elsewhere.refusal(view, requires_leader)).await;
+                let is_stream = matches!(method.handler, Handler::Stream(_));
+                *error = Box::pin(client.elsewhere.refusal(view, requires_leader, is_stream)).await;
             }
             handled.set(result.as_ref().err());
             result
