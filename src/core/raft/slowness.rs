@@ -175,7 +175,11 @@ impl Node {
     }
 
     /// Why this node cannot serve now. A node that the others cannot do without keeps its clients.
+    /// So does a leader, which would have stepped down for a better node.
     pub(super) fn inability(&self, now: Moment) -> Option<Inability> {
+        if matches!(self.role, Role::Leader(_)) {
+            return None;
+        }
         // A quorum has stored this leader's term. Until this node has too, it sends no message.
         let lacks_term = self.leader.is_some() && self.disk.durable.term < self.term();
         let outage = SHORT_OUTAGE.max(self.config.election_timeout * 2);

@@ -100,6 +100,7 @@ fn a_leader_whose_disk_hangs_stays_if_the_others_cannot_do_without_it() {
         cluster.disk_delay(1, None);
         let ticket = cluster.propose(1);
         cluster.run(5_000);
+        assert_eq!(inability(&cluster, 1), None);
         cluster.disk_delay(1, Some(1));
         cluster.run(100);
         cluster.assert_done(ticket);
