@@ -167,7 +167,8 @@ impl RaftActor {
         let now = self.view.clock.now();
         self.upkeep.pacemaker.follow(now, self.node.serving_term(), self.upkeep.timed);
         let count = self.upkeep.renewals.len().min(MOST_RENEWED);
-        match self.upkeep.pacemaker.due(now, count + usize::from(self.doubts.needs_round())) {
+        let doubted = usize::from(self.doubts.asks_for_round(now));
+        match self.upkeep.pacemaker.due(now, count + doubted) {
             Some(advance_ms) => self.propose_advance(advance_ms, count, ctx),
             None => self.refuse_renewals(),
         }

@@ -106,7 +106,7 @@ impl<W> Pending<W> {
             Inability::NeedsSnapshot if needs_state => "waits for a snapshot",
             Inability::DiskHangs | Inability::NeedsSnapshot => return None,
         };
-        let text = format!("this node {why}: nothing was done, use another node");
+        let text = format!("this node {why}: {}, use another node", self.not_executed());
         Some(Failure::new(ErrorCode::NoLeader, text))
     }
 
@@ -116,13 +116,15 @@ impl<W> Pending<W> {
             let text = "no leader answered in time: the request may or may not take effect";
             return Failure::new(ErrorCode::Timeout, text);
         }
-        let text =
-            if let Call::Command { command: Command::Write { session: 1.., .. }, .. } = self.call {
-                "no leader could be reached in time: this attempt was not executed"
-            } else {
-                "no leader could be reached in time: nothing was done"
-            };
+        let text = format!("no leader could be reached in time: {}", self.not_executed());
         self.overload.as_deref().cloned().unwrap_or_else(|| Failure::new(ErrorCode::NoLeader, text))
+    }
+
+    /// A client may have sent a write of its own session to another node before.
+    fn not_executed(&self) -> &'static str {
+        let has_own_id =
+            matches!(self.call, Call::Command { command: Command::Write { session: 1.., .. }, .. });
+        if has_own_id { "this attempt was not executed" } else { "nothing was done" }
     }
 }
 

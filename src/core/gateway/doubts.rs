@@ -10,13 +10,17 @@
 //!    [looks the write up](crate::kv::StateMachine::first_reply).
 //! 3. A write that its session does not know is checked again, and is proposed or refused.
 //!
-//! The pacemaker gathers these advances like those for renewals, so refused writes cannot fill the
-//! log. Later commands of a held write's websocket are held too, which keeps their
-//! [order](crate::order).
+//! Writes that arrive close together share a round, so refused writes cannot fill the log. Later
+//! commands of a held write's websocket are held too, which keeps their [order](crate::order).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use crate::types::Ticket;
+use crate::types::{Moment, Ticket};
+
+/// The shortest time between two advances for held writes. Each costs a sync on a disk that may be
+/// nearly full.
+const PAUSE: Duration = Duration::from_millis(20);
 
 /// The writes that a leader holds, in the order of their arrival.
 #[derive(Debug)]
@@ -28,13 +32,22 @@ pub struct Doubts<W> {
     connections: BTreeSet<u64>,
     /// The advance of the current round, and how many writes were held before it.
     round: Option<(Ticket, usize)>,
+    /// The earliest time to ask for another advance.
+    next_round: Moment,
 }
 
 impl<W> Doubts<W> {
     /// Creates an empty list, which is full once its commands have `most_bytes`.
     #[must_use]
     pub fn new(most_bytes: usize) -> Self {
-        Self { held: Vec::new(), bytes: 0, most_bytes, connections: BTreeSet::new(), round: None }
+        Self {
+            held: Vec::new(),
+            bytes: 0,
+            most_bytes,
+            connections: BTreeSet::new(),
+            round: None,
+            next_round: Moment(0),
+        }
     }
 
     /// How many commands are held.
@@ -74,6 +87,15 @@ impl<W> Doubts<W> {
         self.round.is_none() && !self.is_empty()
     }
 
+    /// Whether to advance the clock now, to start a round.
+    pub fn asks_for_round(&mut self, now: Moment) -> bool {
+        let is_due = self.needs_round() && now >= self.next_round;
+        if is_due {
+            self.next_round = now + PAUSE;
+        }
+        is_due
+    }
+
     /// Notes an advance of the clock, before it is proposed. It starts a round if one is needed.
     pub fn advance_proposed(&mut self, ticket: Ticket) {
         if self.needs_round() {
@@ -96,13 +118,26 @@ impl<W> Doubts<W> {
     /// Ends the round, and returns all commands. Those that were looked up come first. The others
     /// are treated as if they arrived now.
     pub fn release(&mut self) -> Vec<W> {
-        std::mem::replace(self, Self::new(self.most_bytes)).held
+        let empty = Self { next_round: self.next_round, ..Self::new(self.most_bytes) };
+        std::mem::replace(self, empty).held
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_client_that_repeats_a_refused_write_causes_few_rounds() {
+        let mut doubts = Doubts::new(10);
+        let starts_round = |ms: &u64| {
+            doubts.hold((), 1, None);
+            let starts = doubts.asks_for_round(Moment(ms * 1_000));
+            doubts.release();
+            starts
+        };
+        assert_eq!((0..1_000).filter(starts_round).count(), 50);
+    }
 
     #[test]
     fn a_write_is_looked_up_only_after_an_advance_that_was_proposed_after_it() {

@@ -86,7 +86,8 @@ impl World {
         let Some(process) = &mut machine.process else { return };
         process.pacemaker.follow(local, process.node.serving_term(), process.state.timed());
         let count = process.renewals.len();
-        match process.pacemaker.due(local, count + usize::from(process.doubts.needs_round())) {
+        let doubted = usize::from(process.doubts.asks_for_round(local));
+        match process.pacemaker.due(local, count + doubted) {
             Some(advance_ms) => self.propose_advance(id, advance_ms, count),
             None => self.refuse_renewals(id),
         }
