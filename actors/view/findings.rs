@@ -41,6 +41,8 @@ pub(crate) struct Found {
     pub(crate) never_met: Vec<NodeId>,
     /// What is wrong with the files of large values.
     pub(crate) values: Option<String>,
+    /// Whether a follower of version 0.4.0 would refuse this node's snapshot. It outlasts the alarm.
+    pub(crate) stores_lost_value: bool,
     directory: Option<String>,
     unreachable: BTreeMap<NodeId, String>,
     /// The clocks of the peers that answer pings with their time.
@@ -100,7 +102,7 @@ impl View {
         match (is_low, is_slow, &found.restart) {
             (true, ..) => Trouble::Severe,
             (_, true, _) | (.., Some(_)) => Trouble::Minor,
-            _ if found.values.is_some() => Trouble::Minor,
+            _ if found.values.is_some() || found.stores_lost_value => Trouble::Minor,
             _ => Trouble::None,
         }
     }

@@ -162,6 +162,9 @@ impl ValueStore for ValueFiles {
     }
 
     fn find(&self, file: u64, offset: u64, length: u64) -> Option<Place> {
+        // A new file must not take the number of a missing one that the checkpoint still names. The
+        // largest number stands for no file.
+        self.next_number.fetch_max(file.checked_add(1)?, Ordering::Relaxed);
         let file = Arc::clone(lock(&self.files).get(&file)?);
         let is_within = offset.checked_add(length)? <= file.length();
         Place::new(file, offset, length).filter(|_| is_within)

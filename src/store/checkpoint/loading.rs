@@ -99,6 +99,7 @@ impl SledCheckpoints {
         if !has_advanced || self.read(state.current_values()).is_err() {
             return Err(error);
         }
+        state.history().review_losses();
         log::warn!(
             "checkpoint: the log has replaced its damaged values, up to {}",
             state.position()

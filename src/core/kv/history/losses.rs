@@ -16,6 +16,15 @@ impl History {
         Some(self.lost.load(Ordering::Relaxed)).filter(|revision| *revision > self.oldest())
     }
 
+    /// Whether checkpoints and snapshots have a lost value, which version 0.4.0 refuses. They hold
+    /// whole chunks, so this outlasts [`lost_before`](Self::lost_before).
+    #[must_use]
+    pub fn stores_lost_value(&self) -> bool {
+        let first = self.chunks.get(self.evicted).and_then(|chunk| chunk.changes.first());
+        let lost = self.lost.load(Ordering::Relaxed);
+        self.is_shared && first.is_some_and(|change| change.revision <= lost)
+    }
+
     /// Shortens the history after a value of `revision` could not be read. Returns the newest change
     /// whose replaced value is lost, or 0.
     pub(crate) fn note_loss(&self, revision: u64) -> u64 {

@@ -212,10 +212,11 @@ impl Large {
         self.copies().place.as_ref().is_some_and(Place::lasts)
     }
 
-    /// Drops the bytes from memory. The value must have a place.
+    /// Drops the bytes from memory. The value must have a place, unless it was loaded as lost.
     fn release(&self, is_replaced: bool) {
         let mut copies = self.copies();
-        assert!(copies.place.is_some(), "a value leaves memory before it is in a file");
+        let is_only_copy = copies.bytes.is_some() && copies.place.is_none();
+        assert!(!is_only_copy, "a value leaves memory before it is in a file");
         copies.is_replaced |= is_replaced;
         copies.bytes = None;
     }

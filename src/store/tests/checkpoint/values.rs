@@ -1,6 +1,6 @@
 //! Checkpoints whose large values are in files.
 
-use quorate_core::kv::{Retention, Spill, ValueStore};
+use quorate_core::kv::{Retention, Spill, ValueStore, Writer};
 
 use super::*;
 
@@ -149,5 +149,58 @@ fn a_checkpoint_writes_the_current_values_of_a_damaged_file_again() {
         assert!(!store.values().damage().needs_checkpoint);
         drop(store);
         same(open(dir.path()).unwrap().1.as_ref(), &state);
+    }
+}
+
+#[test]
+fn a_lost_value_that_the_log_has_replaced_is_reported_and_can_be_spilled() {
+    for harm in HARMS {
+        let dir = TempDir::new().unwrap();
+        let (mut store, _) = open(dir.path()).unwrap();
+        let mut state = retaining(MIB);
+        put_alike(&mut state, 1, 1_000);
+        save(&mut store, &mut state);
+        drop(store);
+        harm(&files(dir.path())[0]);
+        let (store, found) = open_with_log(dir.path(), |state| put_alike(state, 1, 1_000)).unwrap();
+        let mut found = found.unwrap();
+        Spill::new(store.values(), 0).add(found.take_replaced()).unwrap();
+        assert_eq!(found.history().lost_before(), Some(found.revision()));
+    }
+}
+
+/// A checkpoint whose only large value is an old one, in a file that is gone.
+fn without_its_only_file() -> TempDir {
+    let dir = TempDir::new().unwrap();
+    let (mut store, _) = open(dir.path()).unwrap();
+    let mut state = retaining(MIB);
+    put_alike(&mut state, 1, 1_000);
+    put_alike(&mut state, 1, 1);
+    save(&mut store, &mut state);
+    drop(store);
+    std::fs::remove_file(&files(dir.path())[0]).unwrap();
+    dir
+}
+
+#[test]
+fn a_new_file_does_not_take_the_number_of_a_missing_one() {
+    let dir = without_its_only_file();
+    let (store, _) = open(dir.path()).unwrap();
+    store.values().append(Writer::State, &[vec![7_u8; 1_000].into()]).unwrap();
+    drop(store);
+    let found = open(dir.path()).unwrap().1.unwrap();
+    assert_eq!(found.history().lost_before(), Some(found.revision()));
+}
+
+#[test]
+fn a_lost_value_is_stored_until_its_chunk_is_evicted() {
+    let dir = without_its_only_file();
+    let mut state = open(dir.path()).unwrap().1.unwrap();
+    for (puts, is_stored) in [(0, true), (1, true), (256, false)] {
+        (0..puts).for_each(|_| put_alike(&mut state, 1, 1));
+        let revision = state.revision();
+        write(&mut state, 0, 0, WriteOp::Compact { revision });
+        assert_eq!(state.history().lost_before(), None);
+        assert_eq!(state.history().stores_lost_value(), is_stored, "after {puts} puts");
     }
 }
