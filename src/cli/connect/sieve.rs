@@ -59,13 +59,14 @@ impl Sieve {
     }
 
     /// Decides on a member's address that was not listed. A report without a store passes, because
-    /// an operator needs to see a member that has none yet.
+    /// an operator needs to see a member that has none yet. So does that of a node in conflict with
+    /// its peers, which is the evidence of a split.
     pub(in crate::cli) fn admit_store(
         &mut self,
         address: &str,
         status: &Status,
     ) -> Result<Admitted, Failed> {
-        if !self.home.has_other_store(address) {
+        if !self.home.has_other_store(address) || !status.conflicts.is_empty() {
             return Ok(Ok(()));
         }
         let verdict = self.home.judge_store(address, &introduced(status));
