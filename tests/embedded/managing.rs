@@ -173,11 +173,12 @@ async fn a_client_hears_of_a_new_member_without_reconnecting() {
     let before = asked().await;
     wait_for("its question", 3 * PATIENCE, async || (asked().await != before).then_some(())).await;
     client.get("a").await.unwrap();
+    // In this order, no hand-over can name the new member to the client.
+    second.stop().await;
     first.stop().await;
-    let address = async || client.connection().await.ok()?.address;
-    let has_moved = async || {
-        drop(client.call(quorate_client::Op::Status, Some(Duration::from_secs(1))).await);
-        (address().await? == second.address()).then_some(())
-    };
-    wait_for("the new member's address", PATIENCE, has_moved).await;
+    let in_its_place = tokio::net::TcpListener::bind(&address).await.unwrap();
+    tokio::select! {
+        dialed = in_its_place.accept() => drop(dialed.unwrap()),
+        ended = client.get("a") => panic!("the new member was not dialed: {ended:?}"),
+    }
 }
