@@ -135,7 +135,7 @@ impl Timers {
     ) -> Checked {
         let now = scene.now;
         if now.since(self.last_drain) > STEP {
-            self.grace = now + self.config.heartbeat;
+            self.grace = self.grace.max(now + self.config.heartbeat);
             self.leading.iter_mut().for_each(|leading| leading.outrun = None);
         }
         // A slow write of the term or vote restarts the election timer when it ends.

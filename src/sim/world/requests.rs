@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use quorate_core::kv::{Command, Page, ReadOp, WriteOp, drawn};
 use quorate_core::order::Place;
-use quorate_core::raft::Input;
+use quorate_core::raft::{Input, RoleKind};
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{
     DISK_HANGS, Decoded, ErrorCode, Failure, LeaseOp, Op, Request, Requests, Status, Success,
@@ -172,7 +172,11 @@ impl World {
         self.propose_time(node);
         self.advance_before_commands(node);
         let now = self.now;
-        if self.postponed(node, &bytes).is_some() || self.exceeds_quota(node, &bytes, reached) {
+        // As in `RaftActor`, the role is the core's own, which may have changed since the drain.
+        let process = self.machine(node).process.as_ref();
+        if process.is_some_and(|it| it.node.status().role == RoleKind::Leader)
+            && (self.postponed(node, &bytes).is_some() || self.exceeds_quota(node, &bytes, reached))
+        {
             return self.postpone(node, &waiting);
         }
         let Some(process) = &mut self.machine_mut(node).process else { return };
