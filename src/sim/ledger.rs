@@ -15,6 +15,8 @@ pub struct Ledger {
     pub seen: Vec<Seen>,
     /// The planted bugs, and what found each of them.
     pub mutants: Vec<MutantResult>,
+    /// The newest hunt that looked for every planted bug and found it.
+    pub hunt: Option<Hunt>,
     /// Runs of real processes under faults, the newest last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tortures: Vec<Torture>,
@@ -75,10 +77,23 @@ pub struct MutantResult {
     pub mutant: String,
     /// The bug's description.
     pub sentence: String,
-    /// How many seeds it took to find the bug.
-    pub seeds: Option<u64>,
-    /// The claim or test that found the bug.
-    pub by: Option<String>,
+    /// The seed that found the bug, unless a script or a test did.
+    pub seed: Option<u64>,
+    /// The claim, script or test that found the bug.
+    pub by: String,
+    /// The tested commit, followed by `+` if the tree had uncommitted changes.
+    pub commit: String,
+}
+
+/// A hunt for all planted bugs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Hunt {
+    /// The tested commit, followed by `+` if the tree had uncommitted changes.
+    pub commit: String,
+    /// How many bugs a seed of the simulator found.
+    pub by_seeds: u64,
+    /// How many bugs only a script or a test found.
+    pub by_tests: u64,
 }
 
 /// One torture run with real processes.

@@ -38,7 +38,7 @@
 //! 4. In `invariants/tests/`, test one sequence of facts that passes and one that fails.
 //! 5. If the claim needs a rare situation, add that to [`coverage::Sometimes`] and count it with
 //!    [`observer::Observer::sometimes`].
-//! 6. Plant a bug that breaks the claim, and run `sim --page` to update the docs.
+//! 6. Plant a bug that breaks the claim, and run `sim --record NAME=CLAIM`.
 //!
 //! # To add a planted bug
 //!

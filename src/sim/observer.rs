@@ -10,7 +10,7 @@ use quorate_core::wire::client::{ErrorCode, OpResult};
 
 use crate::coverage::{Coverage, Sometimes};
 use crate::facts::Fact;
-use crate::invariants::{Invariants, Violation};
+use crate::invariants::{Invariants, Violation, is_checked};
 use crate::known::Known;
 use crate::story::Story;
 
@@ -125,9 +125,14 @@ impl Observer {
         self.coverage.hit(what);
     }
 
+    /// Ignores the violations of all other claims.
+    pub fn check_only(&mut self, claim: &str) {
+        self.invariants.sole = Some(claim.to_owned());
+    }
+
     /// Records a violation. Only the first one is kept.
     pub fn violated(&mut self, invariant: &str, what: impl Into<String>) {
-        if self.violation.is_none() {
+        if self.violation.is_none() && is_checked(self.invariants.sole.as_ref(), invariant) {
             let violation = Violation { invariant: invariant.to_owned(), what: what.into() };
             self.violation = Some(violation);
         }

@@ -112,6 +112,8 @@ impl Violation {
 pub struct Invariants {
     known: Known,
     list: Vec<Box<dyn Invariant>>,
+    /// The only claim that is checked, if not all are.
+    pub(crate) sole: Option<String>,
 }
 
 impl Default for Invariants {
@@ -124,7 +126,7 @@ impl Invariants {
     /// All invariants in their initial state.
     #[must_use]
     pub fn new() -> Self {
-        Self { known: Known::default(), list: all() }
+        Self { known: Known::default(), list: all(), sole: None }
     }
 
     /// Records a fact that happened at the true time `now`, and checks every claim.
@@ -134,7 +136,7 @@ impl Invariants {
     pub fn observe(&mut self, now: u64, fact: &Fact<'_>) -> Result<(), Violation> {
         self.known.now = now;
         self.known.absorb(fact);
-        for invariant in &mut self.list {
+        for invariant in self.list.iter_mut().filter(|it| is_checked(self.sole.as_ref(), it.id())) {
             let checked = invariant.check(&self.known, fact);
             checked.map_err(|what| violation(&**invariant, what))?;
         }
@@ -146,7 +148,7 @@ impl Invariants {
     /// # Errors
     /// The first claim that does not hold.
     pub fn end(&mut self, whole: &[NodeId]) -> Result<(), Violation> {
-        for invariant in &mut self.list {
+        for invariant in self.list.iter_mut().filter(|it| is_checked(self.sole.as_ref(), it.id())) {
             let checked = invariant.at_end(&self.known, whole);
             checked.map_err(|what| violation(&**invariant, what))?;
         }
@@ -158,7 +160,8 @@ impl Invariants {
         let outlives = std::mem::take(&mut self.list).into_iter().filter(|it| it.outlives_stores());
         let outlives: Vec<_> = outlives.collect();
         let new = all().into_iter().filter(|it| !it.outlives_stores());
-        *self = Self { known: Known::default(), list: new.chain(outlives).collect() };
+        self.known = Known::default();
+        self.list = new.chain(outlives).collect();
     }
 
     /// Drops the invariants that rely on a log from index 1, or on the oracle that executes it.
@@ -171,6 +174,10 @@ impl Invariants {
     pub fn known(&self) -> &Known {
         &self.known
     }
+}
+
+pub(crate) fn is_checked(sole: Option<&String>, claim: &str) -> bool {
+    sole.is_none_or(|sole| sole == claim)
 }
 
 fn violation(invariant: &dyn Invariant, what: String) -> Violation {

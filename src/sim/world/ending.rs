@@ -433,8 +433,11 @@ impl World {
     fn check_history(&mut self) {
         let log = self.observer.known().oracle.logged_writes();
         match witness::check_with_log(&self.history, &log) {
-            Err(violation) => return self.observer.violated("H1", violation.to_string()),
+            Err(violation) => self.observer.violated("H1", violation.to_string()),
             Ok(witnessed) => self.cover_unknown(&witnessed),
+        }
+        if self.observer.violation.is_some() {
+            return;
         }
         match wgl::check_or_guess(&self.with_what_the_log_knows(), SEARCH_STEPS) {
             wgl::Verdict::Linearizable => {}

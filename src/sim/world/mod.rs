@@ -109,7 +109,18 @@ pub struct Run {
 /// Runs a plan. The same plan gives the same run.
 #[must_use]
 pub fn run(plan: &Plan, story: bool) -> Run {
-    let mut world = World::new(plan.clone(), story);
+    run_to_its_end(World::new(plan.clone(), story))
+}
+
+/// Runs a plan past the violations of other claims, to see whether this one notices a planted bug.
+#[must_use]
+pub fn run_with_one_claim(plan: &Plan, claim: &str) -> Run {
+    let mut world = World::new(plan.clone(), false);
+    world.observer.check_only(claim);
+    run_to_its_end(world)
+}
+
+fn run_to_its_end(mut world: World) -> Run {
     let ended = catch_unwind(AssertUnwindSafe(|| world.run()));
     if let Err(panic) = ended {
         let Violation { invariant, what } = Violation::of_panic(&*panic);

@@ -30,13 +30,14 @@ pub(crate) fn write(ledger: &Ledger) {
     });
 }
 
-/// The current commit, followed by `+` if the core has uncommitted changes.
+/// The current commit, followed by `+` if the simulated code has uncommitted changes.
 pub(crate) fn commit() -> String {
     let git = |args: &[&str]| {
         let output = Command::new("git").args(args).current_dir(project(".")).output().ok()?;
         Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     };
     let hash = git(&["rev-parse", "--short", "HEAD"]).unwrap_or_default();
-    let changed = git(&["status", "--porcelain", "--", "src/core"]).unwrap_or_default();
+    let changed = git(&["status", "--porcelain", "--", "src/core", "src/etcd", "src/sim"])
+        .unwrap_or_default();
     if changed.is_empty() { hash } else { format!("{hash}+") }
 }

@@ -8,13 +8,13 @@
 //! sim --page                    regenerate the figures in the docs and the README
 //! sim --forwarding 1000         run only the smaller simulation, with etcd's API
 //! sim --record                  hunt the planted bugs that have no recorded run, and record them
+//! sim --hunt sample             check that planted bugs are still found as recorded
 //! sim --plant DIR               copy the sources to DIR and add the planted bugs
-//! sim --mutants                 in DIR, with --features mutants: check which bugs are found
 //! ```
 //!
 //! Exits with 0 if all claims hold and with 1 if a claim is violated. Exits with 2 if the
-//! simulation itself is at fault: the canary went undetected, two runs of a seed differed, or a
-//! required situation never occurred.
+//! simulation itself is at fault: the canary went undetected, two runs of a seed differed, a
+//! required situation never occurred, or a planted bug was not found.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -77,8 +77,11 @@ struct Args {
     /// Copy the project's sources into this folder and add the planted bugs
     #[arg(long, value_name = "DIR")]
     plant: Option<PathBuf>,
-    /// Hunt planted bugs and record the result (default: those that no recorded run has found)
-    #[arg(long, value_name = "NAMES", num_args = 0..=1, default_missing_value = "")]
+    /// Check that planted bugs are still found as recorded: `sample`, `all`, or names with commas
+    #[arg(long, value_name = "BUGS", conflicts_with = "record")]
+    hunt: Option<String>,
+    /// Hunt planted bugs and record what finds them: `new`, `all`, or NAME[=CLAIM] with commas
+    #[arg(long, value_name = "BUGS", num_args = 0..=1, default_missing_value = "new")]
     record: Option<String>,
     /// How many of a run's last events to print in full
     #[arg(long, value_name = "N", default_value_t = 60)]
@@ -86,14 +89,9 @@ struct Args {
     /// The maximum number of runs spent on shrinking a failing plan
     #[arg(long, value_name = "N", default_value_t = 600)]
     shrink_runs: usize,
-    /// Try to find each planted bug with up to SEEDS seeds, then with the core's tests
     #[cfg(feature = "mutants")]
-    #[arg(long, value_name = "SEEDS", num_args = 0..=1, default_missing_value = "2000")]
-    mutants: Option<u64>,
-    /// Test only the bugs whose name contains TEXT (separate several with commas)
-    #[cfg(feature = "mutants")]
-    #[arg(long, value_name = "TEXT", default_value = "")]
-    only: String,
+    #[command(flatten)]
+    in_copy: mutants::Options,
 }
 
 impl Args {
@@ -107,14 +105,14 @@ fn main() -> ExitCode {
     std::panic::set_hook(Box::new(|_| {}));
     let args = Args::parse();
     #[cfg(feature = "mutants")]
-    if let Some(seeds) = args.mutants {
-        return mutants::measure(seeds, &args.only, args.ledger);
+    if !args.in_copy.mutants.is_empty() {
+        return mutants::hunt(&args.in_copy, args.ledger);
     }
     if let Some(to) = &args.plant {
         return plant(to);
     }
-    if let Some(only) = &args.record {
-        return record::record(only);
+    if let Some(choice) = args.hunt.as_ref().or(args.record.as_ref()) {
+        return record::hunt(choice, args.record.is_some());
     }
     if let Some(seeds) = args.forwarding {
         return campaign::forwarding(args.from..args.from.saturating_add(seeds));

@@ -1,8 +1,9 @@
-//! Checks which planted bugs are found. Each bug is enabled in turn, and seeds run until a claim
-//! fails. If no seed finds the bug, the core's tests are tried.
+//! Hunts planted bugs, in the copy of the sources that has them. Each bug is enabled in turn, and
+//! seeds run until a claim fails. If no seed finds the bug, the core's tests are tried.
+//!
+//! The recorded run is tried first, so a hunt takes long only where the simulator has changed.
 
 use std::process::{Command, ExitCode};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_core::mutant::{self, Mutant};
@@ -10,105 +11,151 @@ use quorate_sim::ledger::MutantResult;
 use quorate_sim::plan::{Plan, Wish};
 use quorate_sim::world;
 
-use crate::ledger;
+use crate::record::{Finder, finder_of, keep};
+use crate::{ledger, replay};
 
-/// Looks for every bug whose name contains one of the comma-separated texts in `only`.
-pub(crate) fn measure(seeds: u64, only: &str, keep: bool) -> ExitCode {
-    let is_chosen = |mutant: &Mutant| only.split(',').any(|text| mutant.name().contains(text));
-    let chosen: Vec<Mutant> = Mutant::ALL.iter().copied().filter(is_chosen).collect();
-    let found = Mutex::new(vec![None; chosen.len()]);
-    let next = AtomicUsize::new(0);
-    let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    std::thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| {
-                while let Some(mutant) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let result = by_seeds(*mutant, seeds);
-                    report(&result);
-                    let place = chosen.iter().position(|other| other == mutant).unwrap_or(0);
-                    let mut found = found.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-                    if let Some(slot) = found.get_mut(place) {
-                        *slot = Some(result);
-                    }
-                }
-            });
+/// The most seeds that are tried on one bug.
+const SEEDS: u64 = 4_000;
+
+/// The options of the hunt, which `sim --hunt` and `sim --record` pass to the copy.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The bugs to hunt, each as NAME or NAME=CLAIM
+    #[arg(long, value_delimiter = ',', hide = true)]
+    pub(crate) mutants: Vec<String>,
+    /// The commit that the copy was made from
+    #[arg(long, default_value = "", hide = true)]
+    commit: String,
+    /// Count a bug as found only if its recorded claim or test finds it
+    #[arg(long, hide = true)]
+    strict: bool,
+}
+
+/// What has found a bug.
+struct Finding {
+    seed: Option<u64>,
+    by: String,
+}
+
+struct Hunt<'a> {
+    bug: Mutant,
+    /// What should find it.
+    expected: Option<Finder<'a>>,
+    /// Whether nothing else may.
+    is_strict: bool,
+    recorded_seed: Option<u64>,
+    commit: &'a str,
+}
+
+/// Hunts the chosen bugs, and with `is_kept` records those that were found.
+pub(crate) fn hunt(options: &Options, is_kept: bool) -> ExitCode {
+    let records = ledger::read().mutants;
+    let hunts = options.mutants.iter().map(|wish| {
+        let (name, claim) = wish.split_once('=').map_or((&**wish, None), |it| (it.0, Some(it.1)));
+        let record = records.iter().find(|record| record.mutant == name);
+        Hunt {
+            bug: *Mutant::ALL.iter().find(|bug| bug.name() == name).expect("a checked name"),
+            expected: claim.map(Finder::Claim).or(record.map(|record| finder_of(&record.by))),
+            is_strict: options.strict || claim.is_some(),
+            recorded_seed: record.and_then(|record| record.seed),
+            commit: &options.commit,
         }
     });
-    let found = found.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let mut found: Vec<MutantResult> = found.into_iter().flatten().collect();
-    for result in found.iter_mut().filter(|result| result.by.is_none()) {
-        result.by = by_tests(&result.mutant);
-        report(result);
+    let hunts: Vec<Hunt<'_>> = hunts.collect();
+    let found = on_all_cores(&hunts);
+    let is_complete = found.len() == hunts.len();
+    println!("{} of {} planted bugs were found", found.len(), hunts.len());
+    if !is_complete && options.strict {
+        println!(
+            "A check may have gone blind. If it has not, `sim --record NAME` records what finds the \
+             bug now."
+        );
     }
-    let left = found.iter().filter(|result| result.by.is_none()).count();
-    println!("{} of {} found", found.len() - left, found.len());
-    if keep {
+    if is_kept {
         let mut ledger = ledger::read();
-        // A new result for a bug replaces the old one.
-        ledger.mutants.retain(|old| !found.iter().any(|new| new.mutant == old.mutant));
-        ledger.mutants.extend(found);
-        let place = |name: &str| Mutant::ALL.iter().position(|mutant| mutant.name() == name);
-        ledger.mutants.retain(|old| place(&old.mutant).is_some());
-        ledger.mutants.sort_by_key(|found| place(&found.mutant));
+        keep(&mut ledger, found);
         ledger::write(&ledger);
     }
-    if left == 0 { ExitCode::SUCCESS } else { ExitCode::from(2) }
+    if is_complete { ExitCode::SUCCESS } else { ExitCode::from(2) }
 }
 
-fn report(found: &MutantResult) {
-    let by = found.by.as_deref().unwrap_or("not found");
-    let seeds = found.seeds.map_or(String::new(), |seeds| format!(", {seeds} seeds"));
-    println!("{:<40} {by}{seeds}", found.mutant);
-}
-
-fn by_seeds(mutant: Mutant, seeds: u64) -> MutantResult {
-    let violation = |seed, armed| {
-        mutant::arm(armed);
-        world::run(&Plan::of_seed(seed, Wish::default()), false).watch.violation
+fn on_all_cores(hunts: &[Hunt<'_>]) -> Vec<MutantResult> {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let mine = std::iter::from_fn(|| hunts.get(next.fetch_add(1, Ordering::Relaxed)));
+        mine.filter_map(Hunt::run).collect::<Vec<_>>()
     };
-    let failing = (1..=seeds).find_map(|seed| {
-        let found = violation(seed, Some(mutant))?;
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
+        threads.into_iter().flat_map(|thread| thread.join().expect("runs catch panics")).collect()
+    })
+}
+
+impl Hunt<'_> {
+    /// Prints the outcome, and returns it if the bug was found.
+    fn run(&self) -> Option<MutantResult> {
+        let name = self.bug.name();
+        let as_expected = self.expected.and_then(|finder| match finder {
+            Finder::Claim(claim) => self.by_seeds(Some(claim)),
+            Finder::Script(_) => self.by_tests(&["--test", "scripts"], Some(finder)),
+            Finder::Test(test) => self.by_tests(&["--lib", test], Some(finder)),
+        });
+        let by_any = || self.by_seeds(None).or_else(|| self.by_tests(&[], None));
+        let may_change = !self.is_strict || self.expected.is_none();
+        let Some(Finding { seed, by }) = as_expected.or_else(|| may_change.then(by_any)?) else {
+            let by = self.expected.map_or(String::new(), |finder| format!(" by {}", finder.name()));
+            println!("{name:<40} NOT FOUND{by}");
+            return None;
+        };
+        println!("{name:<40} {by}{}", seed.map_or(String::new(), |seed| format!(", seed {seed}")));
+        let (mutant, sentence) = (name.to_owned(), self.bug.sentence().to_owned());
+        Some(MutantResult { mutant, sentence, seed, by, commit: self.commit.to_owned() })
+    }
+
+    fn by_seeds(&self, claim: Option<&str>) -> Option<Finding> {
+        self.recorded_seed.into_iter().chain(1..=SEEDS).find_map(|seed| self.by_seed(seed, claim))
+    }
+
+    fn by_seed(&self, seed: u64, claim: Option<&str>) -> Option<Finding> {
+        let plan = Plan::of_seed(seed, Wish::default());
+        mutant::arm(Some(self.bug));
+        let mut found = world::run(&plan, false).watch.violation?.invariant;
+        // A run ends at its first violation, so another claim may have hidden this one.
+        if let Some(claim) = claim.filter(|claim| *claim != found) {
+            found = world::run_with_one_claim(&plan, claim).watch.violation?.invariant;
+        }
         // Otherwise one real bug would seem to find every planted one.
-        if let Some(real) = violation(seed, None) {
+        mutant::arm(None);
+        if let Some(real) = world::run(&plan, false).watch.violation {
             println!("seed {seed} breaks {} without a planted bug", real.invariant);
             return None;
         }
-        Some((seed, found))
-    });
-    let by = failing.as_ref().map(|(_, violation)| match violation.invariant.as_str() {
-        "ASSERT" => "an assertion of the core".to_owned(),
-        id => format!("{id}: {}", crate::replay::claim(id)),
-    });
-    let seeds = failing.map(|(seed, _)| seed);
-    let sentence = mutant.sentence().to_owned();
-    let mutant = mutant.name().to_owned();
-    MutantResult { mutant, sentence, seeds, by }
+        Some(Finding { seed: Some(seed), by: format!("{found}: {}", replay::claim(&found)) })
+    }
+
+    /// A script or test of the core that fails with the bug, and passes without it.
+    fn by_tests(&self, chosen: &[&str], expected: Option<Finder<'_>>) -> Option<Finding> {
+        let failures = |bug: &str| {
+            let mut tests = Command::new("cargo");
+            tests.args(["test", "--no-fail-fast", "-p", "quorate-core"]).args(chosen);
+            // Do not save failures caused by a planted bug as regression cases.
+            tests.env("QUORATE_MUTANT", bug).env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
+            let output = tests.current_dir(ledger::project(".")).output().ok()?;
+            Some(failures_in(&String::from_utf8_lossy(&output.stdout)))
+        };
+        let is_expected = |by: &String| expected.is_none_or(|finder| finder == finder_of(by));
+        let by = failures(self.bug.name())?.into_iter().find(is_expected)?;
+        (!failures("")?.contains(&by)).then_some(Finding { seed: None, by })
+    }
 }
 
-/// The first test of the core or of the exhaustive search that fails with the bug enabled.
-fn by_tests(mutant: &str) -> Option<String> {
-    // The unit tests are the cheapest to build.
-    failing_test(mutant, &["-p", "quorate-core", "--lib"])
-        .or_else(|| failing_test(mutant, &["-p", "quorate-core"]))
-        .or_else(|| failing_test(mutant, &["-p", "quorate-sim", "--features", "mutants", "--lib"]))
-}
-
-fn failing_test(mutant: &str, of: &[&str]) -> Option<String> {
-    let output = Command::new("cargo")
-        .args(["test", "--no-fail-fast"])
-        .args(of)
-        .env("QUORATE_MUTANT", mutant)
-        // Do not save failures caused by a planted bug as regression cases.
-        .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1")
-        .current_dir(ledger::project("."))
-        .output()
-        .ok()?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    // Report a failing script by its file name, which states what it checks.
-    let script = text.lines().find_map(|line| line.trim().strip_suffix(".txt"));
-    let script = script.and_then(|path| path.rsplit('/').next());
-    let failed = text.lines().find_map(|line| {
-        line.strip_prefix("test ").and_then(|rest| rest.strip_suffix(" ... FAILED"))
-    });
-    script.map(|name| format!("script `{name}`")).or(failed.map(|name| format!("test `{name}`")))
+/// The scripts and tests that have failed. Scripts come first: their names state what they check.
+fn failures_in(output: &str) -> Vec<String> {
+    let paths = output.lines().filter_map(|line| line.trim().strip_suffix(".txt"));
+    let scripts = paths.filter_map(|path| path.rsplit('/').next());
+    let tests =
+        output.lines().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED"));
+    let scripts = scripts.map(|name| format!("script `{name}`"));
+    scripts.chain(tests.map(|name| format!("test `{name}`"))).collect()
 }

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 use quorate_sim::invariants;
-use quorate_sim::ledger::Torture;
+use quorate_sim::ledger::{Hunt, Torture};
 
 use crate::ledger::{Campaign, Ledger, project, read};
 
@@ -78,16 +78,22 @@ fn grouped(number: u64) -> String {
 
 fn proof(ledger: &Ledger) -> String {
     let hours = sum(ledger, |campaign| campaign.virtual_ms) / 3_600_000;
-    let found = ledger.mutants.iter().filter(|mutant| mutant.by.is_some()).count();
     format!(
-        "**{} simulated cluster-hours, {} faults, {} operations: {} violations open.** Of {} planted\n\
-         bugs, {} were found.",
+        "**{} simulated cluster-hours, {} faults, {} operations: {} violations open**, summed over\n\
+         all commits.{}",
         grouped(hours),
         grouped(sum(ledger, fault_count)),
         grouped(sum(ledger, |campaign| campaign.calls)),
         open_violations(ledger),
-        crate::plant::all_bugs().count(),
-        found,
+        ledger.hunt.as_ref().map(hunt).unwrap_or_default(),
+    )
+}
+
+fn hunt(hunt: &Hunt) -> String {
+    let Hunt { commit, by_seeds, by_tests } = hunt;
+    let all = by_seeds + by_tests;
+    format!(
+        " At commit {commit}, seeds found {by_seeds} of {all} planted bugs, and tests found the other {by_tests}."
     )
 }
 
@@ -149,15 +155,15 @@ fn tortures(ledger: &Ledger) -> String {
     table(&ledger.tortures, |run| &run.commit, &columns)
 }
 
+/// The invariants, and then the claims that are checked elsewhere.
+pub(crate) fn claim_ids() -> Vec<&'static str> {
+    let others = "L1 L2 L3 L4 L5 L6 H1 H2 F1 F2 E1 E2 E3 T1 T2 U1 M1".split(' ');
+    invariants::all().iter().map(|invariant| invariant.id()).chain(others).collect()
+}
+
 fn claims() -> String {
     let mut out = String::from("| | claim |\n|---|---|\n");
-    for invariant in invariants::all() {
-        writeln!(out, "| {} | {} |", invariant.id(), invariant.claim()).expect("memory");
-    }
-    for id in [
-        "L1", "L2", "L3", "L4", "L5", "L6", "H1", "H2", "F1", "F2", "E1", "E2", "E3", "T1", "T2",
-        "U1", "M1",
-    ] {
+    for id in claim_ids() {
         writeln!(out, "| {id} | {} |", crate::replay::claim(id)).expect("writes into memory");
     }
     out

@@ -64,7 +64,7 @@ pub(crate) fn plant(root: &Path, to: &Path) -> Result<(), String> {
         for file in files(&root.join(name))? {
             let place = file.strip_prefix(root).map_err(|error| error.to_string())?;
             let bytes = read(&file)?;
-            write(&to.join(place), &marked(place, with_bugs(root, place, bytes)?))?;
+            write(&to.join(place), &with_bugs(root, place, bytes)?)?;
             copied.insert(to.join(place));
         }
     }
@@ -84,17 +84,6 @@ pub(crate) fn plant(root: &Path, to: &Path) -> Result<(), String> {
         std::os::unix::fs::symlink(own, &docs).map_err(|error| with_path(&docs, &error))?;
     }
     Ok(())
-}
-
-/// Gives the copy a different package version. Both trees may share a target directory, and cargo
-/// then distinguishes their packages by version alone.
-fn marked(place: &Path, bytes: Vec<u8>) -> Vec<u8> {
-    if place != Path::new("Cargo.toml") {
-        return bytes;
-    }
-    let text = String::from_utf8_lossy(&bytes).into_owned();
-    let version = concat!("version = \"", env!("CARGO_PKG_VERSION"));
-    text.replacen(&format!("\n{version}\""), &format!("\n{version}+bugs\""), 1).into_bytes()
 }
 
 /// The contents of a file with its diff applied, if it has one.

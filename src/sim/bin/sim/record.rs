@@ -1,29 +1,62 @@
-//! Records what finds a planted bug, in one command: plants the bugs, builds that copy, hunts, and
-//! writes the ledger and the pages.
+//! Chooses planted bugs, has them hunted in a copy of the sources, and keeps the records.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::process::{Command, ExitCode};
+
+use quorate_sim::ledger::MutantResult;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::ledger::{self, Ledger};
 use crate::page;
 use crate::plant::{self, all_bugs};
 
-/// The planted bugs that no recorded run has found.
-fn unrecorded(ledger: &Ledger) -> Vec<&'static str> {
-    let is_found = |name| ledger.mutants.iter().any(|run| run.mutant == name && run.by.is_some());
-    all_bugs().map(|(name, _)| name).filter(|name| !is_found(*name)).collect()
+/// How many bugs of a sample change with the commit.
+const ROTATING: usize = 20;
+
+/// The kind and the name of what has found a bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Finder<'a> {
+    Claim(&'a str),
+    Script(&'a str),
+    Test(&'a str),
 }
 
-/// Records the bugs whose name contains one of the comma-separated texts in `only`. If that is
-/// empty, records those that no run has found.
-pub(crate) fn record(only: &str) -> ExitCode {
-    let only = if only.is_empty() { unrecorded(&ledger::read()).join(",") } else { only.into() };
-    if only.is_empty() {
-        println!("every planted bug has a recorded run");
-        return page::write();
+#[cfg(feature = "mutants")]
+impl Finder<'_> {
+    pub(crate) fn name(&self) -> &str {
+        let (Self::Claim(name) | Self::Script(name) | Self::Test(name)) = self;
+        name
     }
-    match hunt(&only) {
-        Ok(true) => page::write(),
-        Ok(false) => ExitCode::from(2),
+}
+
+/// Reads [`MutantResult::by`]. A claim is known by its id, because its wording may change.
+pub(crate) fn finder_of(by: &str) -> Finder<'_> {
+    let named = |kind| by.strip_prefix(kind)?.strip_suffix('`');
+    let claim = Finder::Claim(by.split_once(": ").map_or(by, |(id, _)| id));
+    named("script `").map(Finder::Script).or(named("test `").map(Finder::Test)).unwrap_or(claim)
+}
+
+/// Hunts the bugs that `choice` names, and with `is_kept` writes the ledger and the pages.
+pub(crate) fn hunt(choice: &str, is_kept: bool) -> ExitCode {
+    let commit = ledger::commit();
+    let hunted = chosen(choice, &ledger::read(), &commit).and_then(|bugs| {
+        if bugs.is_empty() {
+            println!("every planted bug has a record");
+            return Ok(true);
+        }
+        let mut command = command_in_copy()?;
+        command.args(["--commit", &commit, "--mutants", &bugs.join(",")]);
+        command.args(is_kept.then_some("--ledger"));
+        // Only somebody who names a bug may replace the claim that has to find it.
+        command.args((!is_kept || ["all", "sample"].contains(&choice)).then_some("--strict"));
+        Ok(command.status().map_err(|error| format!("cannot run cargo: {error}"))?.success())
+    });
+    match hunted {
+        Ok(is_complete) => {
+            let written = if is_kept { page::write() } else { ExitCode::SUCCESS };
+            if is_complete { written } else { ExitCode::from(2) }
+        }
         Err(error) => {
             eprintln!("sim: {error}");
             ExitCode::FAILURE
@@ -31,31 +64,124 @@ pub(crate) fn record(only: &str) -> ExitCode {
     }
 }
 
-/// Returns whether all the bugs were found.
-fn hunt(only: &str) -> Result<bool, String> {
+/// Plants the bugs, and returns the command that builds and runs that simulator.
+fn command_in_copy() -> Result<Command, String> {
     let root = ledger::project(".");
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or(root.join("target"), Into::into);
-    let target = std::path::absolute(target).map_err(|error| error.to_string())?;
+    let target = std::env::var_os("CARGO_TARGET_DIR").map_or(root.join("target"), PathBuf::from);
     let copy = target.join("bugs");
     plant::plant(&root, &copy)?;
-    // With the workspace's features and target directory, no dependency is built again.
-    let status = Command::new("cargo")
-        .args(["run", "--bin", "sim", "--features", "quorate-sim/mutants", "--"])
-        .args(["--mutants", "--ledger", "--only", only])
-        .env("CARGO_TARGET_DIR", target)
-        .current_dir(copy)
-        .status();
-    Ok(status.map_err(|error| format!("cannot run cargo: {error}"))?.success())
+    let mut command = Command::new("cargo");
+    command.args(["run", "-p", "quorate-sim", "--features", "mutants", "--"]);
+    // The copy has its own target directory, so that no program with bugs replaces a real one.
+    command.env_remove("CARGO_TARGET_DIR").current_dir(copy);
+    Ok(command)
+}
+
+/// The bugs for `all`, `new`, `sample`, or a list with commas of `NAME` and `NAME=CLAIM`.
+fn chosen(choice: &str, ledger: &Ledger, commit: &str) -> Result<Vec<String>, String> {
+    let names = || all_bugs().map(|(name, _)| name.to_owned());
+    let is_new = |name: &String| !ledger.mutants.iter().any(|record| record.mutant == *name);
+    let known =
+        |wish: &str| match wish.split_once('=').map_or((wish, None), |it| (it.0, Some(it.1))) {
+            (name, _) if !names().any(|known| known == name) => {
+                Err(format!("no planted bug is named {name:?}: see src/sim/bugs/names/"))
+            }
+            (_, Some(claim)) if !page::claim_ids().contains(&claim) => {
+                Err(format!("no claim has the id {claim:?}: see docs/reliability.md"))
+            }
+            _ => Ok(wish.to_owned()),
+        };
+    match choice {
+        "all" => Ok(names().collect()),
+        "new" => Ok(names().filter(is_new).collect()),
+        "sample" => Ok(sample(&ledger.mutants, commit)),
+        list => list.split(',').map(known).collect(),
+    }
+}
+
+/// For each claim the bug that it finds soonest, so that no blind claim goes unnoticed, and others
+/// that change with the commit. Bugs that need the core's tests are left to the hunt for all.
+fn sample(records: &[MutantResult], commit: &str) -> Vec<String> {
+    let mut by_seeds: Vec<&MutantResult> = records.iter().filter(|it| it.seed.is_some()).collect();
+    by_seeds.sort_by_key(|record| xxh3_64(format!("{commit} {}", record.mutant).as_bytes()));
+    let mut soonest = BTreeMap::new();
+    for record in &by_seeds {
+        let best = soonest.entry(finder_of(&record.by)).or_insert(*record);
+        if record.seed < best.seed {
+            *best = record;
+        }
+    }
+    let chosen = soonest.into_values().chain(by_seeds.into_iter().take(ROTATING));
+    let mut names: Vec<String> = chosen.map(|record| record.mutant.clone()).collect();
+    names.sort();
+    names.dedup();
+    names
+}
+
+/// Replaces the records of these bugs, and drops those of bugs that are gone.
+#[cfg(any(test, feature = "mutants"))]
+pub(crate) fn keep(ledger: &mut Ledger, found: Vec<MutantResult>) {
+    if let Some(first) = found.first().filter(|_| found.len() == all_bugs().count()) {
+        let by_seeds = found.iter().filter(|record| record.seed.is_some()).count();
+        ledger.hunt = Some(quorate_sim::ledger::Hunt {
+            commit: first.commit.clone(),
+            by_seeds: by_seeds as u64,
+            by_tests: (found.len() - by_seeds) as u64,
+        });
+    }
+    let records = std::mem::take(&mut ledger.mutants).into_iter().chain(found);
+    let mut newest: BTreeMap<_, _> = records.map(|it| (it.mutant.clone(), it)).collect();
+    ledger.mutants = all_bugs().filter_map(|(name, _)| newest.remove(name)).collect();
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
     fn a_recorded_run_has_found_every_planted_bug() {
         let ledger = ledger::read();
-        assert_eq!(unrecorded(&ledger), [""; 0], "run `cargo run --bin sim -- --record`");
+        let new = chosen("new", &ledger, "").unwrap();
+        assert_eq!(new, [""; 0], "run `cargo run --bin sim -- --record`");
         assert_eq!(ledger.mutants.len(), all_bugs().count(), "a recorded bug is gone");
+    }
+
+    #[test]
+    fn a_sample_has_a_bug_for_each_claim_and_changes_with_the_commit() {
+        let records = ledger::read().mutants;
+        let claims = |is_chosen: &dyn Fn(&String) -> bool| -> BTreeSet<Finder<'_>> {
+            let chosen = records.iter().filter(|it| it.seed.is_some() && is_chosen(&it.mutant));
+            chosen.map(|record| finder_of(&record.by)).collect()
+        };
+        let first = sample(&records, "1111111");
+        let covered = claims(&|name| first.contains(name));
+        for id in page::claim_ids() {
+            assert!(covered.contains(&Finder::Claim(id)), "run `sim --record NAME={id}` for a bug");
+        }
+        assert!(first.len() < records.len() / 2, "{}", first.len());
+        assert_ne!(first, sample(&records, "2222222"));
+    }
+
+    #[test]
+    fn only_a_hunt_that_finds_all_bugs_changes_the_published_figure() {
+        let mut ledger = ledger::read();
+        ledger.hunt = None;
+        let again = |record: &MutantResult| MutantResult { commit: "abc".into(), ..record.clone() };
+        let all: Vec<MutantResult> = ledger.mutants.iter().map(again).collect();
+        keep(&mut ledger, all[1..].to_vec());
+        assert!(ledger.hunt.is_none());
+        assert_eq!(ledger.mutants.iter().filter(|it| it.commit == "abc").count(), all.len() - 1);
+        keep(&mut ledger, all.clone());
+        let hunt = ledger.hunt.unwrap();
+        assert_eq!((&*hunt.commit, hunt.by_seeds + hunt.by_tests), ("abc", all.len() as u64));
+    }
+
+    #[test]
+    fn a_misspelt_name_is_refused() {
+        let refused = chosen("NoCheckQuorum,NoCheck", &Ledger::default(), "").unwrap_err();
+        assert!(refused.contains("\"NoCheck\""), "{refused}");
+        assert!(chosen("NoCheckQuorum=L0", &Ledger::default(), "").is_err());
     }
 }
