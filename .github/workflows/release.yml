@@ -1,0 +1,58 @@
+# This workflow passes actionlint, but has not run on a forge yet.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    # The binary needs a C library that is at least as new as this system's, which is glibc 2.39.
+    # For Debian 12, run `cargo xtask release files` there.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The upgrade tests build released versions from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Install the pinned toolchain
+        run: rustup toolchain install
+      - name: Check and build the release, as root for the tests that mount disks
+        run: |
+          sudo env "PATH=$PATH" "CARGO_HOME=$HOME/.cargo" "RUSTUP_HOME=$HOME/.rustup" \
+            GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory "GIT_CONFIG_VALUE_0=$PWD" \
+            CARGO_INCREMENTAL=0 cargo xtask release --install
+      - uses: actions/upload-artifact@v4
+        with:
+          name: files
+          path: target/files
+          if-no-files-found: error
+
+  # Only this job may write to the repository, and it runs none of the project's code.
+  draft:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: files
+          path: files
+      - name: Create a draft, which a maintainer publishes
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          tar --extract --wildcards --to-stdout --file files/quorate-*.tar.gz '*/CHANGELOG.md' |
+            awk '/^## /{ sections++; next } sections == 1' >notes.md
+          gh release create "$GITHUB_REF_NAME" files/* --draft --verify-tag --notes-file notes.md

@@ -1,0 +1,86 @@
+//! `cargo xtask`: the commands of Quorate's developers. [`steps`] lists what they run.
+
+mod needs;
+mod run;
+mod shell;
+mod steps;
+mod versions;
+
+use std::process::ExitCode;
+
+use steps::{CI, RELEASE, Step};
+
+const USAGE: &str = "\
+Usage: cargo xtask COMMAND
+
+  quick [NAME]                  the tests that start no node, or those with NAME in their name
+  ci [OPTION] [STEP..]          all steps of CI, or the given ones
+  release [OPTION] [STEP..]     check the versions, run CI, hunt all planted bugs, build the files
+  bench [NAME [ARGUMENT..]]     a benchmark: side_by_side (the default), operations or core
+
+Options of ci and release:
+  --list                        print the steps, and what is missing for each; run nothing
+  --install                     install what is missing without asking
+";
+
+/// The test programs that start no node, besides the unit tests.
+const QUICK: [&str; 6] = ["paper", "protocol_doc", "runs", "scripts", "tidy", "vectors"];
+
+fn main() -> ExitCode {
+    let words: Vec<String> = std::env::args().skip(1).collect();
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let done = match words.as_slice() {
+        ["quick", rest @ ..] => quick(rest),
+        ["ci", rest @ ..] => run_steps(&CI.iter().collect::<Vec<_>>(), rest),
+        ["release", rest @ ..] => release(rest),
+        ["bench", rest @ ..] => bench(rest),
+        [] | ["help" | "--help" | "-h"] => {
+            print!("{USAGE}");
+            Ok(())
+        }
+        [other, ..] => Err(format!("{other:?} is not a command\n\n{USAGE}")),
+    };
+    done.map_or_else(
+        |error| {
+            eprintln!("xtask: {error}");
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    )
+}
+
+fn quick(names: &[&str]) -> Result<(), String> {
+    let programs = QUICK.iter().flat_map(|name| ["--test", name]);
+    let words = ["test", "--quiet", "--lib", "--bins"].into_iter().chain(programs);
+    shell::cargo(&words.chain(["--"]).chain(names.iter().copied()).collect::<Vec<_>>())
+}
+
+fn bench(words: &[&str]) -> Result<(), String> {
+    let (name, arguments) = words.split_first().unwrap_or((&"side_by_side", &[]));
+    let chosen: &[&str] = match *name {
+        "core" => &["-p", "quorate-core-bench"],
+        "side_by_side" | "operations" => &["-p", "quorate", "--features", "jemalloc"],
+        _ => return Err(format!("{name:?} is not a benchmark: side_by_side, operations or core")),
+    };
+    shell::cargo(&[&["bench", "--bench", name], chosen, &["--"], arguments].concat())
+}
+
+fn release(words: &[&str]) -> Result<(), String> {
+    let [versions, hunt, files] = &RELEASE;
+    let steps: Vec<&Step> = [versions].into_iter().chain(&CI).chain([hunt, files]).collect();
+    run_steps(&steps, words)
+}
+
+fn run_steps(all: &[&'static Step], words: &[&str]) -> Result<(), String> {
+    let (options, names): (Vec<&str>, Vec<&str>) = words.iter().partition(|it| it.starts_with('-'));
+    if let Some(other) = options.iter().find(|it| !["--list", "--install"].contains(it)) {
+        return Err(format!("{other:?} is not an option\n\n{USAGE}"));
+    }
+    let chosen = steps::choose(all, &names)?;
+    if options.contains(&"--list") {
+        run::list(&chosen);
+        return Ok(());
+    }
+    needs::provide(&chosen, options.contains(&"--install"))?;
+    run::all(&chosen)
+}

@@ -1,0 +1,146 @@
+//! Runs steps, and reports how long each took.
+
+use std::fs::File;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use crate::steps::{Step, Work};
+use crate::{needs, shell};
+
+struct Finished {
+    name: &'static str,
+    took: Duration,
+    result: Result<(), String>,
+}
+
+pub(crate) fn list(steps: &[&Step]) {
+    for step in steps {
+        println!("{:<12}{}", step.name, step.summary);
+        for need in needs::missing(&[step]) {
+            println!("{:<14}missing: {}", "", need.describe());
+        }
+    }
+}
+
+/// Runs the steps in order, and starts no further one after a failure.
+pub(crate) fn all(steps: &[&'static Step]) -> Result<(), String> {
+    let began = Instant::now();
+    let has_failed = AtomicBool::new(false);
+    let unless_failed = |step: &Step, is_beside| {
+        let finished = (!has_failed.load(Ordering::Relaxed)).then(|| timed(step, is_beside))?;
+        has_failed.fetch_or(finished.result.is_err(), Ordering::Relaxed);
+        Some(finished)
+    };
+    let last = steps.iter().position(|step| matches!(step.work, Work::Last(_)));
+    let (first, last) = steps.split_at(last.unwrap_or(steps.len()));
+    let mut finished = std::thread::scope(|scope| {
+        let (queue, queued) = mpsc::channel();
+        let lane = scope.spawn(|| -> Vec<_> {
+            queued.into_iter().filter_map(|step| unless_failed(step, true)).collect()
+        });
+        let mut finished = Vec::new();
+        for (place, step) in first.iter().enumerate() {
+            let is_followed = first[place..].iter().any(|it| !matches!(it.work, Work::Beside(_)));
+            if matches!(step.work, Work::Beside(_)) && is_followed {
+                queue.send(*step).expect("the lane waits for steps");
+            } else {
+                finished.extend(unless_failed(step, false));
+            }
+        }
+        drop(queue);
+        for beside in lane.join().expect("a step does not panic") {
+            println!("\n== {}, which ran beside other steps", beside.name);
+            print!(
+                "{}",
+                String::from_utf8_lossy(&std::fs::read(log_of(beside.name)).unwrap_or_default())
+            );
+            finished.push(beside);
+        }
+        finished
+    });
+    finished.extend(last.iter().filter_map(|step| unless_failed(step, false)));
+    report(steps, &finished, began.elapsed())
+}
+
+fn timed(step: &Step, is_beside: bool) -> Finished {
+    if !is_beside {
+        println!("\n== {}: {}", step.name, step.summary);
+    }
+    let began = Instant::now();
+    let result = match step.work {
+        Work::Function(function) => function(),
+        Work::Beside(line) if is_beside => logged(step.name, line),
+        Work::Line(line) | Work::Beside(line) | Work::Last(line) => {
+            shell::finish(&mut shell::bash(line, false), line)
+        }
+    };
+    let took = began.elapsed();
+    println!("== {} {} after {}", step.name, verdict(&result), minutes(took));
+    Finished { name: step.name, took, result }
+}
+
+fn log_of(name: &str) -> std::path::PathBuf {
+    shell::root().join("target").join(format!("{name}.log"))
+}
+
+fn logged(name: &str, line: &str) -> Result<(), String> {
+    let path = log_of(name);
+    let open = || {
+        std::fs::create_dir_all(shell::root().join("target"))?;
+        let log = File::create(&path)?;
+        Ok::<_, std::io::Error>((log.try_clone()?, log))
+    };
+    let (out, err) = open().map_err(|error| format!("{}: {error}", path.display()))?;
+    shell::finish(shell::bash(line, true).stdin(Stdio::null()).stdout(out).stderr(err), line)
+}
+
+fn report(steps: &[&Step], finished: &[Finished], took: Duration) -> Result<(), String> {
+    println!();
+    for step in steps {
+        match finished.iter().find(|it| it.name == step.name) {
+            Some(it) => {
+                println!("{:<12}{:>12}  {}", it.name, minutes(it.took), verdict(&it.result))
+            }
+            None => println!("{:<12}{:>12}  not run", step.name, ""),
+        }
+    }
+    println!("{:<12}{:>12}", "in all", minutes(took));
+    let named = |it: &Finished| it.result.clone().map_err(|error| format!("{}: {error}", it.name));
+    finished.iter().try_for_each(named)
+}
+
+fn verdict(result: &Result<(), String>) -> &'static str {
+    if result.is_ok() { "passed" } else { "FAILED" }
+}
+
+fn minutes(time: Duration) -> String {
+    format!("{} min {:02} s", time.as_secs() / 60, time.as_secs() % 60)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn step(name: &'static str, work: Work) -> Step {
+        Step { name, summary: "", needs: &[], work }
+    }
+
+    static FINE: Step = step("fine", Work::Function(|| Ok(())));
+
+    #[test]
+    fn a_failure_beside_other_steps_fails_the_run_before_its_last_steps() {
+        static LAST: Step = step("last", Work::Last("touch target/failure-on-purpose.ran"));
+        static BESIDE: Step = step("failure-on-purpose", Work::Beside("false | cat; true"));
+        assert!(all(&[&BESIDE, &FINE, &LAST]).unwrap_err().starts_with("failure-on-purpose: "));
+        assert!(std::fs::remove_file(log_of(BESIDE.name).with_extension("ran")).is_err());
+    }
+
+    #[test]
+    fn no_step_starts_after_a_failure() {
+        static BROKEN: Step = step("broken", Work::Function(|| Err("on purpose".to_owned())));
+        static LATER: Step = step("later", Work::Function(|| panic!("it has started")));
+        assert_eq!(all(&[&FINE, &BROKEN, &LATER]), Err("broken: on purpose".to_owned()));
+    }
+}

@@ -1,0 +1,192 @@
+//! The steps of CI and of a release. Each builds what it uses, so that it can run alone.
+
+use crate::needs::{self, Need};
+use crate::versions;
+
+/// What a step does.
+pub(crate) enum Work {
+    /// A line for bash, run in the project's root.
+    Line(&'static str),
+    /// The same, for a line that only computes. It runs beside the next steps, which mostly wait.
+    Beside(&'static str),
+    /// A line that starts only once all earlier steps have passed, also those that ran beside others.
+    Last(&'static str),
+    Function(fn() -> Result<(), String>),
+}
+
+pub(crate) struct Step {
+    pub(crate) name: &'static str,
+    pub(crate) summary: &'static str,
+    pub(crate) needs: &'static [Need],
+    pub(crate) work: Work,
+}
+
+pub(crate) static CI: [Step; 11] = [
+    Step {
+        name: "lint",
+        summary: "rustfmt, clippy, rustdoc, and the linter and types of the web UI",
+        needs: &[needs::C, needs::CLIPPY, needs::NODE, needs::PAGE_TOOLS],
+        work: Work::Line(".ci/lint"),
+    },
+    Step {
+        name: "audit",
+        summary: "licences, duplicates and sources of the dependencies; the workflows",
+        needs: &[needs::MICROMAMBA, needs::AUDIT_TOOLS],
+        work: Work::Line(
+            "PATH=target/audit/bin:$PATH; actionlint; cargo-deny --locked check bans licenses sources",
+        ),
+    },
+    Step {
+        name: "test",
+        summary: "the README's test command",
+        needs: &[needs::C],
+        work: Work::Line("cargo test"),
+    },
+    Step {
+        name: "slow",
+        summary: "the tests that `cargo test` skips: slow ones, and those that need root or a tool",
+        needs: &[
+            needs::ROOT,
+            needs::C,
+            needs::NEXTEST,
+            needs::NODE,
+            needs::PYTHON,
+            needs::CLIENT_TOOLS,
+            needs::CHROMIUM,
+            needs::PROMTOOL,
+            needs::ETCD,
+            needs::SYSTEM_TOOLS,
+        ],
+        work: Work::Line(
+            "tests/released/build; PATH=$PWD/target/clients/bin:$PATH cargo nextest run --run-ignored only",
+        ),
+    },
+    Step {
+        name: "simulate",
+        summary: "4,000 seeds of the simulator, every twentieth twice",
+        needs: &[needs::C],
+        work: Work::Beside("cargo run --quiet --bin sim -- --seeds 4000 --twice-every 20"),
+    },
+    Step {
+        name: "bugs",
+        summary: "a sample of the planted bugs is still found, with one for each claim",
+        needs: &[needs::C, needs::CLIPPY],
+        work: Work::Beside(".ci/bugs"),
+    },
+    Step {
+        name: "clients",
+        summary: "linters, types, tests and packages of the Python and JavaScript clients",
+        needs: &[needs::C, needs::NODE, needs::PYTHON, needs::CLIENT_TOOLS],
+        work: Work::Line(".ci/clients"),
+    },
+    Step {
+        name: "go",
+        summary: "gofmt, go vet, and the tests and the example of the Go module",
+        needs: &[needs::C, needs::ETCD],
+        work: Work::Line(".ci/go"),
+    },
+    Step {
+        name: "examples",
+        summary: "the Rust examples, PostgreSQL under Patroni, and the benchmark's plot",
+        needs: &[
+            needs::C,
+            needs::NODE,
+            needs::PYTHON,
+            needs::CLIENT_TOOLS,
+            needs::ETCD,
+            needs::PATRONI,
+        ],
+        work: Work::Line(".ci/examples"),
+    },
+    Step {
+        name: "kubernetes",
+        summary: "the Helm chart, and a control plane through failovers and a move from etcd",
+        needs: &[
+            needs::ROOT,
+            needs::C,
+            needs::NODE,
+            needs::PYTHON,
+            needs::CLIENT_TOOLS,
+            needs::ETCD,
+            needs::SYSTEM_TOOLS,
+            needs::MICROMAMBA,
+            needs::KUBERNETES,
+        ],
+        work: Work::Line(".ci/kubernetes"),
+    },
+    Step {
+        name: "packages",
+        summary: "the crates and the files of a release, from a debug build: installed and used",
+        needs: PACKAGING,
+        work: Work::Line(".ci/packages"),
+    },
+];
+
+const PACKAGING: &[Need] =
+    &[needs::ROOT, needs::C, needs::NODE, needs::PYTHON, needs::CLIENT_TOOLS, needs::SYSTEM_TOOLS];
+
+/// A release runs the first of these, then all of [`CI`], then the others.
+pub(crate) static RELEASE: [Step; 3] = [
+    Step {
+        name: "versions",
+        summary: "everything is committed, and the packages, the changelog and the tag agree",
+        needs: &[],
+        work: Work::Function(versions::check),
+    },
+    Step {
+        name: "hunt",
+        summary: "every planted bug is found again, and recorded with this commit",
+        needs: &[needs::C],
+        work: Work::Last("cargo run --quiet --bin sim -- --record all"),
+    },
+    Step {
+        name: "files",
+        summary: "the archive, the Debian package, the wheel and their checksums, in target/files",
+        needs: PACKAGING,
+        work: Work::Last("packaging/build dist target/files; packaging/test target/files"),
+    },
+];
+
+/// The steps with these names, in their usual order. No name means all.
+pub(crate) fn choose(all: &[&'static Step], names: &[&str]) -> Result<Vec<&'static Step>, String> {
+    let known: Vec<&str> = all.iter().map(|step| step.name).collect();
+    if let Some(other) = names.iter().find(|name| !known.contains(name)) {
+        return Err(format!("{other:?} is not a step. The steps are: {}", known.join(", ")));
+    }
+    Ok(all.iter().copied().filter(|step| names.is_empty() || names.contains(&step.name)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(wishes: &[&str]) -> Result<Vec<&'static str>, String> {
+        let chosen = choose(&CI.iter().collect::<Vec<_>>(), wishes)?;
+        Ok(chosen.iter().map(|step| step.name).collect())
+    }
+
+    #[test]
+    fn steps_keep_their_order_and_a_misspelt_one_is_refused() {
+        assert_eq!(names(&["go", "lint"]).unwrap(), ["lint", "go"]);
+        assert_eq!(names(&[]).unwrap().len(), CI.len());
+        assert!(names(&["lint", "tests"]).unwrap_err().starts_with("\"tests\" is not a step"));
+    }
+
+    #[test]
+    fn ci_runs_the_test_command_of_the_readme() {
+        let step = CI.iter().find(|step| step.name == "test").unwrap();
+        let Work::Line(line) = step.work else { panic!("it is a line") };
+        let prompts =
+            include_str!("../../README.md").lines().filter_map(|it| it.strip_prefix("$ "));
+        let mut commands = prompts.map(|it| it.split(" #").next().unwrap().trim());
+        assert_eq!(commands.nth(1), Some(line));
+    }
+
+    #[test]
+    fn the_page_for_contributors_lists_every_step() {
+        let page = include_str!("../../CONTRIBUTING.md");
+        for step in CI.iter().chain(&RELEASE) {
+            assert!(page.contains(&format!("| `{}` |", step.name)), "{}", step.name);
+        }
+    }
+}
