@@ -45,6 +45,7 @@ fn resident_kib(cluster: &Cluster) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn ten_thousand_random_frames_do_not_harm_a_node() {
     let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
@@ -111,6 +112,7 @@ fn upgrade(address: &str, path: &str, headers: &str) -> Result<TcpStream, String
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_frame_that_announces_a_terabyte_is_refused_at_its_header() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;

@@ -456,6 +456,7 @@ async fn write_mib(cluster: &Cluster, leader: u64, mib: u64) {
 /// Values of the largest configurable size can be written and read in every way, without causing an
 /// election.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_longest_values_that_the_configuration_allows_work() {
     let more = "[limits]\nvalue_bytes = 67_108_864\nrequest_bytes = 68_157_440\nrange_page_bytes = 67_108_864\n";
     let cluster = Cluster::start(quorate(), 3, more);

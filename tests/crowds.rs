@@ -125,6 +125,7 @@ async fn a_thousand_sessions_that_lose_their_leader_are_all_answered_and_none_tw
 
 /// Connections must not use up the file descriptors that the log needs for its next segment.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_crowd_does_not_take_the_open_files_that_the_log_needs() {
     let more = "segment_bytes = 1_048_576\n[limits]\nconnections_per_address = 2_000\n\
                 [raft]\nsnapshot_entries = 1_000\n";

@@ -132,8 +132,7 @@ fn beats(cluster: &Cluster) -> u64 {
 fn job(cluster: &Cluster, script: &str) -> Child {
     let before = beats(cluster);
     let lock = ["lock", "job", "--ttl", "3s", "--"];
-    // Under `nohup`, the job would inherit an ignored SIGHUP.
-    let shell = ["env", "--default-signal=HUP", "sh", "-c", script];
+    let shell = ["sh", "-c", script];
     let job = begin(cluster, &[&lock[..], &shell].concat());
     wait_until("the job", || beats(cluster) > before);
     job
@@ -155,11 +154,12 @@ fn nothing_that_a_job_started_outlives_a_lost_lock() {
     let cluster = started();
     // Two cases: the job exits at once but leaves a child running, or it has already received
     // SIGTERM and is slow to exit.
-    for (script, gets_sigterm) in [(format!("({DEAF}) & wait"), false), (DEAF.to_owned(), true)] {
+    let slow = DEAF.replace("''", "'touch asked'");
+    for (script, gets_sigterm) in [(format!("({DEAF}) & wait"), false), (slow, true)] {
         let mut job = job(&cluster, &script);
         if gets_sigterm {
             signal(&job, Signal::TERM);
-            std::thread::sleep(Duration::from_millis(200));
+            wait_until("SIGTERM at the job", || cluster.dir.path().join("asked").exists());
         }
         let holder = run(command(&cluster, &["lock", "job", "--list", "-o", "jsonl"])).text();
         let holder: serde_json::Value = serde_json::from_str(&holder).unwrap();

@@ -21,6 +21,7 @@ use quorate_harness::history;
 use quorate_harness::judge::judge;
 use quorate_harness::proxy::Rules;
 use quorate_harness::recorder::Recorder;
+use quorate_harness::wait_for;
 use tokio::time::sleep;
 
 /// A checkpoint after a thousand entries or a mebibyte, and files of a mebibyte: the course's
@@ -263,11 +264,13 @@ async fn speed(more: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn speed_4a() {
     speed("").await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn speed_4b() {
     speed(SMALL).await;
 }
@@ -370,12 +373,13 @@ async fn snapshot_rpc_4b() {
     lab.cut(lagging);
     fill(&client, 4_000).await;
     client.put("b", "B").await.unwrap();
-    sleep(Duration::from_secs(1)).await;
+    let behind = lab.cluster.status(lagging).await.unwrap().last_index;
     for id in lab.others(lagging) {
-        let status = lab.cluster.status(id).await.unwrap();
-        assert!(status.log_bytes <= LOG_BYTES, "{} bytes of log", status.log_bytes);
-        let behind = lab.cluster.status(lagging).await.unwrap().last_index;
-        assert!(status.first_index > behind, "it would not need a snapshot");
+        wait_for("short log without the missed entries", Duration::from_secs(90), async || {
+            let status = lab.cluster.status(id).await?;
+            (status.log_bytes <= LOG_BYTES && status.first_index > behind).then_some(())
+        })
+        .await;
     }
     // The lagging node and one other must serve: it needs the snapshot for that.
     lab.connect_all();
@@ -391,6 +395,7 @@ async fn snapshot_rpc_4b() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn snapshot_size_4b() {
     let lab = lab(3, SMALL);
     lab.cluster.leader().await;

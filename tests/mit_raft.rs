@@ -397,6 +397,7 @@ async fn unreliable_agree_3c() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn figure_8_unreliable_3c() {
     let mut lab = lab(5);
     lab.network(&Rules::unreliable());

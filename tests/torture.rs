@@ -4,14 +4,14 @@
 //! no member may go back to an older revision. The clients use the native protocol and etcd's API.
 //!
 //! ```console
-//! $ cargo test --test torture                                            # half a minute
-//! $ QUORATE_TORTURE_FAULTS=250 cargo test --release --test torture mixed # twelve minutes
-//! $ QUORATE_TORTURE_SEED=7 cargo test --test torture mixed               # another order of faults
-//! $ QUORATE_TORTURE_PLAN=plan.toml cargo test --test torture mixed       # a plan from a file
-//! $ QUORATE_PROGRAM=target/release/quorate cargo test --test torture     # another build
-//! $ QUORATE_TORTURE_THREADS=1 cargo test --test torture mixed            # client threads of a node
-//! $ QUORATE_TORTURE_LEDGER=1 ...                                         # record in the ledger
-//! $ QUORATE_HISTORY=histories ...                                        # save the histories
+//! $ cargo test --test nodes torture::mixed -- --ignored   # half a minute
+//! $ QUORATE_TORTURE_FAULTS=250 ...                        # twelve minutes, with --release
+//! $ QUORATE_TORTURE_SEED=7 ...                            # another order of faults
+//! $ QUORATE_TORTURE_PLAN=plan.toml ...                    # a plan from a file
+//! $ QUORATE_PROGRAM=target/release/quorate ...            # another build
+//! $ QUORATE_TORTURE_THREADS=1 ...                         # client threads of a node
+//! $ QUORATE_TORTURE_LEDGER=1 ...                          # record in the ledger
+//! $ QUORATE_HISTORY=histories ...                         # save the histories
 //! ```
 
 #![expect(clippy::unwrap_used, reason = "tests")]
@@ -251,6 +251,7 @@ fn plan() -> Plan {
 static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn mixed_faults_lose_nothing_double_nothing_and_show_nothing_stale() {
     let _alone = ONE_AT_A_TIME.lock().await;
     let plan = plan();
@@ -272,6 +273,7 @@ async fn mixed_faults_lose_nothing_double_nothing_and_show_nothing_stale() {
 
 /// Runs the plans in `tests/harness/plans`. Those without `more` also run in the simulator.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_stored_fault_plans_pass() {
     let _alone = ONE_AT_A_TIME.lock().await;
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/harness/plans");

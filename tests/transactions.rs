@@ -163,6 +163,7 @@ async fn auditor(client: Client, consistency: Consistency, stop: &AtomicBool) ->
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn no_money_is_made_or_lost_while_leaders_are_killed() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;

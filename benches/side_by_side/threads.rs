@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use crate::table::ratio;
+use super::table::ratio;
 
 /// A thread and its processor time.
 #[derive(Clone, Debug)]

@@ -10,7 +10,7 @@
 //! 1. Add a row to [`keys::KEYS`] and a field to its section below. A test checks that they match.
 //! 2. Pass the value to the actors or to Raft in `src/node/settings.rs`. Nothing warns about an
 //!    unused field.
-//! 3. Run `QUORATE_REWRITE=1 cargo test -p quorate-config` to update config.toml.
+//! 3. Run `QUORATE_REWRITE=1 cargo xtask quick` to update config.toml.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 

@@ -18,8 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::{Index, NodeId};
 
 /// The members of the cluster, in order of their ids.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub struct Membership {
     /// Every member: voters, learners, and, while a change is under way, those that leave.
     pub members: Vec<Member>,
@@ -32,8 +31,7 @@ pub struct Membership {
 }
 
 /// A member's id, addresses and role.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub struct Member {
     /// The member's id.
     pub id: NodeId,
@@ -51,8 +49,7 @@ pub struct Member {
 }
 
 /// A member's role in the cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub enum MemberRole {
     /// Counts in every quorum.
     #[default]

@@ -116,8 +116,7 @@ impl fmt::Display for Position {
 }
 
 /// The term and vote, which are stored durably as one record (Raft figure 2, "persistent state").
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub struct HardState {
     /// The latest term this node has seen.
     pub term: Term,
@@ -126,8 +125,7 @@ pub struct HardState {
 }
 
 /// One record of the log. Cloning shares the command's bytes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub struct Entry {
     /// The term of the leader that created the entry.
     pub term: Term,
@@ -169,8 +167,7 @@ impl Entry {
 }
 
 /// The content of an entry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub enum Payload {
     /// Nothing: a new leader's first entry (Raft §8).
     #[serde(rename = "n")]

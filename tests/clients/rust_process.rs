@@ -35,7 +35,7 @@ pub(crate) fn command() -> Command {
         "--quiet",
         "--nocapture",
         "--exact",
-        "rust_process::child_that_serves",
+        "clients::rust_process::child_that_serves",
     ]);
     command.env(ROLE, "1");
     command

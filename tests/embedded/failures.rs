@@ -139,6 +139,7 @@ fn open_streams(node: &Node) -> [TcpStream; 2] {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn failures_and_restarts_of_a_busy_node_leave_no_thread_or_descriptor() {
     with_failing_disk(async |disk, dir| {
         let fail_and_heal = async |config: Config, round: u32| {

@@ -32,6 +32,7 @@ fn code(error: &Error) -> ErrorCode {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_member_is_added_replaced_removed_and_added_again_in_one_process() {
     let nodes = start_all(&Config::temporary_cluster(3).unwrap()).await;
     let client = nodes[0].client().await.unwrap().with_deadline(PATIENCE);
@@ -153,6 +154,7 @@ async fn a_backup_that_fails_leaves_the_old_file_and_a_stale_one_needs_no_quorum
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_hears_of_a_new_member_without_reconnecting() {
     let first = Node::start(Config::temporary_cluster(1).unwrap().remove(0)).await.unwrap();
     first.ready_within(PATIENCE).await.unwrap();

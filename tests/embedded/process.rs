@@ -19,7 +19,12 @@ pub(crate) fn own_process() -> Option<Command> {
         return None;
     }
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args([std::thread::current().name().unwrap(), "--exact", "--nocapture"]);
+    command.args([
+        std::thread::current().name().unwrap(),
+        "--exact",
+        "--include-ignored",
+        "--nocapture",
+    ]);
     command.env(IS_OWN_PROCESS, "1");
     Some(command)
 }
@@ -68,6 +73,7 @@ fn start_and_stop(count: i64) {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_thousand_starts_and_stops_leave_no_thread_descriptor_or_file() {
     if let Some(mut command) = own_process() {
         let temporary = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).unwrap();

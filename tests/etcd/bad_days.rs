@@ -7,8 +7,8 @@ use quorate_harness::json::{Gateway, b64};
 use quorate_harness::{Cluster, Setup, wait_until};
 use serde_json::{Value, json};
 
-use crate::chunks::Chunks;
-use crate::quorate;
+use crate::etcd::chunks::Chunks;
+use crate::etcd::quorate;
 
 const HAS_LEADER: &str = "Grpc-Metadata-Hasleader: true\r\n";
 

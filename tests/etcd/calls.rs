@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::{Gateway, b64, start};
+use crate::etcd::{Gateway, b64, start};
 
 fn entry(key: &str, value: &str) -> Value {
     json!({"key": b64(key), "value": b64(value)})
@@ -37,7 +37,8 @@ fn every_node_serves_keys_and_leases_and_shows_its_own_writes_at_once() {
 #[tokio::test]
 async fn the_api_is_absent_from_the_peer_address_and_when_it_is_turned_off() {
     let on = start(1, "");
-    let off = quorate_harness::Cluster::start(crate::quorate(), 1, "[etcd]\nenabled = false\n");
+    let off =
+        quorate_harness::Cluster::start(crate::etcd::quorate(), 1, "[etcd]\nenabled = false\n");
     off.leader().await;
     let peer = &on.status(1).await.unwrap().members[0].peer;
     for node in [Gateway::at(peer), Gateway::at(off.endpoint(1))] {

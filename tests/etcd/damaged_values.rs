@@ -8,8 +8,8 @@ use quorate_harness::greedy::watch_from;
 use quorate_harness::{Cluster, split, wait_until};
 use serde_json::{Value, json};
 
-use crate::grpc::client::{RANGE, all_keys};
-use crate::{Gateway, Grpc, b64, start};
+use crate::etcd::grpc::client::{RANGE, all_keys};
+use crate::etcd::{Gateway, Grpc, b64, start};
 
 /// Values go to files once the history has a quarter of its size.
 const SHORT_LOG: &str = "history_bytes = 12_000_000\nsegment_bytes = 1_048_576\n\
@@ -76,6 +76,7 @@ fn await_alarm(cluster: &Cluster, id: u64) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn whatever_meets_a_damaged_old_value_ends_no_node() {
     for reader in ["range", "grpc", "watch", "get", "history", "backup"] {
         let mut cluster = start(1, SHORT_LOG);
@@ -161,6 +162,7 @@ fn a_value_that_only_the_log_has_replaced_stops_neither_recover_nor_a_start() {
 /// The follower is the leader's only way to a quorum, so nothing can be committed before it has its
 /// snapshot.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_snapshot_with_a_lost_value_arrives_and_the_replicas_stay_equal() {
     let mut cluster = start(3, SHORT_LOG);
     cluster.kill(3);

@@ -11,7 +11,7 @@ use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::{Cluster, Setup, wait_for, wait_until};
 use serde_json::{Value, json};
 
-use crate::quorate;
+use crate::etcd::quorate;
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -99,12 +99,14 @@ async fn counters_are_exact_and_see_no_error_when_the_leader_is_killed() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn counters_are_exact_and_see_no_error_when_the_leader_is_frozen() {
     let setup = Setup::new(quorate(), 3);
     count_through(setup, |cluster, id| cluster.pause(id), |cluster, id| cluster.resume(id)).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn counters_are_exact_and_see_no_error_when_the_leaders_disk_hangs() {
     let setup = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap());
     count_through(setup, |it, id| it.disk(id).stall(true), |it, id| it.disk(id).heal()).await;

@@ -14,13 +14,14 @@ use quorate_harness::bare::peak_kib;
 use quorate_harness::heavy;
 use serde_json::json;
 
-use crate::grpc::client::{Call, PUT, RANGE, all_keys, entry, framed, until};
-use crate::users::{enable, log_in};
-use crate::{Gateway, Grpc, b64, start};
+use crate::etcd::grpc::client::{Call, PUT, RANGE, all_keys, entry, framed, until};
+use crate::etcd::users::{enable, log_in};
+use crate::etcd::{Gateway, Grpc, b64, start};
 
 const THREADS: &str = "[runtime]\nthreads = 4\n";
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn lists_that_nobody_reads_take_little_memory_and_hold_up_no_other() {
     let cluster = start(1, "[limits]\narriving_bytes = 8_388_608\n");
     let slow = Grpc::at(cluster.endpoint(1)).await;
@@ -42,6 +43,7 @@ async fn lists_that_nobody_reads_take_little_memory_and_hold_up_no_other() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_burst_of_renewals_ends_no_stream() {
     const EACH: usize = 500;
     let cluster = start(1, THREADS);
@@ -167,6 +169,7 @@ async fn lists_that_were_given_up_keep_no_slot() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn keep_alive_streams_that_nobody_reads_hold_up_no_other_renewal() {
     let cluster = start(1, "");
     let node = Grpc::at(cluster.endpoint(1)).await;

@@ -3,8 +3,8 @@
 use quorate_harness::wait_until;
 use serde_json::{Value, json};
 
-use crate::members::assert_refused;
-use crate::{Gateway, b64, start};
+use crate::etcd::members::assert_refused;
+use crate::etcd::{Gateway, b64, start};
 
 #[test]
 fn a_range_larger_than_any_page_is_complete_now_and_at_an_old_revision() {

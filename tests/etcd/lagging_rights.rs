@@ -4,10 +4,10 @@ use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::{Cluster, Setup, wait_until};
 use serde_json::{Value, json};
 
-use crate::chunks::Chunks;
-use crate::rights_table::{FOR_ANYBODY, first_message, prepare, send, table};
-use crate::users::{enable, key, log_in, user};
-use crate::{Gateway, b64, quorate};
+use crate::etcd::chunks::Chunks;
+use crate::etcd::rights_table::{FOR_ANYBODY, first_message, prepare, send, table};
+use crate::etcd::users::{enable, key, log_in, user};
+use crate::etcd::{Gateway, b64, quorate};
 
 /// Three nodes with the users `root`, `ann` and `bob`, who has the role `root`.
 struct Lagging {

@@ -3,7 +3,7 @@
 use quorate_harness::Cluster;
 use serde_json::{Value, json};
 
-use crate::{Gateway, b64, start};
+use crate::etcd::{Gateway, b64, start};
 
 const KEYS: usize = 50;
 
@@ -32,6 +32,7 @@ fn length(list: &Value) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn each_range_of_a_large_answer_sees_the_writes_before_it_and_no_others() {
     let (_cluster, node) = filled("").await;
     let all = json!({"request_range": range(json!({}))});
@@ -65,6 +66,7 @@ async fn each_range_of_a_large_answer_sees_the_writes_before_it_and_no_others() 
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_conflict_returns_its_large_keys_and_a_delete_its_previous_values() {
     let (_cluster, node) = filled("").await;
     let get = |number| json!({"request_range": {"key": b64(format!("k/{number:02}"))}});
@@ -104,6 +106,7 @@ fn what_a_transaction_reads_of_its_own_puts_counts_before_it_is_executed() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_longest_transaction_and_the_longest_key_survive_a_restart() {
     let limits = "[limits]\ntxn_ops = 65_536\nkey_bytes = 65_536\nrequest_bytes = 8_388_608\n";
     let mut cluster = start(1, limits);

@@ -8,8 +8,8 @@ use quorate_harness::proxy::{Delay, Rules, Way};
 use quorate_harness::{Setup, wait_until};
 use serde_json::{Value, json};
 
-use crate::chunks::Chunks;
-use crate::{quorate, start};
+use crate::etcd::chunks::Chunks;
+use crate::etcd::{quorate, start};
 
 fn number(text: &Value) -> u64 {
     text.as_str().map_or(0, |text| text.parse().unwrap())

@@ -4,7 +4,7 @@ use quorate_core::levels::LEVEL;
 use quorate_harness::wait_until;
 use serde_json::json;
 
-use crate::{Gateway, b64, start};
+use crate::etcd::{Gateway, b64, start};
 
 #[test]
 fn a_silent_member_holds_requests_back_only_if_it_was_never_seen_upgraded() {

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use quorate_harness::{Cluster, wait_until};
 use serde_json::{Value, json};
 
-use crate::{Gateway, b64, start};
+use crate::etcd::{Gateway, b64, start};
 
 /// With the default size of a request, this is the lowest limit that takes effect.
 const ARRIVING: &str = "[limits]\narriving_bytes = 8_388_608\n";
@@ -71,6 +71,7 @@ fn unfinished_bodies_hold_back_only_the_largest_requests() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn unread_responses_that_fill_the_memory_hold_back_only_the_largest_reads() {
     let cluster = start(1, ARRIVING);
     let node = Gateway::at(cluster.endpoint(1));

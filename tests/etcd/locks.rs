@@ -8,10 +8,10 @@ use quorate_harness::proxy::Way;
 use quorate_harness::{Cluster, Setup, wait_until};
 use serde_json::{Value, json};
 
-use crate::chunks::Chunks;
-use crate::quorate;
-use crate::streams::wait_for_watches;
-use crate::watches::{put, start};
+use crate::etcd::chunks::Chunks;
+use crate::etcd::quorate;
+use crate::etcd::streams::wait_for_watches;
+use crate::etcd::watches::{put, start};
 
 /// Grants a lease, and returns a request for the lock or election `n` with it.
 fn contender(gateway: &Gateway, lease: u64) -> Value {

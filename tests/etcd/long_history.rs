@@ -7,8 +7,8 @@ use quorate_harness::greedy::watch_from;
 use quorate_harness::{Cluster, heavy, wait_until};
 use serde_json::json;
 
-use crate::grpc::client::{RANGE, WATCH, all_keys};
-use crate::{Gateway, Grpc, b64, start};
+use crate::etcd::grpc::client::{RANGE, WATCH, all_keys};
+use crate::etcd::{Gateway, Grpc, b64, start};
 
 /// The value of each put has its number as its length's last digits.
 async fn overwrite(node: &Grpc, puts: usize) {
@@ -34,6 +34,7 @@ async fn assert_all_events(cluster: &Cluster, id: u64, puts: usize) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn recent_changes_stay_on_disk_through_restarts_and_snapshots_until_a_client_compacts() {
     let mut cluster = start(3, "[raft]\nsnapshot_bytes = 8_388_608\ncatch_up_bytes = 8_388_608\n");
     cluster.kill(3);

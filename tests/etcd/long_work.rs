@@ -10,7 +10,7 @@ use quorate_harness::grpc::{RANGE, all_keys};
 use quorate_harness::heavy::{self, Reader};
 use quorate_harness::{Cluster, wait_for};
 
-use crate::{Grpc, start};
+use crate::etcd::{Grpc, start};
 
 /// The term and the address of the leader.
 async fn leader(cluster: &Cluster) -> (u64, String) {
@@ -25,6 +25,7 @@ async fn count(node: &Grpc) -> (i64, i64) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_large_delete_is_atomic_deposes_no_leader_and_holds_up_no_local_read() {
     const KEYS: i64 = 300_000;
     let mut cluster = start(3, "");
@@ -54,6 +55,7 @@ async fn a_large_delete_is_atomic_deposes_no_leader_and_holds_up_no_local_read()
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lease_takes_any_number_of_keys_and_they_end_at_one_revision() {
     let cluster = start(3, "");
     let node = Grpc::at(cluster.endpoint(2)).await;
@@ -69,6 +71,7 @@ async fn a_lease_takes_any_number_of_keys_and_they_end_at_one_revision() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn thousands_of_watchers_get_all_events_in_order_and_depose_no_leader() {
     for threads in [1, 4] {
         let cluster = start(3, &format!("[runtime]\nthreads = {threads}\n"));

@@ -5,9 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use quorate_harness::{Setup, wait_until};
 use serde_json::{Value, json};
 
-use crate::members::{assert_refused, member};
-use crate::rights::{as_root, require_tokens};
-use crate::{Gateway, b64, quorate, start};
+use crate::etcd::members::{assert_refused, member};
+use crate::etcd::rights::{as_root, require_tokens};
+use crate::etcd::{Gateway, b64, quorate, start};
 
 const ALARM: &str = "/maintenance/alarm";
 

@@ -3,7 +3,7 @@
 use quorate_harness::{Cluster, wait_until};
 use serde_json::{Value, json};
 
-use crate::{Gateway, b64, quorate, start};
+use crate::etcd::{Gateway, b64, quorate, start};
 
 /// The row of node `id` in a response with members.
 fn row(response: &Value, id: u64) -> Value {

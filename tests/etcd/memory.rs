@@ -8,11 +8,12 @@ use quorate_harness::bare::resident_kib;
 use quorate_harness::greedy::{Tally, beset, watch_from};
 use quorate_harness::{heavy, wait_until};
 
-use crate::grpc::client::{RANGE, all_keys};
-use crate::users::{enable, log_in};
-use crate::{Gateway, Grpc, start};
+use crate::etcd::grpc::client::{RANGE, all_keys};
+use crate::etcd::users::{enable, log_in};
+use crate::etcd::{Gateway, Grpc, start};
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_thousand_watchers_that_resume_over_a_megabyte_take_under_150_mib() {
     let cluster = start(1, "");
     let node = Grpc::at(cluster.endpoint(1)).await;
@@ -35,6 +36,7 @@ async fn a_thousand_watchers_that_resume_over_a_megabyte_take_under_150_mib() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn lists_that_nobody_reads_keep_no_old_values_in_memory() {
     let cluster = start(1, "");
     let node = Grpc::at(cluster.endpoint(1)).await;
@@ -59,6 +61,7 @@ async fn lists_that_nobody_reads_keep_no_old_values_in_memory() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn unread_lists_of_many_small_keys_wait_for_memory_and_short_ones_go_on() {
     let cluster = start(1, "[runtime]\nmemory_bytes = 268_435_456\n");
     let node = Grpc::at(cluster.endpoint(1)).await;
@@ -78,6 +81,7 @@ async fn unread_lists_of_many_small_keys_wait_for_memory_and_short_ones_go_on() 
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn logins_leave_no_memory_behind() {
     let cluster = start(1, "");
     let gateway = Gateway::at(cluster.endpoint(1));
@@ -88,6 +92,7 @@ fn logins_leave_no_memory_behind() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn greedy_clients_together_stay_within_256_mib_and_a_delete_makes_room() {
     let cluster = start(1, "[runtime]\nmemory_bytes = 268_435_456\n");
     let tally = Tally::default();

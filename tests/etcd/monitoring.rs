@@ -8,7 +8,7 @@ use quorate_etcd::messages::{LockRequest, LockResponse};
 use quorate_harness::{free_addresses, wait_until};
 use serde_json::{Value, json};
 
-use crate::{Gateway, Grpc, b64, start};
+use crate::etcd::{Gateway, Grpc, b64, start};
 
 /// The sum of the series that have this name and all these labels.
 fn sum(node: &Gateway, name: &str, labels: &[&str]) -> f64 {

@@ -5,7 +5,7 @@ use quorate_core::kv::WriteOp;
 use quorate_harness::json::b64;
 use serde_json::{Value, json};
 
-use crate::in_memory::InMemory;
+use crate::etcd::in_memory::InMemory;
 
 /// A store at revision 3, in which another client's write follows every read.
 fn racing(write: WriteOp) -> InMemory {

@@ -7,7 +7,7 @@ use quorate_harness::proxy::{Delay, Rules, Way};
 use quorate_harness::{Cluster, Setup, wait_for};
 use serde_json::json;
 
-use crate::quorate;
+use crate::etcd::quorate;
 
 /// A cluster whose nodes have measured that they are apart.
 async fn spread(size: u64) -> Cluster {

@@ -10,8 +10,8 @@ use rustix::process::Signal;
 use serde_json::json;
 use tokio::task::JoinHandle;
 
-use crate::grpc::client::{BROKEN, PUT, Status, entry, until};
-use crate::{Gateway, Grpc, b64, start};
+use crate::etcd::grpc::client::{BROKEN, PUT, Status, entry, until};
+use crate::etcd::{Gateway, Grpc, b64, start};
 
 /// A stall of a busy machine must not cause an election.
 const CALM: &str = "[raft]\nelection_timeout_ms = 2_000\n";

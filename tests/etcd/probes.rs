@@ -3,7 +3,7 @@
 use quorate_harness::{Cluster, wait_until};
 use serde_json::json;
 
-use crate::{Gateway, b64, start};
+use crate::etcd::{Gateway, b64, start};
 
 #[test]
 fn the_version_is_the_configured_one() {

@@ -5,7 +5,7 @@ use quorate_harness::greedy::is_no_space;
 use quorate_harness::{Cluster, Setup, heavy, wait_for, wait_until};
 use serde_json::{Value, json};
 
-use crate::{Gateway, Grpc, b64, quorate, start};
+use crate::etcd::{Gateway, Grpc, b64, quorate, start};
 
 const MIB: u64 = 1 << 20;
 

@@ -9,9 +9,9 @@ use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::{Cluster, Setup, wait_for, wait_until};
 use serde_json::{Value, json};
 
-use crate::chunks::Chunks;
-use crate::watches::{event_revisions, put};
-use crate::{quorate, start};
+use crate::etcd::chunks::Chunks;
+use crate::etcd::watches::{event_revisions, put};
+use crate::etcd::{quorate, start};
 
 const MEMBER: u64 = 2;
 const SOON: Duration = Duration::from_secs(30);
@@ -71,6 +71,7 @@ async fn a_killed_member_serves_everything_again_without_a_quorum() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_member_that_does_not_know_what_it_has_served_waits_for_a_leader() {
     let mut cluster = start(3, "");
     let (member, served) = alone_after_writes(&mut cluster, |cluster, id| {

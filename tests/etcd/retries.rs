@@ -8,8 +8,8 @@ use quorate_harness::greedy::is_no_space;
 use quorate_harness::{Cluster, wait_for, wait_until};
 use serde_json::{Value, json};
 
-use crate::quota::fill;
-use crate::{Gateway, Grpc, b64, start};
+use crate::etcd::quota::fill;
+use crate::etcd::{Gateway, Grpc, b64, start};
 
 fn open_session(node: &Gateway) -> u64 {
     node.send("POST", "/v1/session", "").unwrap().1["session"].as_u64().unwrap()

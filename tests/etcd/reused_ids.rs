@@ -5,7 +5,7 @@ use quorate_harness::bare::Socket;
 use quorate_harness::json::{Gateway, b64};
 use serde_json::{Value, json};
 
-use crate::start;
+use crate::etcd::start;
 
 fn open_session(gateway: &Gateway) -> u64 {
     gateway.send("POST", "/v1/session", "").unwrap().1["session"].as_u64().unwrap()

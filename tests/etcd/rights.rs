@@ -8,7 +8,7 @@ use quorate_net::tls::{self, Files, Keyring, Pair, Role, Security};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::{Gateway, b64, quorate, start};
+use crate::etcd::{Gateway, b64, quorate, start};
 
 /// Makes the cluster require tokens. Returns the first one.
 pub(crate) fn require_tokens(cluster: &Cluster) -> String {
@@ -139,7 +139,7 @@ fn a_token_is_a_user_with_a_role_and_is_its_own_password() {
 /// Puts a key over TLS with the certificate of `name`. Returns the status.
 async fn put_as(cluster: &Cluster, name: &str, key: &str) -> String {
     let status = post_as(cluster, name, "/kv/put", &json!({"key": b64(key)})).await;
-    let grpc = crate::Grpc::secured(cluster.endpoint(1), &security(cluster, name)).await;
+    let grpc = crate::etcd::Grpc::secured(cluster.endpoint(1), &security(cluster, name)).await;
     assert_eq!(grpc.put(key, 1).await.err().map(|(code, _)| code), (status != "200").then_some(7));
     status
 }
@@ -184,7 +184,7 @@ async fn a_certificate_stands_for_the_token_or_user_of_its_name() {
     assert_eq!(put_as(&cluster, "ann", "app/a").await, "403");
     as_root(&cluster, &["token", "revoke", "writer"]);
     assert_eq!(put_as(&cluster, "writer", "app/a").await, "403");
-    for (path, request) in crate::users::setup_calls() {
+    for (path, request) in crate::etcd::users::setup_calls() {
         assert_eq!(put_as(&cluster, "ann", "app/a").await, "403", "before {path}");
         assert_eq!(post_as(&cluster, "root", path, &request).await, "200", "{path}");
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use quorate_client::{Grant, Role};
 use serde_json::{Value, json};
 
-use crate::grpc::from_json::FromJson;
-use crate::{Gateway, Grpc, b64, start};
+use crate::etcd::grpc::from_json::FromJson;
+use crate::etcd::{Gateway, Grpc, b64, start};
 
 /// What a call needs. All keys in the table are below `app/`.
 #[derive(Clone, Copy, Debug)]
@@ -197,6 +197,7 @@ async fn each_call_is_denied_to_exactly_the_tokens_that_lack_its_right() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn grpc_denies_the_same_calls() {
     check_table(async |address, token, path, request| {
         let node = Grpc::at(address).await.with("token", token.unwrap_or_default());

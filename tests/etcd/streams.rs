@@ -8,9 +8,9 @@ use quorate_harness::{Cluster, wait_until};
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message, WebSocket};
 
-use crate::chunks::Chunks;
-use crate::rights;
-use crate::watches::{event_revisions, put, start, stream};
+use crate::etcd::chunks::Chunks;
+use crate::etcd::rights;
+use crate::etcd::watches::{event_revisions, put, start, stream};
 
 pub(crate) fn wait_for_watches(gateway: &Gateway, count: u64) {
     let line = format!("\nquorate_client_watches {count}\n");

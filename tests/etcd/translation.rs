@@ -9,8 +9,8 @@ use quorate_etcd::messages::{
 use quorate_etcd::{Code, Error, json};
 use serde_json::{Value, json};
 
-use crate::b64;
-use crate::in_memory::InMemory;
+use crate::etcd::b64;
+use crate::etcd::in_memory::InMemory;
 
 fn put(key: &str) -> Value {
     json!({"request_put": {"key": b64(key), "value": b64("v")}})

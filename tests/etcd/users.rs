@@ -7,9 +7,9 @@ use quorate_client::{Client, Watch, Watched};
 use quorate_harness::{Setup, wait_until};
 use serde_json::{Value, json};
 
-use crate::chunks::Chunks;
-use crate::rights::{as_root, require_tokens};
-use crate::{Gateway, b64, quorate, start};
+use crate::etcd::chunks::Chunks;
+use crate::etcd::rights::{as_root, require_tokens};
+use crate::etcd::{Gateway, b64, quorate, start};
 
 const PASSWORD: &str = "correct horse";
 

@@ -6,8 +6,8 @@ use futures_util::future::join_all;
 use quorate_etcd::messages::WatchResponse;
 use quorate_harness::{Cluster, Setup, wait_for};
 
-use crate::grpc::client::Call;
-use crate::{Grpc, quorate};
+use crate::etcd::grpc::client::Call;
+use crate::etcd::{Grpc, quorate};
 
 /// The log is trimmed early, and no entries are kept for absent nodes.
 const SHORT_LOG: &str = "

@@ -4,11 +4,11 @@ use quorate_harness::Cluster;
 use quorate_harness::json::{Gateway, b64};
 use serde_json::{Value, json};
 
-use crate::chunks::Chunks;
+use crate::etcd::chunks::Chunks;
 
 /// Starts a cluster, and returns it with a client of node 1.
 pub(crate) fn start(size: u64, config: &str) -> (Cluster, Gateway) {
-    let cluster = crate::start(size, config);
+    let cluster = crate::etcd::start(size, config);
     let gateway = Gateway::at(cluster.endpoint(1));
     (cluster, gateway)
 }

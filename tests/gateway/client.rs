@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use crate::Way;
-use crate::columns::At;
-use crate::etcd::Etcd;
-use crate::http::Http;
-use crate::native::Native;
+use crate::gateway::Way;
+use crate::gateway::columns::At;
+use crate::gateway::etcd::Etcd;
+use crate::gateway::http::Http;
+use crate::gateway::native::Native;
 
 /// The maximum age of [`Request::RecentRead`].
 pub(crate) const MAX_AGE_MS: u64 = 300;

@@ -1,6 +1,6 @@
 //! The table's columns: a way in, and the node at which it is taken.
 
-use crate::Way;
+use crate::gateway::Way;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum At {

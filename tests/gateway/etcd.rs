@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::client::{Answer, Own, Protocol, Request, Target, runtime};
+use crate::gateway::client::{Answer, Own, Protocol, Request, Target, runtime};
 
 /// The responses to a call, in the JSON form.
 type Responses = Box<dyn Iterator<Item = Value> + Send>;

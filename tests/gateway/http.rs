@@ -4,9 +4,9 @@ use quorate_core::wire::client::{ErrorCode, Failure};
 use quorate_harness::json::Gateway;
 use serde_json::Value;
 
-use crate::client::{Answer, MAX_AGE_MS, Own, Protocol, Request, Target};
-use crate::columns::At;
-use crate::native::refusal;
+use crate::gateway::client::{Answer, MAX_AGE_MS, Own, Protocol, Request, Target};
+use crate::gateway::columns::At;
+use crate::gateway::native::refusal;
 
 pub(crate) struct Http(pub(crate) Own);
 

@@ -14,8 +14,10 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::client::{Answer, MAX_AGE_MS, Own, PATIENCE, Protocol, Request, Target, runtime};
-use crate::columns::At;
+use crate::gateway::client::{
+    Answer, MAX_AGE_MS, Own, PATIENCE, Protocol, Request, Target, runtime,
+};
+use crate::gateway::columns::At;
 
 pub(crate) struct Native {
     own: Own,

@@ -6,15 +6,15 @@ use quorate_harness::json::b64;
 use quorate_harness::{proxy, wait_until};
 use serde_json::{Value, json};
 
-use crate::client::Request::{
+use crate::gateway::client::Request::{
     Delete, DeleteInTransaction, DeleteRange, GrantLease, NextEvent, Operate, Put,
     PutInTransaction, PutLongerKey, Read, ReadInTransaction, RecentRead, RenewLease, RevokeLease,
     StaleRead, Watch,
 };
-use crate::client::{Answer, MAX_AGE_MS, Request};
-use crate::columns::{At, Column};
-use crate::stage::{Stage, VALUE_BYTES, holding, prepare};
-use crate::{Rule, Way};
+use crate::gateway::client::{Answer, MAX_AGE_MS, Request};
+use crate::gateway::columns::{At, Column};
+use crate::gateway::stage::{Stage, VALUE_BYTES, holding, prepare};
+use crate::gateway::{Rule, Way};
 
 /// Tries a rule on a cluster of its own.
 pub(crate) fn wrong_cells(rule: Rule) -> Vec<String> {

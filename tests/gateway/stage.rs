@@ -7,8 +7,8 @@ use quorate_harness::proxy::{self, Rules};
 use quorate_harness::{Cluster, Setup, wait_until};
 use serde_json::json;
 
-use crate::client::{Answer, Own, Protocol, Request, Target, call, protocol, runtime};
-use crate::columns::{At, Column};
+use crate::gateway::client::{Answer, Own, Protocol, Request, Target, call, protocol, runtime};
+use crate::gateway::columns::{At, Column};
 
 /// The length of every cell's key, and the limit for keys.
 const KEY_BYTES: usize = 16;

@@ -51,6 +51,7 @@ pub mod plan;
 pub mod playground;
 pub mod recorder;
 mod running;
+mod signals;
 mod wait;
 pub mod workload;
 

@@ -1,5 +1,6 @@
 //! Waits for conditions with a deadline, and finds free addresses.
 
+use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;
@@ -41,15 +42,18 @@ const PORTS: Range<u16> = 10_000..32_000;
 /// How many ports a process reserves at a time.
 const BLOCK: u16 = 32;
 
+/// The most blocks that a process keeps. The tests that got the ports of older ones have ended.
+const MOST_BLOCKS: usize = 200;
+
 /// The ports that this process has reserved. Other test processes leave them alone, also while the
 /// node that listened there is down.
 struct Reserved {
-    /// A UDP socket at the first port of each block marks it until the process ends.
-    markers: Vec<UdpSocket>,
+    /// A UDP socket at the first port of each block marks it. The oldest comes first.
+    markers: VecDeque<UdpSocket>,
     unused: Range<u16>,
 }
 
-static RESERVED: Mutex<Reserved> = Mutex::new(Reserved { markers: Vec::new(), unused: 0..0 });
+static RESERVED: Mutex<Reserved> = Mutex::new(Reserved { markers: VecDeque::new(), unused: 0..0 });
 
 /// Addresses that nobody listens on now, and that no other test gets.
 #[must_use]
@@ -76,7 +80,10 @@ impl Reserved {
         blocks.sort_by_cached_key(|first| order.hash_one(first));
         let mark = |first| Some((first, UdpSocket::bind(("127.0.0.1", first)).ok()?));
         let (first, marker) = blocks.into_iter().find_map(mark).expect("a free block of ports");
-        self.markers.push(marker);
+        if self.markers.len() == MOST_BLOCKS {
+            self.markers.pop_front();
+        }
+        self.markers.push_back(marker);
         self.unused = first..first + BLOCK;
     }
 }

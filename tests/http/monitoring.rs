@@ -216,6 +216,7 @@ async fn a_damaged_checkpoint_is_reported_until_it_is_deleted() {
 
 /// The proxy keeps the connections open, so only the unanswered pings show the fault.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_silent_link_between_followers_is_reported() {
     let cluster = Setup::new(quorate(), 3).proxies(1).start();
     let one = cluster.leader().await % 3 + 1;

@@ -76,6 +76,7 @@ async fn times_and_authors_outlast_a_restart_and_the_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_prefix_of_100_000_keys_comes_back_under_load_from_the_history_and_from_a_backup() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     import(&cluster, 100_000);

@@ -34,7 +34,7 @@ fn a_panic_in_an_actor_aborts_the_process() {
         });
         std::process::exit(0);
     }
-    let name = "panic::a_panic_in_an_actor_aborts_the_process";
+    let name = "operator::panic::a_panic_in_an_actor_aborts_the_process";
     let mut child = Command::new(std::env::current_exe().expect("a path"));
     let ended = child.args([name, "--exact"]).env(ROLE, "1").output().expect("it runs");
     assert_eq!(ended.status.signal(), Some(6), "it went on after a panic: {ended:?}");

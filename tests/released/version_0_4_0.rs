@@ -84,11 +84,13 @@ async fn the_store_and_its_backup_open_whole(log: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs xz"]
 async fn what_0_4_0_stored_and_its_backup_open_whole() {
     the_store_and_its_backup_open_whole("segments").await;
 }
 
 #[tokio::test]
+#[ignore = "needs xz"]
 async fn what_0_4_0_stored_with_its_log_in_sled_and_its_backup_open_whole() {
     the_store_and_its_backup_open_whole("sled").await;
 }

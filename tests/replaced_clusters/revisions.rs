@@ -10,7 +10,7 @@ use quorate_harness::json::{Gateway, b64};
 use quorate_harness::{Cluster, Finished, Setup, wait_for};
 use serde_json::json;
 
-use crate::{quorate, restore, save};
+use crate::replaced_clusters::{quorate, restore, save};
 
 const INEXACT: u64 = 1 << 53;
 const SOON: Duration = Duration::from_secs(30);

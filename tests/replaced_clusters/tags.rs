@@ -5,7 +5,7 @@ use quorate_harness::{Cluster, wait_until};
 use serde_json::json;
 use ureq::http::Request;
 
-use crate::{quorate, restore, save};
+use crate::replaced_clusters::{quorate, restore, save};
 
 /// Sends a request that any node executes. Returns the status, or 0 without a response, and the tag.
 fn ask(address: &str, method: &str, path: &str, condition: Option<(&str, &str)>) -> (u16, String) {

@@ -12,7 +12,7 @@
 //! One key is judged at a time, since linearizability is local (Herlihy and Wing §3.3).
 //!
 //! ```console
-//! $ QUORATE_HISTORY=histories cargo test --release --test torture mixed
+//! $ QUORATE_HISTORY=histories cargo test --release --test nodes torture::mixed -- --ignored
 //! $ cargo run --release -p quorate-second-opinion -- histories/*.jsonl
 //! $ cargo run --release -p quorate-second-opinion -- --control histories/*.jsonl
 //! ```

@@ -9,8 +9,7 @@ use std::time::Duration;
 use crate::types::{Index, Moment};
 
 /// Recent samples of the known commit index.
-#[derive(Debug, Default)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug, Default)]
 pub(super) struct CaughtUp {
     /// The highest commit index seen. A follower's own is lower if it lacks entries.
     heard: Index,

@@ -1,11 +1,10 @@
 //! A hash of a node's state, so that the simulator's search does not visit a state twice.
 //!
-//! It is compiled only with the feature `search`, for `quorate-sim`. Two nodes with the same
-//! fingerprint make the same decisions as long as no time passes. The hash omits moments,
-//! deadlines, the random generator and the sequence numbers of writes. It also omits the outbox,
-//! which is empty between a `drain` and the next `step`. Two conditions that depend on time affect
-//! how messages are handled, and are hashed as booleans: whether the leader is heard, and whether
-//! reads wait for a round.
+//! Two nodes with the same fingerprint make the same decisions as long as no time passes. The hash
+//! omits moments, deadlines, the random generator and the sequence numbers of writes. It also omits
+//! the outbox, which is empty between a `drain` and the next `step`. Two conditions that depend on
+//! time affect how messages are handled, and are hashed as booleans: whether the leader is heard,
+//! and whether reads wait for a round.
 
 use std::hash::{Hash, Hasher};
 

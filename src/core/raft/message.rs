@@ -7,8 +7,7 @@ use super::shortcut::Shortcut;
 use crate::types::{Entry, Index, Position, Term};
 
 /// A message from one node to another. Variants are named as in the paper, with short wire names.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub enum Message {
     /// Would you vote for me in `term`? Changes nothing on either side (dissertation §9.6).
     #[serde(rename = "pv")]
@@ -161,8 +160,7 @@ pub enum Message {
 }
 
 /// The result of an AppendEntries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub enum AppendOutcome {
     /// Everything up to and including this index matches the leader and is durable.
     #[serde(rename = "a")]

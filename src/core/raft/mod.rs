@@ -136,7 +136,6 @@ mod caught_up;
 mod config;
 mod effects;
 mod election;
-#[cfg(feature = "search")]
 mod fingerprint;
 mod follower;
 mod leader;

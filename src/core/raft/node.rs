@@ -30,8 +30,7 @@ use crate::types::{HardState, Index, Membership, Moment, NodeId, Position, Term,
 /// **Call `step` with any number of inputs, then call `drain` and perform all the effects that it
 /// returns, in order.** Neither call can fail, and neither uses a clock, a disk, a socket or
 /// outside randomness.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug)]
 pub struct Node {
     pub(super) config: Config,
     pub(super) random: Random,
@@ -82,8 +81,7 @@ pub struct Node {
 }
 
 /// A node's role in its current term.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug)]
 pub(super) enum Role {
     Follower,
     /// Asks whether it could win an election in the next term.
@@ -97,8 +95,7 @@ pub(super) type Votes = BTreeMap<NodeId, bool>;
 
 /// The effects that `step` collects for `drain`. Fields are named as in [`Effects`] and
 /// [`Persist`](super::Persist).
-#[derive(Debug, Default)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Outbox {
     pub(super) messages: Vec<(NodeId, Message)>,
     pub(super) then: Vec<(NodeId, Message)>,

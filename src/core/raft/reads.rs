@@ -24,8 +24,7 @@ use super::shortcut::direct_reads::Replies;
 use crate::types::{Index, Moment, NodeId, Position, Term, Ticket};
 
 /// The origin of a read that the leader must confirm.
-#[derive(Clone, Copy, Debug)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Copy, Debug, Hash)]
 pub(super) enum Reader {
     /// A request on this node.
     Here(Ticket),
@@ -48,8 +47,7 @@ const NEAR: Duration = Duration::from_millis(2);
 const COMMIT_TIMEOUTS: u32 = 10;
 
 /// A leader's pending reads.
-#[derive(Debug, Default)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Reads {
     /// Reads that are not in a round yet.
     pub(super) queued: Vec<Reader>,
@@ -60,8 +58,7 @@ pub(super) struct Reads {
 }
 
 /// Reads that wait for one round of heartbeats.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug)]
 pub(super) struct Round {
     pub(super) number: u64,
     began: Moment,
@@ -71,8 +68,7 @@ pub(super) struct Round {
 }
 
 /// A follower's pending reads, which need an index from the leader.
-#[derive(Debug, Default)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Asking {
     /// Reads for which no request has been sent yet.
     queued: Vec<Ticket>,
@@ -81,8 +77,7 @@ pub(super) struct Asking {
 }
 
 /// One ReadIndex request, shared by all reads that arrived since the previous one.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug)]
 pub(super) struct Question {
     pub(super) tickets: Vec<Ticket>,
     pub(super) asked: Moment,

@@ -45,8 +45,7 @@ pub enum Inability {
 }
 
 /// What a node has measured.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug)]
 pub(super) struct Slowness {
     /// See [`Status::write_delay`](super::Status::write_delay).
     pub(super) write_delay: Duration,

@@ -72,7 +72,7 @@ fn every_script_prints_what_it_says() {
             println!("\n{}\n{why}", path.display());
         }
     }
-    let again = "QUORATE_REWRITE=1 cargo test -p quorate-core --test scripts";
+    let again = "QUORATE_REWRITE=1 cargo test --test scripts";
     assert_eq!(
         failed, 0,
         "{failed} scripts differ: - is expected, + is what happens. If what happens is right, \

@@ -1,7 +1,7 @@
 # Builds machines on a private network. Each has its own name, address and system directories.
 set -eEuo pipefail
 exec 2>&1
-[ $$ = 1 ] || { echo "run this through: cargo test --test documents deploying"; exit 2; }
+[ $$ = 1 ] || { echo "run this through: cargo test --test nodes documents::deploying -- --ignored"; exit 2; }
 here=$(dirname "$(realpath "$0")")
 trap 'echo "FAILED: $BASH_COMMAND"; tail -n 25 "$SCRATCH"/*.log' ERR
 mount -t tmpfs scratch "$SCRATCH"

@@ -1,5 +1,5 @@
 # Follows docs/deploying.md, docs/members.md and docs/backups.md section by section, with the failures that the
-# sections are meant for. Blocks marked `console` are for one machine, and tests/documents/main.rs runs them.
+# sections are meant for. Blocks marked `console` are for one machine, and tests/documents/mod.rs runs them.
 source "$(dirname "$0")/machines.sh"
 project=$here/../../..
 mkdir "$SCRATCH"/{clone,sections,followed}

@@ -5,7 +5,7 @@ use quorate_etcd::messages::RangeRequest;
 use quorate_harness::bare::peak_kib;
 
 use super::client::{Grpc, PUT, RANGE, all_keys, code, entry, framed, until};
-use crate::start;
+use crate::etcd::start;
 
 const LITTLE_MEMORY: &str = "[limits]\narriving_bytes = 8_388_608\nreply_bytes = 4_000_000\n";
 

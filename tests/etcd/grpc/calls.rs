@@ -10,7 +10,7 @@ use quorate_etcd::messages::{PutResponse, SnapshotResponse};
 use quorate_harness::Setup;
 
 use super::client::{Grpc, PUT, code, entry, framed};
-use crate::{Gateway, quorate, start};
+use crate::etcd::{Gateway, quorate, start};
 
 #[tokio::test]
 async fn more_calls_than_slots_each_run_once_through_any_node() {

@@ -7,7 +7,7 @@ use quorate_harness::Cluster;
 use rustix::process::Signal;
 
 use super::client::{Grpc, PATIENCE};
-use crate::{Gateway, quorate, start};
+use crate::etcd::{Gateway, quorate, start};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const DATA: u8 = 0;

@@ -4,7 +4,7 @@ use prost::Message;
 use quorate_etcd::messages::{RangeRequest, RangeResponse, RangeStreamResponse};
 
 use super::client::{Call, Grpc, RANGE, all_keys};
-use crate::start;
+use crate::etcd::start;
 
 const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
 

@@ -3,9 +3,9 @@
 use quorate_etcd::messages::{PutResponse, Session, SessionRequest};
 
 use super::client::{Grpc, Status, code, entry};
-use crate::rights::{create, require_tokens};
-use crate::users::{enable, log_in};
-use crate::{Gateway, start};
+use crate::etcd::rights::{create, require_tokens};
+use crate::etcd::users::{enable, log_in};
+use crate::etcd::{Gateway, start};
 
 async fn open(node: &Grpc) -> Result<Session, Status> {
     node.start("/quorate.Session/Open", &()).only().await

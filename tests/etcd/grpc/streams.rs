@@ -9,8 +9,8 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::client::{Grpc, code, framed, until};
-use crate::grpc::from_json::FromJson;
-use crate::start;
+use crate::etcd::grpc::from_json::FromJson;
+use crate::etcd::start;
 
 const CHECK: &str = "/grpc.health.v1.Health/Check";
 const WATCH_HEALTH: &str = "/grpc.health.v1.Health/Watch";

@@ -10,8 +10,8 @@ use quorate_harness::{Setup, run, wait_until};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
-use crate::streams::wait_for_watches;
-use crate::{Gateway, b64, quorate, start};
+use crate::etcd::streams::wait_for_watches;
+use crate::etcd::{Gateway, b64, quorate, start};
 
 async fn send(sender: &SendRequest<Bytes>, line: &str, body: Vec<u8>) -> Response<RecvStream> {
     let (method, path) = line.split_once(' ').unwrap();
@@ -101,7 +101,7 @@ fn a_client_that_offers_both_versions_of_http_gets_grpc_and_is_known_by_its_cert
     wait_until("a healthy node", || curl("ann", "/health", &[]).starts_with("2 200"));
     let grpc = ["-H", "content-type: application/grpc", "-d", ""];
     assert_eq!(curl("ann", "/etcdserverpb.Maintenance/Status", &grpc), "2 200 application/grpc");
-    for (path, request) in crate::users::setup_calls() {
+    for (path, request) in crate::etcd::users::setup_calls() {
         let answer = curl("root", &format!("/v3{path}"), &["-d", &request.to_string()]);
         assert_eq!(answer, "2 200 application/json", "{path}");
     }

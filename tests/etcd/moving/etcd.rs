@@ -8,7 +8,7 @@ use quorate_harness::{Running, free_addresses, run, wait_until};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::Gateway;
+use crate::etcd::Gateway;
 
 pub(super) struct Etcd {
     pub(super) dir: TempDir,

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::etcd::Etcd;
 use super::{add_users, assert_same, contents, everything, fill, log_in, put, restored, revision};
-use crate::{Gateway, b64, quorate, start};
+use crate::etcd::{Gateway, b64, quorate, start};
 
 #[test]
 #[ignore = "needs etcd and etcdctl"]

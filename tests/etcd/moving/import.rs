@@ -4,7 +4,7 @@ use quorate_harness::{Cluster, run_with_input};
 use serde_json::json;
 
 use super::{everything, revision};
-use crate::{Gateway, b64, quorate, start};
+use crate::etcd::{Gateway, b64, quorate, start};
 
 fn export(revision: u64) -> String {
     let kvs = json!([{"key": b64("a"), "value": b64("1"), "mod_revision": revision, "version": 1}]);

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::etcd::Etcd;
 use super::{add_users, assert_same, contents, fill, log_in, put, revision};
-use crate::{Gateway, Grpc, b64, start};
+use crate::etcd::{Gateway, Grpc, b64, start};
 
 fn follow(cluster: &Cluster, from: &str, more: &[&str]) -> Running {
     let mut command = cluster.command(&[&["migrate", "--from", from], more].concat());
@@ -47,6 +47,7 @@ fn write_until(is_done: &AtomicBool, addresses: &[String]) {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_copy_refuses_writes_and_opens_only_once_its_source_stands_still() {
     let source = start(1, "");
     let from = source.endpoint(1);

@@ -3,7 +3,7 @@
 use quorate_harness::{Cluster, Setup};
 use serde_json::{Value, json};
 
-use crate::{Gateway, b64, quorate};
+use crate::etcd::{Gateway, b64, quorate};
 
 mod etcd;
 mod files;

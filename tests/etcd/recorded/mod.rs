@@ -4,7 +4,7 @@
 //! installed, this command compares the full responses and shows the first that differs:
 //!
 //! ```console
-//! $ cargo test --test etcd a_real_etcd -- --ignored --nocapture
+//! $ cargo test --test nodes a_real_etcd -- --ignored --nocapture
 //! ```
 //!
 //! With `QUORATE_REWRITE=1` it also records the digests again. `QUORATE_SEED=N` tries other
@@ -19,9 +19,9 @@ use std::time::Duration;
 use quorate_harness::{Running, free_addresses};
 use serde_json::Value;
 
-use crate::Gateway;
-use crate::grpc::from_json::FromJson;
-use crate::in_memory::InMemory;
+use crate::etcd::Gateway;
+use crate::etcd::grpc::from_json::FromJson;
+use crate::etcd::in_memory::InMemory;
 use requests::Requests;
 
 const SEED: u64 = 1;
@@ -37,7 +37,7 @@ fn the_state_machine_answers_as_etcd_did() {
 /// One node, because a follower may answer a serializable range from an older revision.
 #[test]
 fn the_json_gateway_answers_as_etcd_did() {
-    let cluster = crate::start(1, "");
+    let cluster = crate::etcd::start(1, "");
     let config = ureq::Agent::config_builder()
         .http_status_as_error(false)
         .proxy(None)
@@ -53,9 +53,9 @@ fn the_json_gateway_answers_as_etcd_did() {
 
 #[test]
 fn grpc_answers_as_etcd_did() {
-    let cluster = crate::start(1, "");
+    let cluster = crate::etcd::start(1, "");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let node = runtime.block_on(crate::Grpc::at(cluster.endpoint(1)));
+    let node = runtime.block_on(crate::etcd::Grpc::at(cluster.endpoint(1)));
     replay(|path, request| runtime.block_on(node.post(path, request)));
 }
 

@@ -4,7 +4,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
-use crate::b64;
+use crate::etcd::b64;
 
 /// etcd's sort keeps equal entries in key order only up to twelve entries.
 const KEYS: [&[u8]; 12] =

@@ -79,6 +79,7 @@ impl Setup {
     /// Writes the configuration and starts nothing.
     #[must_use]
     pub fn prepare(self) -> Cluster {
+        crate::signals::stop_passing_on_ignored_signals();
         let dir = TempDir::new().expect("a temporary directory");
         let free = free_addresses(2 * self.size);
         let pairs = free.chunks(2).map(|pair| match pair {

@@ -33,8 +33,9 @@ pub struct Surroundings {
 }
 
 /// How far a running node is from being a good leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Hash,
+)]
 pub enum Trouble {
     /// Nothing is wrong.
     #[default]
@@ -64,8 +65,7 @@ impl Trouble {
 pub type Rank = (Reverse<Trouble>, u16);
 
 /// The content of a [`Message::Priority`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub enum PriorityStep {
     /// A follower tests its link to another voter, in both directions.
     #[serde(rename = "p")]
@@ -85,8 +85,7 @@ pub enum PriorityStep {
 }
 
 /// A follower's report on whether it should lead.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub struct Bid {
     /// The follower's priority.
     pub priority: u16,

@@ -22,8 +22,7 @@ use progress::Progress;
 use repeats::{Proposal, Repeats};
 
 /// The state of a leader, created afresh for each term.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug)]
 pub(super) struct Leader {
     /// The progress of every other member, including learners.
     pub(super) progress: BTreeMap<NodeId, Progress>,

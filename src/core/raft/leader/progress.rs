@@ -40,8 +40,7 @@ impl ProgressState {
 }
 
 /// An append in flight.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug)]
 pub(in crate::raft) struct Flight {
     pub(in crate::raft) last: Index,
     bytes: usize,
@@ -54,8 +53,7 @@ pub(in crate::raft) struct Flight {
 }
 
 /// The replication state of one follower.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug)]
 pub(crate) struct Progress {
     pub(crate) state: ProgressState,
     /// The highest index known to be durable on the follower. Never decreases.

@@ -7,8 +7,7 @@ use crate::raft::node::Node;
 use crate::types::{Entry, Index, Moment};
 
 /// Tracks the entries that were handed to the state machine.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug)]
 pub(in crate::raft) struct Applying {
     pub(in crate::raft) handed: Index,
     pub(in crate::raft) applied: Index,

@@ -30,8 +30,7 @@ use crate::raft::random::Random;
 use crate::types::{Index, Membership, Moment, NodeId, Position};
 
 /// The progress of this node's checkpoints and of an incoming snapshot.
-#[derive(Debug, Default)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug, Default)]
 pub(in crate::raft) struct Compaction {
     /// The newest durable checkpoint holds everything up to here.
     pub(in crate::raft) checkpoint: Index,

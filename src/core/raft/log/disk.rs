@@ -12,8 +12,7 @@ use crate::raft::notes::Note;
 use crate::types::{HardState, Index, Moment};
 
 /// Tracks the writes that were handed to the disk.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug)]
 pub(in crate::raft) struct Disk {
     next_seq: u64,
     /// The hard state that was last handed out, and the one that is known to be durable.
@@ -27,8 +26,7 @@ pub(in crate::raft) struct Disk {
 }
 
 /// A `Persist` that is not durable yet.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug)]
 pub(in crate::raft) struct Outstanding {
     seq: u64,
     since: Moment,

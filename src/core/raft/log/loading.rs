@@ -17,8 +17,7 @@ use crate::store::Fetched;
 use crate::types::{Entry, Index, Moment};
 
 /// The node's progress in reading its own log from disk.
-#[derive(Debug, Default)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug, Default)]
 pub(in crate::raft) struct Loading {
     /// The last entry that the start left on disk.
     until: Index,

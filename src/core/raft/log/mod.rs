@@ -19,8 +19,7 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::types::{Entry, Index, Membership, Payload, Position, Settled, Term, Unloaded};
 
 /// The contiguous entries after `base`.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
+#[derive(Clone, Debug)]
 pub(crate) struct Log {
     /// The last entry that was applied and dropped from memory; zero if there is none.
     base: Position,

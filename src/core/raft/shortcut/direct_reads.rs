@@ -11,8 +11,7 @@ use crate::raft::quorum::reached;
 use crate::types::{Index, NodeId};
 
 /// The replies to one question.
-#[derive(Debug, Default)]
-#[cfg_attr(feature = "search", derive(Clone, Hash))]
+#[derive(Clone, Debug, Default, Hash)]
 pub(in crate::raft) struct Replies {
     confirmed_by: BTreeSet<NodeId>,
     offer: Option<Offer>,

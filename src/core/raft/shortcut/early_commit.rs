@@ -15,8 +15,7 @@ use crate::types::{Index, NodeId, Position};
 const BACKLOG_BYTES: usize = 256 << 10;
 
 /// The reports of stored entries. Those of earlier terms mean nothing.
-#[derive(Debug, Default)]
-#[cfg_attr(feature = "search", derive(Clone, Hash))]
+#[derive(Clone, Debug, Default, Hash)]
 pub(in crate::raft) struct Reports {
     /// The last entry that a distant member waits for.
     wanted: Position,

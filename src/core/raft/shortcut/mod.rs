@@ -13,8 +13,7 @@ use super::node::{Node, Role};
 use crate::types::{Index, NodeId};
 
 /// The content of a [`Message::Shortcut`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub enum Shortcut {
     /// The sender's disk has the leader's log up to this entry, which is of the message's term.
     #[serde(rename = "s")]
@@ -31,8 +30,7 @@ pub enum Shortcut {
 }
 
 /// A read index that becomes valid once a majority has confirmed the term.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "search", derive(Hash))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub struct Offer {
     /// See [`Node::read_index`].
     pub index: Index,

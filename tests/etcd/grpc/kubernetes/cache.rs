@@ -10,7 +10,7 @@ use quorate_etcd::messages::{
 };
 
 use super::{Changes, END, PREFIX};
-use crate::grpc::client::{Call, Grpc, WATCH, framed};
+use crate::etcd::grpc::client::{Call, Grpc, WATCH, framed};
 
 #[derive(Default)]
 pub(super) struct Cache {

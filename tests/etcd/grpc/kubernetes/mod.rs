@@ -9,8 +9,8 @@ use quorate_etcd::messages::WatchResponse;
 use serde_json::json;
 
 use super::client::{Call, Grpc, until};
-use crate::grpc::from_json::FromJson;
-use crate::start;
+use crate::etcd::grpc::from_json::FromJson;
+use crate::etcd::start;
 
 mod cache;
 mod storage;

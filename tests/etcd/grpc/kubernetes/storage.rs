@@ -8,7 +8,7 @@ use quorate_etcd::messages::{
 };
 
 use super::{END, PREFIX};
-use crate::grpc::client::{Grpc, RANGE, Status, until};
+use crate::etcd::grpc::client::{Grpc, RANGE, Status, until};
 
 /// Repeats a call while the node says that it was not executed.
 async fn call<T: Message + Default>(

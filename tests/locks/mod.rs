@@ -71,7 +71,7 @@ async fn child_that_holds_a_lock() {
 fn holder(cluster: &Cluster) -> Running {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .args(["--ignored", "--exact", "child_that_holds_a_lock"])
+        .args(["--ignored", "--exact", "locks::child_that_holds_a_lock"])
         .env(ROLE, cluster.endpoints().join(","));
     Running::start(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()))
 }
@@ -92,6 +92,7 @@ async fn holding(client: &Client, processes: &[Running]) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn two_holders_never_write_while_holders_and_nodes_are_killed_and_paused() {
     let mut cluster = cluster(3);
     let client = cluster.client().await;
@@ -449,9 +450,10 @@ async fn a_view_is_complete_across_a_restart_of_all_nodes() {
             tokio::time::sleep(SHORT / 100).await;
         }
     });
-    tokio::time::sleep(SHORT).await;
+    while view.get("k/39").is_none() {
+        view.changed().await;
+    }
     cluster.restart_all();
-    tokio::time::sleep(SHORT / 2).await;
     assert!(view.age().unwrap() > Duration::ZERO);
     writing.await.unwrap();
     let last = store.put("k/last", "x").await.unwrap();

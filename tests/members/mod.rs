@@ -85,6 +85,7 @@ async fn remove(cluster: &Cluster, id: u64) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn members_are_added_promoted_replaced_and_removed_under_load() {
     let mut cluster = Cluster::start_one_of(quorate(), 5, SMALL);
     cluster.leader().await;

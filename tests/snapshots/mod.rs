@@ -31,6 +31,9 @@ fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
+/// Checkpoints have a low priority, and rest for nineteen times as long as they took.
+const CHECKPOINT_TIME: Duration = Duration::from_secs(90);
+
 /// Writes `count` values of a kilobyte over a hundred keys.
 async fn write(client: &Client, count: u32) {
     write_over(client, 0..count, 100).await;
@@ -49,7 +52,7 @@ async fn write_over(client: &Client, numbers: Range<u32>, keys: u32) {
 }
 
 async fn all_trimmed(cluster: &Cluster) -> Vec<Status> {
-    wait_for("trimmed logs", Duration::from_secs(20), async || {
+    wait_for("trimmed logs", CHECKPOINT_TIME, async || {
         let statuses = cluster.statuses().await;
         let trimmed = statuses.iter().all(|status| status.first_index > 1_000);
         (trimmed && statuses.len() == cluster.addresses.len()).then_some(statuses)
@@ -65,7 +68,7 @@ async fn a_log_is_trimmed_after_checkpoints_and_a_restart_loses_nothing() {
     write(&client, 6_000).await;
     all_trimmed(&cluster).await;
     // A slow checkpoint postpones the next one, to at most four times as many entries.
-    let short = wait_for("short logs", Duration::from_secs(20), async || {
+    let short = wait_for("short logs", CHECKPOINT_TIME, async || {
         let statuses = cluster.statuses().await;
         let short = statuses.iter().all(|status| status.log_bytes < 6 << 20);
         (short && statuses.len() == 3).then_some(statuses)
@@ -149,7 +152,7 @@ async fn log_after_an_absence(home: &str, keys: u32, min_free_bytes: u64) -> Str
     cluster.settled().await;
     cluster.kill(away);
     write_over(&client, 4_000..12_000, keys).await;
-    wait_for("a checkpoint", Duration::from_secs(20), async || {
+    wait_for("a checkpoint", CHECKPOINT_TIME, async || {
         let status = cluster.status(leader).await?;
         (status.snapshot_index > 11_000).then_some(())
     })
@@ -172,22 +175,26 @@ async fn log_after_an_absence(home: &str, keys: u32, min_free_bytes: u64) -> Str
 const INSTALLED: &str = "installed the snapshot";
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_gets_evicted_entries_from_the_leaders_disk() {
     assert!(!log_after_an_absence("segments", 12_000, 0).await.contains(INSTALLED));
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_gets_evicted_entries_from_the_leaders_sled_log() {
     assert!(!log_after_an_absence("sled", 12_000, 0).await.contains(INSTALLED));
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_gets_a_snapshot_if_that_is_smaller_than_the_missing_log() {
     let log = log_after_an_absence("segments", 100, 0).await;
     assert_eq!(log.matches(INSTALLED).count(), 1, "{log}");
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_without_room_for_the_state_gets_the_log() {
     let log = log_after_an_absence("segments", 100, 1 << 60).await;
     assert!(log.contains("too little space on the disk for the state"), "{log}");

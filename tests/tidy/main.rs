@@ -2,8 +2,10 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+
+mod build;
+mod skips;
 
 /// Every file and folder of the project, as a path from its root.
 fn tree() -> Vec<String> {
@@ -15,8 +17,9 @@ fn tree() -> Vec<String> {
             let entry = entry.unwrap();
             let path = entry.path();
             let name = path.strip_prefix(root).unwrap().to_string_lossy().into_owned();
-            let is_hidden =
-                |part: &str| part.starts_with('.') && ![".ci", ".config"].contains(&part);
+            let is_hidden = |part: &str| {
+                part.starts_with('.') && ![".ci", ".config", ".github"].contains(&part)
+            };
             let is_made = |part| is_hidden(part) || ["target", "node_modules"].contains(&part);
             if name != "data" && !name.split('/').any(is_made) {
                 folders.extend(entry.file_type().unwrap().is_dir().then_some(path));
@@ -224,63 +227,6 @@ fn the_libraries_take_nothing_that_belongs_to_the_process() {
     }
 }
 
-/// The lines by which a file's tests could pass without having run: a notice that something is
-/// skipped, and a `return` in a test that has not asserted anything or that lacks a value.
-fn silent_skips(text: &str) -> Vec<&str> {
-    let indent = |line: &str| line.len() - line.trim_start().len();
-    let is_notice = |line: &&str| line.to_lowercase().contains("ln!(\"skip");
-    let mut found: Vec<&str> = code(text).filter(is_notice).collect();
-    let mut lines = code(text);
-    while let Some(attribute) = lines.find(|line| is_test_attribute(line)) {
-        let outer = indent(attribute);
-        let mut has_asserted = false;
-        for line in lines.by_ref().take_while(|line| indent(line) != outer || line.trim() != "}") {
-            has_asserted |= line.contains("assert");
-            let is_early = line.trim() == "return;" && !has_asserted;
-            // Deeper lines belong to closures and tasks.
-            if (is_early || line.ends_with("else { return };")) && indent(line) <= outer + 8 {
-                found.push(line);
-            }
-        }
-    }
-    found
-}
-
-fn is_test_attribute(line: &str) -> bool {
-    ["#[test]", "#[tokio::test", "#[actix_rt::test"].iter().any(|it| line.trim().starts_with(it))
-}
-
-/// Also prints the reasons, for nextest's summary. `.config/nextest.toml` knows the prefixes.
-#[test]
-fn a_test_that_does_not_run_says_why() {
-    let mut reasons = BTreeMap::<String, usize>::new();
-    for (name, text) in all() {
-        assert_eq!(
-            silent_skips(&text),
-            [""; 0],
-            "{name}: see \"Skipped tests\" in tests/README.md"
-        );
-        let mut lines = code(&text).map(str::trim);
-        while let Some(line) = lines.find(|line| line.starts_with("#[ignore")) {
-            let reason = line.split('"').nth(1).unwrap_or_else(|| panic!("{name}: give a reason"));
-            let test = lines.find_map(|line| line.split_once("fn ")).unwrap().1;
-            let is_left_out = test.starts_with("child_that_") || test.starts_with("on_demand_");
-            assert!(reason.starts_with("needs ") != is_left_out, "{name}: {test}: {reason}");
-            *reasons.entry(reason.to_owned()).or_default() += 1;
-        }
-    }
-    reasons.iter().for_each(|(reason, count)| println!("{count:3} skipped: {reason}"));
-}
-
-#[test]
-fn the_check_for_silent_skips_finds_each_kind() {
-    let count = |body: &str| silent_skips(&format!("#[test]\nfn a() {{\n{body}\n}}\n")).len();
-    assert_eq!(count("    assert!(b);\n    let Some(c) = tool() else { return };"), 1);
-    assert_eq!(count("    if !is_root() {\n        return;\n    }"), 1);
-    assert_eq!(count("    eprintln!(\"SKIPPED: no tool\");"), 1);
-    assert_eq!(count("    for b in c {\n        assert!(b);\n        return;\n    }"), 0);
-}
-
 #[test]
 fn no_unfinished_work_is_marked_in_the_code() {
     let marks = ["TO".to_owned() + "DO", "FIX".to_owned() + "ME", "un".to_owned() + "implemented!"];
@@ -390,25 +336,6 @@ fn read(name: &str) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
-#[test]
-fn the_table_of_test_programs_has_one_row_for_each_program() {
-    let files = all();
-    let mut programs: Vec<&str> = files
-        .iter()
-        .filter_map(|(name, _)| name.strip_prefix("tests/")?.strip_suffix(".rs"))
-        .map(|name| name.trim_end_matches("/main"))
-        .filter(|name| !name.contains('/'))
-        .collect();
-    programs.sort_unstable();
-    let page = read("tests/README.md");
-    let rows: Vec<&str> = page
-        .lines()
-        .take_while(|line| !line.starts_with("## "))
-        .filter_map(|line| line.strip_prefix("| `")?.split('`').next())
-        .collect();
-    assert_eq!(rows, programs, "tests/README.md must list the programs in alphabetical order");
-}
-
 /// Advice for a line of Rust that uses a phrase which readers have found hard to understand.
 fn wording_advice(line: &str) -> Option<&'static str> {
     let line = line.trim_start();
@@ -442,20 +369,5 @@ fn the_wording_check_finds_its_phrases_only() {
     }
     for line in ["/// How many keys.", "// A bearer token.", "let bears = 3;", "fn whole() {"] {
         assert_eq!(wording_advice(line), None, "{line}");
-    }
-}
-
-#[test]
-fn the_clients_have_the_version_of_the_workspace() {
-    let version = env!("CARGO_PKG_VERSION");
-    for (name, expected) in [
-        ("clients/js/package.json", format!("\"version\": \"{version}\"")),
-        ("clients/js/src/socket.js", format!("\"quorate-js/{version}\"")),
-        ("clients/js/README.md", format!("quorate-client-{version}.tgz")),
-        ("clients/python/pyproject.toml", format!("\nversion = \"{version}\"")),
-        ("clients/python/quorate/transport.py", format!("\"quorate-python/{version}\"")),
-        ("src/client/Cargo.toml", "\nversion.workspace = true".to_owned()),
-    ] {
-        assert!(read(name).contains(&expected), "{name} does not contain {expected}");
     }
 }

@@ -75,8 +75,9 @@ fn every_command_and_flag_on_the_pages_exists() {
 /// binary in a manifest.
 fn is_there(option: &str, name: &str) -> bool {
     let folders = match option {
-        "--test" => ["tests"].as_slice(),
-        "--bench" => &["benches", "src/core/benches"],
+        "--test" if ["nodes", "embedded", "tidy"].contains(&name) => return true,
+        "--test" => ["src/core/tests", "src/sim/tests"].as_slice(),
+        "--bench" => &["benches"],
         "--example" => &["examples"],
         "-p" | "--bin" => {
             let manifests = [

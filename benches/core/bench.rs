@@ -1,5 +1,4 @@
-//! Benchmarks of the pure core, without a disk, a socket or a thread: `cargo bench -p
-//! quorate-core`.
+//! Benchmarks of the pure core, without a disk, a socket or a thread: `cargo xtask bench core`.
 //!
 //! Timings depend on the machine; compare two builds side by side, in one run.
 

@@ -1,4 +1,6 @@
-//! A handful of seeds with every test run; CI and campaigns run thousands.
+//! Whole runs: a handful of seeds, and the plans that once failed. CI runs thousands of seeds.
+
+use std::path::Path;
 
 use quorate_sim::plan::{Plan, Wish};
 use quorate_sim::world;
@@ -38,6 +40,22 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "423aa657586e0619 e2637d00e2d4afe0"
+        "f848e4ff40c74481 e389403091785e6f"
     );
+}
+
+/// Each plan is named after the claim that it broke.
+#[test]
+fn every_kept_plan_holds() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("plans");
+    let mut count = 0;
+    for entry in std::fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        let plan = Plan::from_text(&std::fs::read_to_string(&path).unwrap()).unwrap();
+        let run = world::run(&plan, false);
+        let name = path.file_stem().unwrap().to_string_lossy().into_owned();
+        assert_eq!(run.watch.violation, None, "{name}: sim --plan {}", path.display());
+        count += 1;
+    }
+    assert!(count > 0, "the plans are gone");
 }

@@ -1,0 +1,42 @@
+//! The tests with real nodes, as one program: it is linked once, and tests that wait run beside
+//! each other. `tests/README.md` says what each module covers.
+
+mod backup;
+mod bad_input;
+mod bench;
+mod bounds;
+mod client_store;
+mod clients;
+mod commands;
+mod crowds;
+mod disk_space;
+mod documents;
+mod etcd;
+mod failover;
+mod faults;
+mod first_hour;
+mod gateway;
+mod http;
+mod inputs;
+mod lease_commands;
+mod liveness;
+mod locks;
+mod members;
+mod mit_kv;
+mod mit_raft;
+mod mit_snapshots;
+mod operator;
+mod playground;
+mod programs;
+mod readme;
+mod relay;
+mod released;
+mod replaced_clusters;
+mod side_by_side;
+mod snapshots;
+mod tls;
+mod tokens;
+mod torture;
+mod transactions;
+mod ui;
+mod watch;

@@ -1,0 +1,52 @@
+//! Every test is built, and nothing is built twice.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use crate::{all, read};
+
+#[test]
+fn each_file_or_folder_of_tests_is_a_module_and_has_a_row_in_the_table() {
+    let files = all();
+    let names = files.iter().filter_map(|(name, _)| name.strip_prefix("tests/"));
+    let names = names.filter_map(|name| name.split(['/', '.']).next());
+    let crates = ["harness", "second_opinion"];
+    let groups: BTreeSet<&str> = names.filter(|it| *it != "main" && !crates.contains(it)).collect();
+    let (modules, manifest) = (read("tests/main.rs"), read("Cargo.toml"));
+    for group in &groups {
+        let is_program = manifest.contains(&format!("path = \"tests/{group}/main.rs\""));
+        let is_module = modules.contains(&format!("\nmod {group};"));
+        assert!(is_program || is_module, "{group} never runs: add it to tests/main.rs");
+    }
+    let page = read("tests/README.md");
+    let rows: Vec<&str> = page
+        .lines()
+        .take_while(|line| !line.starts_with("## "))
+        .filter_map(|line| line.strip_prefix("| `")?.split('`').next())
+        .collect();
+    assert_eq!(
+        rows,
+        Vec::from_iter(groups),
+        "tests/README.md must list them in alphabetical order"
+    );
+}
+
+/// Each crate with its features, when Cargo builds this choice.
+fn crates(choice: &[&str]) -> BTreeSet<String> {
+    let mut tree = Command::new(env!("CARGO"));
+    tree.args(["tree", "--frozen", "--prefix", "none", "--format", "{p} {f}"]).args(choice);
+    let output = tree.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let text = String::from_utf8(output.stdout).unwrap();
+    text.lines().map(|line| line.trim_end_matches("(*)").trim().to_owned()).collect()
+}
+
+/// A feature that only tests turn on would build its crate twice, and all crates that use it.
+#[test]
+fn the_binary_and_the_tests_share_one_build_of_each_crate() {
+    let binary = crates(&["--package", "quorate", "--edges", "normal,build"]);
+    let tests = crates(&["--edges", "normal,build,dev"]);
+    assert!(binary.len() > 100, "{binary:?}");
+    let twice: Vec<&String> = binary.difference(&tests).collect();
+    assert!(twice.is_empty(), "the tests turn on more features of {twice:#?}");
+}
