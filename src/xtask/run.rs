@@ -101,7 +101,7 @@ fn report(steps: &[&Step], finished: &[Finished], took: Duration) -> Result<(), 
     for step in steps {
         match finished.iter().find(|it| it.name == step.name) {
             Some(it) => {
-                println!("{:<12}{:>12}  {}", it.name, minutes(it.took), verdict(&it.result))
+                println!("{:<12}{:>12}  {}", it.name, minutes(it.took), verdict(&it.result));
             }
             None => println!("{:<12}{:>12}  not run", step.name, ""),
         }
