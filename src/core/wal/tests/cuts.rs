@@ -405,19 +405,28 @@ fn what_was_cut_does_not_come_back_after_what_is_written_in_its_place() {
     let (mut wal, _) = open(&fs, 1 << 20).unwrap();
     wal.append(&[entry(1, 1, 64)]).unwrap();
     wal.sync().unwrap();
-    let end = fs.contents("log/00000000000000000001.wal").unwrap();
-    let end = end.iter().rposition(|byte| *byte != 0).unwrap() + 1;
+    let path = "log/00000000000000000001.wal";
+    let used = || fs.contents(path).unwrap().iter().rposition(|byte| *byte != 0).unwrap() + 1;
+    let end = used();
     wal.append(&[entry(2, 1, 64), entry(3, 1, 64)]).unwrap();
     wal.sync().unwrap();
+    let third = end.midpoint(used());
     fs.crash(Crash::SyncedOnly);
     // Nothing vouches for the last batch, and its first record is torn.
-    assert!(fs.flip("log/00000000000000000001.wal", end + 60, 1));
+    assert!(fs.flip(path, end + 60, 1));
     let (mut wal, found) = open(&fs, 1 << 20).unwrap();
     assert_eq!(found.entries, [entry(1, 1, 64)]);
     // The new record is as long as the one it replaces, so the old third record follows it.
+    let before = fs.contents(path).unwrap();
     wal.append(&[entry(2, 2, 64)]).unwrap();
     wal.sync().unwrap();
     fs.crash(Crash::SyncedOnly);
+    // The power failed before the disk had stored anything after that record, such as the empty
+    // header that marks the end.
+    let after = fs.contents(path).unwrap();
+    for (offset, byte) in after.iter().enumerate().skip(third) {
+        assert!(fs.flip(path, offset, byte ^ before.get(offset).unwrap_or(&0)));
+    }
     let (_, found) = open(&fs, 1 << 20).unwrap();
     assert_eq!(found.entries, [entry(1, 1, 64), entry(2, 2, 64)]);
 }

@@ -17,6 +17,7 @@ use quorate_sim::plan::{Plan, Theme};
 use quorate_sim::world::{self, Run};
 use quorate_sim::{canary, forwarding};
 
+use crate::watchdog::watched;
 use crate::{Args, ledger, replay};
 
 /// The number of failed seeds after which a campaign stops.
@@ -139,7 +140,7 @@ fn run_seed(args: &Args, seed: u64, findings: &Mutex<Findings>, bar: &ProgressBa
         bar.inc(1);
         return true;
     }
-    let run = world::run(&plan, false);
+    let run = watched(format!("seed {seed}"), || world::run(&plan, false));
     let again = seed.is_multiple_of(args.twice_every.max(1));
     let again = again.then(|| world::run(&plan, false));
     let mut findings = findings.lock().unwrap_or_else(std::sync::PoisonError::into_inner);

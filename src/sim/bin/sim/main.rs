@@ -30,6 +30,7 @@ mod page;
 mod plant;
 mod record;
 mod replay;
+mod watchdog;
 
 /// Runs the whole cluster in one deterministic process, under faults.
 #[derive(Parser, Debug)]

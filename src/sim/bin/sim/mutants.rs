@@ -12,6 +12,7 @@ use quorate_sim::plan::{Plan, Wish};
 use quorate_sim::world;
 
 use crate::record::{Finder, finder_of, keep};
+use crate::watchdog::watched;
 use crate::{ledger, replay};
 
 /// The most seeds that are tried on one bug.
@@ -114,7 +115,9 @@ impl Hunt<'_> {
     }
 
     fn by_seeds(&self, claim: Option<&str>) -> Option<Finding> {
-        self.recorded_seed.into_iter().chain(1..=SEEDS).find_map(|seed| self.by_seed(seed, claim))
+        self.recorded_seed.into_iter().chain(1..=SEEDS).find_map(|seed| {
+            watched(format!("seed {seed} with {}", self.bug.name()), || self.by_seed(seed, claim))
+        })
     }
 
     fn by_seed(&self, seed: u64, claim: Option<&str>) -> Option<Finding> {
