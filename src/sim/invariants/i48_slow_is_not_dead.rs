@@ -14,7 +14,7 @@ use crate::plan::Slowness;
 #[derive(Debug, Default)]
 pub(super) struct SlowIsNotDead {
     slowness: Option<Slowness>,
-    /// When a leader last executed a write that a client waited for.
+    /// When a leader last executed a write that a client waited for, or crashed.
     written_ms: u64,
     /// The term of that write, if it came after the first slow sync and nobody has interfered since.
     steady: Option<Term>,
@@ -45,7 +45,9 @@ impl Invariant for SlowIsNotDead {
                 let has_begun = now_ms >= slowness.from_ms + slowness.sync_ms;
                 self.steady = Some(entry.term).filter(|_| only_disks && has_begun);
             }
-            Fact::Stopped { .. } | Fact::Ordered { .. } => self.is_disturbed = true,
+            // The longest gap allows for one change of leader, and a crash may cause another.
+            Fact::Stopped { .. } => (self.is_disturbed, self.written_ms) = (true, now_ms),
+            Fact::Ordered { .. } => self.is_disturbed = true,
             Fact::Sent { from, message: Message::PreVote { term, .. }, .. }
                 if !self.is_disturbed && self.steady.is_some_and(|steady| *term > steady) =>
             {

@@ -215,10 +215,12 @@ impl World {
         let slow = machine.chance.millionths(disks.slow_millionths);
         let takes = disks.sync_us + machine.chance.around(disks.jitter_us);
         let takes = if slow { takes * 100 } else { takes };
-        let at = (now + takes + extra).max(machine.stalled_until);
-        let epoch = machine.epoch;
+        let (epoch, stalled_until) = (machine.epoch, machine.stalled_until);
         let Some(process) = &mut machine.process else { return };
         if process.syncing.is_empty() && !process.handed.is_empty() {
+            // The log does not sync a batch that only has messages, such as a refused vote.
+            let extra = if process.handed.iter().any(has_changes) { extra } else { 0 };
+            let at = (now + takes + extra).max(stalled_until);
             process.syncing = process.handed.drain(..).collect();
             self.queue.push(at, Event::Sync { node: id, epoch });
         }
@@ -414,4 +416,9 @@ impl Process {
     pub(super) fn has_unwritten_truncation(&self) -> bool {
         self.syncing.iter().chain(&self.handed).any(|persist| persist.truncate_from.is_some())
     }
+}
+
+fn has_changes(persist: &Persist) -> bool {
+    let Persist { hard_state, reset, truncate_from, entries, .. } = persist;
+    hard_state.is_some() || reset.is_some() || truncate_from.is_some() || !entries.is_empty()
 }
