@@ -317,7 +317,7 @@ impl Node {
         let base = u64::try_from(self.config.election_timeout.as_micros()).unwrap_or(u64::MAX / 4);
         let extra = u64::try_from(self.slowness.extra_spread.as_micros()).unwrap_or(0);
         let drawn = base + self.random.below(base + extra);
-        self.election_deadline = now + Duration::from_micros(drawn);
+        self.election_deadline = now + self.wait_for_winner() + Duration::from_micros(drawn);
     }
 
     pub(super) fn set_commit(&mut self, commit: Index) {

@@ -119,6 +119,13 @@ impl Node {
         }
     }
 
+    /// How long to wait before the timeout begins. If an election outlasts even the widest range, a
+    /// new campaign would always begin before the winner is known, and depose it.
+    pub(super) fn wait_for_winner(&self) -> Duration {
+        let widest = self.config.election_timeout * WIDEST_SPREAD;
+        if self.slowness.extra_spread < widest { Duration::ZERO } else { widest }
+    }
+
     /// Whether a step took so long that two of them would outlast an election timeout.
     pub(super) fn is_slow(&self, took: Duration) -> bool {
         took >= self.config.election_timeout / 2
