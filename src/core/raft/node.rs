@@ -311,8 +311,8 @@ impl Node {
         self.out.notes.push(note);
     }
 
-    /// Draws the next election's timeout from `[T, 2T)` (Raft §5.2), or from a wider range after a
-    /// slow election that this node did not win.
+    /// Draws the next election's timeout from `[T, 2T)` (Raft §5.2). After a slow election that this
+    /// node did not win, the range is wider and may begin later.
     pub(super) fn reset_election_deadline(&mut self, now: Moment) {
         let base = u64::try_from(self.config.election_timeout.as_micros()).unwrap_or(u64::MAX / 4);
         let extra = u64::try_from(self.slowness.extra_spread.as_micros()).unwrap_or(0);

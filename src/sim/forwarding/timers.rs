@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | a voter asks for pre-votes | an election timeout without its leader | two of them |
 //! | the same after a vote was refused late | an election timeout | ten of them |
+//! | the same after it was refused very late | an election timeout | eighteen of them |
 //! | the same after its leader's sockets closed | one heartbeat | two heartbeats |
 //! | a leader steps down | an election timeout without a quorum | the same, or three write delays |
 //! | the same for its disk | an election timeout, and a voter has stored more | four times what the others took |
@@ -38,8 +39,8 @@ pub(super) struct Timers {
     /// The write delay after the previous drain.
     write_delay: Duration,
     campaigned: Moment,
-    /// Whether a vote was refused late, and no leader has been known since.
-    is_split_slowly: bool,
+    /// How many election timeouts a vote that was refused late adds, until a leader is known.
+    extra_timeouts: u32,
     earliest_election: Moment,
     latest_election: Moment,
     leading: Option<Leading>,
@@ -73,7 +74,7 @@ impl Timers {
             grace: now,
             write_delay: Duration::ZERO,
             campaigned: now,
-            is_split_slowly: false,
+            extra_timeouts: 0,
             earliest_election: now + config.election_timeout,
             latest_election: now + config.election_timeout * 2,
             leading: None,
@@ -100,7 +101,9 @@ impl Timers {
             Message::RequestVoteReply { granted: false, .. }
                 if now.since(self.campaigned) >= self.config.election_timeout / 2 =>
             {
-                self.is_split_slowly = true;
+                let is_very_late =
+                    now.since(self.campaigned) * 3 >= self.config.election_timeout * 8;
+                self.extra_timeouts = self.extra_timeouts.max(if is_very_late { 16 } else { 8 });
                 self.extend_wait(now);
             }
             Message::AppendEntriesReply { term, .. } | Message::HeartbeatReply { term, .. }
@@ -121,8 +124,7 @@ impl Timers {
     }
 
     fn extend_wait(&mut self, now: Moment) {
-        let timeouts = if self.is_split_slowly { 10 } else { 2 };
-        self.latest_election = now + self.config.election_timeout * timeouts;
+        self.latest_election = now + self.config.election_timeout * (2 + self.extra_timeouts);
     }
 
     /// Checks a drain. `disk_waits` is the age of the oldest unsynced write.
@@ -142,7 +144,9 @@ impl Timers {
         if disk_waits + STEP >= self.config.election_timeout / 2 && status.leader.is_none() {
             self.extend_wait(now + STEP);
         }
-        self.is_split_slowly &= status.leader.is_none();
+        if status.leader.is_some() {
+            self.extra_timeouts = 0;
+        }
         let mut notes = effects.notes.iter();
         let judged = notes.try_for_each(|note| self.noted(now, note, status, disk_waits));
         let judged = judged.and_then(|()| match status.role {

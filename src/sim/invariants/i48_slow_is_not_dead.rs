@@ -45,9 +45,10 @@ impl Invariant for SlowIsNotDead {
                 let has_begun = now_ms >= slowness.from_ms + slowness.sync_ms;
                 self.steady = Some(entry.term).filter(|_| only_disks && has_begun);
             }
-            // The longest gap allows for one change of leader, and a crash may cause another.
-            Fact::Stopped { .. } => (self.is_disturbed, self.written_ms) = (true, now_ms),
-            Fact::Ordered { .. } => self.is_disturbed = true,
+            // The longest gap allows for one change of leader. A crash or a transfer causes another.
+            Fact::Stopped { .. } | Fact::Ordered { .. } => {
+                (self.is_disturbed, self.written_ms) = (true, now_ms);
+            }
             Fact::Sent { from, message: Message::PreVote { term, .. }, .. }
                 if !self.is_disturbed && self.steady.is_some_and(|steady| *term > steady) =>
             {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_core::raft::{AppendOutcome, Message, Refusal, RoleKind};
-use quorate_core::types::{NodeId, Ticket};
+use quorate_core::types::{NodeId, Term, Ticket};
 
 use super::server::*;
 
@@ -106,7 +106,7 @@ fn a_follower_that_receives_valid_rpcs_stays_a_follower() {
 fn a_candidate_votes_for_itself_and_asks_all_at_once() {
     let mut server = Server::new(5, &[], 1);
     server.time_out();
-    let yes = Message::PreVoteReply { term: quorate_core::types::Term(2), granted: true };
+    let yes = Message::PreVoteReply { term: Term(2), granted: true };
     server.step([received(2, yes.clone()), received(3, yes)]);
     let asked: BTreeSet<u64> = server.sync().sent.into_iter().map(|(to, _)| to).collect();
     assert_eq!(asked, BTreeSet::from([2, 3, 4, 5]));
@@ -293,5 +293,26 @@ fn a_vote_request_carries_the_candidates_last_entry() {
     let (term, said) = server.campaign();
     for id in [2, 3] {
         assert_eq!(said.to(id), [&pre_vote(term, at(5, 5)), &request_vote(term, at(5, 5))]);
+    }
+}
+
+/// Raft §5.6: the broadcast time must be far less than the election timeout.
+///
+/// Here: if it is far more, a candidate that was refused waits for the winner before it tries again.
+#[test]
+fn a_candidate_that_is_refused_very_late_waits_for_the_winner() {
+    let wait_after_refusal = |late: u64, seed| {
+        let mut server = Server::numbered(1, 3, &[], 1, seed);
+        let (term, _) = server.campaign();
+        server.now += late;
+        let refusal = Message::RequestVoteReply { term: Term(term), granted: false };
+        server.hear(2, refusal);
+        let asks = |(_, message): &(u64, Message)| matches!(message, Message::PreVote { .. });
+        (1..=20 * T).find(|_| server.wait(1).sent.iter().any(asks)).unwrap()
+    };
+    for seed in 0..20 {
+        assert!((T..=2 * T).contains(&wait_after_refusal(T / 10, seed)));
+        assert!((T..=5 * T).contains(&wait_after_refusal(T, seed)));
+        assert!((9 * T..=18 * T).contains(&wait_after_refusal(6 * T, seed)));
     }
 }
