@@ -241,7 +241,7 @@ fn params_valid_for(name: &str, days: u32) -> CertificateParams {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let date = |seconds: u64| {
         let (year, month, day) = quorate_net::tls::certificate::date(seconds);
-        date_time_ymd(i32::try_from(year).unwrap_or(9_999), month, day)
+        date_time_ymd(year, month, day)
     };
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
