@@ -7,10 +7,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_client::Client;
-use quorate_core::wire::client::{Get, Op, Put, Success};
+use quorate_core::wire::client::{Consistency, Get, Op, Put, Success};
 use quorate_harness::load::Load;
 use quorate_harness::{Cluster, wait_for};
-use rustix::process::Signal;
+use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
@@ -90,6 +90,36 @@ async fn a_paused_leader_acknowledges_nothing_and_serves_no_stale_read() {
     let Success::Get { entry: Some(entry), .. } = now else { panic!("{now:?}") };
     assert_eq!(entry.value, "after");
     cluster.settled().await;
+}
+
+/// Whether the leader answers a read while its followers are paused. They are resumed afterwards.
+async fn answers_alone(cluster: &Cluster, consistency: Consistency) -> bool {
+    let leader = cluster.leader().await;
+    let client = pinned(cluster, leader).await;
+    let read = Op::Get(Get { key: "key".into(), consistency, ..Get::default() });
+    let followers = || cluster.ids().into_iter().filter(|id| *id != leader);
+    for id in followers() {
+        cluster.pause(id);
+        // A thread may run on for a moment after the signal.
+        let stopped = WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(cluster.pid(id)), stopped).unwrap();
+    }
+    let is_answered = client.call(read.clone(), None).await.is_ok();
+    let is_refused = async || client.call(read.clone(), None).await.err();
+    wait_for("end of the read lease", Duration::from_secs(20), is_refused).await;
+    followers().for_each(|id| cluster.resume(id));
+    is_answered
+}
+
+#[tokio::test]
+async fn a_leader_answers_alone_only_a_lease_read_with_lease_reads_on_and_not_for_ever() {
+    let cluster = Cluster::start(quorate(), 3, "[raft]\nlease_reads = true\n");
+    // On a busy machine, the read may come after the read lease has ended.
+    let is_answered = async || answers_alone(&cluster, Consistency::Lease).await.then_some(());
+    wait_for("read under a read lease", Duration::from_secs(60), is_answered).await;
+    assert!(!answers_alone(&cluster, Consistency::Linearizable).await);
+    let default = Cluster::start(quorate(), 3, "");
+    assert!(!answers_alone(&default, Consistency::Lease).await);
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Nobody meets the end of the history by surprise.
 
+use std::time::{Duration, Instant};
+
 use quorate_etcd::messages::{
     RangeRequest, RangeResponse, WatchCreateRequest, WatchRequest, WatchResponse,
 };
@@ -53,6 +55,26 @@ async fn recent_changes_stay_on_disk_through_restarts_and_snapshots_until_a_clie
     Gateway::at(cluster.endpoint(1)).ok("/kv/compaction", &json!({"revision": 201}));
     let values = cluster.data_dir(3).join("state/values");
     wait_until("free space", || std::fs::read_dir(&values).unwrap().count() < 5);
+}
+
+#[tokio::test]
+async fn changes_beyond_the_last_64_mib_stay_for_history_ms_and_then_go() {
+    let cluster = start(1, "history_ms = 8_000\n");
+    let gateway = Gateway::at(cluster.endpoint(1));
+    let is_kept = |revision: u64| {
+        let old = json!({"key": b64("k/a"), "revision": revision, "count_only": true});
+        let (status, answer) = gateway.post("/kv/range", &old);
+        assert!(status == 200 || answer.to_string().contains("compacted"), "{answer}");
+        status == 200
+    };
+    let began = Instant::now();
+    overwrite(&Grpc::at(cluster.endpoint(1)).await, 72).await;
+    wait_until("end of the first revision", || {
+        gateway.ok("/kv/put", &json!({"key": b64("other")}));
+        !is_kept(2)
+    });
+    assert!(began.elapsed() > Duration::from_secs(7), "it went after {:?}", began.elapsed());
+    assert!(is_kept(20), "the last 64 MiB stay whatever their age");
 }
 
 #[tokio::test]

@@ -5,10 +5,11 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use quorate_core::wire::client::{Append, Op, Success};
 use quorate_harness::bare::Socket;
-use quorate_harness::{Cluster, Setup};
+use quorate_harness::{Cluster, Setup, wait_for};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -167,6 +168,26 @@ async fn a_cluster_whose_log_is_in_sled_goes_on_with_what_0_1_0_stored() {
 }
 
 /// Extracts a backup from the archive into `dir` and returns its path.
+#[tokio::test]
+async fn a_small_store_of_an_older_version_records_times_only_with_start_times() {
+    let mut cluster = on_copies("0.1.0", "bb", SEGMENTS.log);
+    cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
+    let has_time = async |cluster: &Cluster| {
+        cluster.client().await.put("timed", "value").await.unwrap();
+        cluster.settled().await;
+        let history = cluster.quorate(&["--json", "history", "timed"]).success();
+        let history: Value = serde_json::from_str(&history).unwrap();
+        history["changes"].as_array().unwrap().iter().any(|change| change["time"].is_string())
+    };
+    for _ in 0..3 {
+        assert!(!has_time(&cluster).await, "the way back to 0.3.0 is closed unasked");
+    }
+    cluster.edit_config("[storage]\n", "[storage]\nstart_times = true\n");
+    cluster.restart_all();
+    let is_recorded = async || has_time(&cluster).await.then_some(());
+    wait_for("time of a write", Duration::from_secs(30), is_recorded).await;
+}
+
 fn backup(stored: &Stored, dir: &TempDir) -> PathBuf {
     let name = format!("{}.backup", stored.log);
     unpack("0.1.0", &name, dir.path());
