@@ -1,7 +1,7 @@
 //! Reads complete ranges. A small one is read at once, by the client's own task. A large one is read
 //! from a copy of the state on another thread, so that it holds up no other read or write.
 
-use quorate_core::kv::{Lost, ReadOp, Selected, Selection, Value};
+use quorate_core::kv::{Found, Lost, ReadOp, Selection, Value};
 use quorate_core::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
 
 use super::Client;
@@ -21,7 +21,7 @@ const REMEMBERED_FROM: u64 = 256;
 impl Client {
     /// Like [`Self::read`] for a selection, but leaves its large values for the caller to read. Those
     /// in files are verified, because a response that has begun cannot become a failure.
-    pub async fn select(&self, selection: Box<Selection>) -> Result<Selected, Failure> {
+    pub async fn select(&self, selection: Box<Selection>) -> Result<Found, Failure> {
         let revision = selection.range.revision;
         let selected = self.select_unverified(selection).await?;
         if selected.values.iter().all(|(_, value)| value.is_in_memory()) {
@@ -39,7 +39,7 @@ impl Client {
         self.gateway.view.state.read().unreadable(revision)
     }
 
-    async fn select_unverified(&self, selection: Box<Selection>) -> Result<Selected, Failure> {
+    async fn select_unverified(&self, selection: Box<Selection>) -> Result<Found, Failure> {
         let op = ReadOp::Select(selection.clone());
         self.refresh(|caller| caller.may_read(&op)).await?;
         let began = self.gateway.view.clock.now();
@@ -73,11 +73,7 @@ impl Client {
     }
 
     /// Executes `op`, which is this selection.
-    async fn select_checked(
-        &self,
-        op: &ReadOp,
-        selection: &Selection,
-    ) -> Result<Selected, Failure> {
+    async fn select_checked(&self, op: &ReadOp, selection: &Selection) -> Result<Found, Failure> {
         let Range { consistency, revision, min_revision, max_age_ms, .. } = selection.range;
         // A read of no key is answered, or refused, exactly when the selection would be.
         let nothing = Get { consistency, revision, min_revision, max_age_ms, ..Get::default() };
@@ -93,25 +89,25 @@ impl Client {
         };
         self.end_read();
         let selected = result.inspect_err(|failure| shared.note_failure(failure))?;
-        shared.counts().remember(&selection.range, &selected.range, REMEMBERED_FROM);
+        shared.counts().remember(&selection.range, &selected.result, REMEMBERED_FROM);
         Ok(selected)
     }
 
-    fn select_small(&self, selection: &Selection) -> Option<Result<Selected, Failure>> {
+    fn select_small(&self, selection: &Selection) -> Option<Result<Found, Failure>> {
         let shared = &self.gateway.view.state;
         let state = shared.read();
         let known = shared.counts().nearest(&selection.range, state.revision()).cloned();
         state.select_within(selection, known.as_ref(), STEPS)
     }
 
-    fn may_hold(&self, result: &Result<Selected, Failure>) -> bool {
-        let Ok(Selected { range: Success::Range { entries, .. }, .. }) = result else {
+    fn may_hold(&self, result: &Result<Found, Failure>) -> bool {
+        let Ok(Found { result: Success::Range { entries, .. }, .. }) = result else {
             return true;
         };
         entries.len() <= FEW_ENTRIES || self.take_list_now(entries.len() * ENTRY_BYTES)
     }
 
-    async fn select_large(&self, selection: Selection) -> Result<Selected, Failure> {
+    async fn select_large(&self, selection: Selection) -> Result<Found, Failure> {
         let entries = self.most_entries(&selection.range).await?;
         if entries > FEW_ENTRIES {
             self.take_list(entries * ENTRY_BYTES).await?;
@@ -126,7 +122,7 @@ impl Client {
             1..=STEPS => range.limit,
             limit => {
                 let counting = Selection::of(Range { count_only: true, ..range.clone() });
-                let counted = self.select_from_copy(counting).await?.range;
+                let counted = self.select_from_copy(counting).await?.result;
                 let count = if let Success::Range { count, .. } = counted { count } else { 0 };
                 if limit == 0 { count } else { count.min(limit) }
             }
@@ -134,7 +130,7 @@ impl Client {
         Ok(usize::try_from(most).unwrap_or(0))
     }
 
-    async fn select_from_copy(&self, selection: Selection) -> Result<Selected, Failure> {
+    async fn select_from_copy(&self, selection: Selection) -> Result<Found, Failure> {
         let thread = self.take(&self.gateway.budgets.readers, 1).await?;
         let shared = &self.gateway.view.state;
         let state = shared.read().point_in_time();

@@ -51,7 +51,7 @@
 //! | [`Watching`], [`ListHoldings`] | gateway → state machine |
 //! | `Notify` | state machine → dispatch |
 //! | [`Noticed`] | dispatch → client session |
-//! | [`Drain`], [`CatchUp`], `Reclaim`, `Vouch` | an actor → itself |
+//! | [`Drain`], [`CatchUp`], [`Loaded`], `Reclaim`, `Vouch` | an actor → itself |
 
 use actix::{Message, Recipient};
 use bytes::Bytes;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use actix::{Message, Recipient};
+use quorate_core::kv::Loan;
 use quorate_core::watch::{Notice, StreamOp};
 use quorate_core::wire::client::WatchOp;
 use tokio::sync::mpsc::UnboundedSender;
@@ -106,3 +107,8 @@ pub struct SendProgress;
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct CatchUp;
+
+/// The values that old events need are in memory. StateMachineActor sends this to itself.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Loaded(pub(crate) Loan);

@@ -7,3 +7,4 @@ pub mod pace;
 pub mod slice;
 pub mod tasks;
 mod threads;
+pub mod values;

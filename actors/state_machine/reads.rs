@@ -1,23 +1,36 @@
 //! Answers questions from the applied state, on whichever thread has them.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use quorate_core::kv::{ReadOp, StateMachine};
+use quorate_core::kv::{Found, Lost, ReadOp, StateMachine};
 use quorate_core::types::Index;
-use quorate_core::wire::client::{Consistency, ErrorCode, Failure, OpResult, Success};
+use quorate_core::wire::client::{Consistency, ErrorCode, Failure, Success};
 
 use crate::messages::Question;
-use crate::messages::reply::{Answers, Outcome};
+use crate::messages::reply::{Answers, Outcome, Reply};
+use crate::runtime::{tasks, values};
 use crate::view::View;
 use crate::view::state::Mark;
 
-/// Answers a question. `state` must be new enough for it.
-pub(crate) fn answer(view: &View, state: &StateMachine, question: Question, answers: &mut Answers) {
+/// Answers a question. `state` must be new enough for it. An answer with values that are in files is
+/// sent later, so that nobody else waits for the disk.
+pub(crate) fn answer(
+    view: &Arc<View>,
+    state: &StateMachine,
+    question: Question,
+    answers: &mut Answers,
+) {
     let index = state.applied();
     match question {
         Question::Read { op, asked, reply } => {
             asked.inspect(|asked| view.note_confirmed(*asked));
-            answers.add(reply, Outcome { index, result: read(view, state, &op) });
+            match find(view, state, &op) {
+                Ok(found) if !found.values.is_empty() => {
+                    tasks::spawn(answer_from_disk(Arc::clone(view), op, found, index, reply));
+                }
+                found => answers.add(reply, Outcome { index, result: found.map(|it| it.result) }),
+            }
         }
         Question::NextId { session, reply } => {
             let next_id = state.next_id(session);
@@ -57,21 +70,22 @@ pub(crate) fn answer_from_mark(view: &View, all: Vec<(Index, Question)>) -> Vec<
 /// it from a follower that committed it first.
 pub(crate) fn index_for_revision(view: &View, applied: u64, question: &Question) -> Index {
     let Question::Read { op, .. } = question else { return Index(0) };
-    let exact = match op {
-        ReadOp::Get(get) => get.revision,
-        ReadOp::Range(range, _) => range.revision,
-        ReadOp::Select(selection) => selection.range.revision,
-        ReadOp::Lease(..) | ReadOp::Leases(_) | ReadOp::Tokens => 0,
-    };
-    let waits = op.min_revision().max(exact) > applied && view.leads();
+    let waits = op.min_revision().max(op.revision()) > applied && view.leads();
     Index(if waits { view.read_index.load(Ordering::Acquire) } else { 0 })
 }
 
-fn read(view: &View, state: &StateMachine, op: &ReadOp) -> OpResult {
+fn find(view: &View, state: &StateMachine, op: &ReadOp) -> Result<Found, Failure> {
     if op.consistency() == Consistency::Stale && op.min_revision() > state.revision() {
         return Err(too_old(view, state.revision(), op.min_revision()));
     }
-    state.read(op).inspect_err(|failure| view.state.note_failure(failure))
+    state.find(op).inspect_err(|failure| view.state.note_failure(failure))
+}
+
+async fn answer_from_disk(view: Arc<View>, op: ReadOp, found: Found, index: Index, reply: Reply) {
+    let _loan = values::load(found.on_disk()).await;
+    let result = found.whole().map_err(|Lost| view.state.read().unreadable(op.revision()));
+    let result = result.inspect_err(|failure| view.state.note_failure(failure));
+    reply.send(Outcome { index, result });
 }
 
 fn too_old(view: &View, here: u64, wanted: u64) -> Failure {

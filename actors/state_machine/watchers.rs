@@ -13,12 +13,12 @@ use quorate_core::wire::client::WatchOp;
 use super::StateMachineActor;
 use crate::census::Meter;
 use crate::messages::{
-    Attention, CatchUp, Holdings, ListHoldings, Listener, Noticed, Notify, SendProgress, WatchEnd,
-    Watching,
+    Attention, CatchUp, Holdings, ListHoldings, Listener, Loaded, Noticed, Notify, SendProgress,
+    WatchEnd, Watching,
 };
 use crate::metrics::Metrics;
 use crate::runtime::slice::Slice;
-use crate::runtime::tasks;
+use crate::runtime::{tasks, values};
 use crate::settings::Queues;
 use crate::view::View;
 
@@ -215,6 +215,18 @@ impl Handler<CatchUp> for StateMachineActor {
             self.watchers.publisher.catch_up(&self.view.state.read(), || slice.has_time());
         self.watchers.send(notices);
         self.watchers.catching_up = false;
+        if let Some(wanted) = self.watchers.publisher.wanted_values() {
+            let own = ctx.address();
+            tasks::spawn(async move { own.do_send(Loaded(values::load(Some(wanted)).await)) });
+        }
+        self.catch_up_later(ctx);
+    }
+}
+
+impl Handler<Loaded> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, Loaded(loan): Loaded, ctx: &mut Self::Context) {
+        self.watchers.publisher.loaded(loan);
         self.catch_up_later(ctx);
     }
 }

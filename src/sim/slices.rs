@@ -1,9 +1,24 @@
 //! Decides where a simulated node's work on watches is cut. It draws no random number.
 
 use quorate_core::kv::StateMachine;
+use quorate_core::watch::{Notices, Publisher};
 
 /// Stands in for a node's clock: at every other index, there is time for one revision only.
 pub(crate) fn has_time(state: &StateMachine) -> impl FnMut() -> bool + use<> {
     let has_time = state.applied().0.is_multiple_of(2);
     move || has_time
+}
+
+/// Runs one step of catching up. Values in files are lent for the next step, so other work can come
+/// between the two.
+pub(crate) fn catch_up(
+    publisher: &mut Publisher,
+    state: &StateMachine,
+    has_time: impl FnMut() -> bool,
+) -> Notices {
+    let notices = publisher.catch_up(state, has_time);
+    if let Some(wanted) = publisher.wanted_values() {
+        publisher.loaded(wanted.lend());
+    }
+    notices
 }

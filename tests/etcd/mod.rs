@@ -29,6 +29,7 @@ mod members;
 mod memory;
 mod monitoring;
 mod moving;
+mod old_values;
 mod one_moment;
 mod one_trip;
 mod planned_stop;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::digest::{self, Tally};
 use super::record::{self, KeyRecord, RecordError};
+use super::value::Value;
 use super::value::stored::{Decoded, Encoded, Form, Loader};
-use super::value::{Lost, Value};
 use crate::wire::client::KeyValue;
 
 /// The estimated memory of an item apart from its key and value: its revisions, its hash and its
@@ -85,14 +85,9 @@ impl Item {
         Tally { hash: self.hash, bytes }
     }
 
-    /// Converts the item to the form used in replies. Long values are shared, not copied.
+    /// Converts the item to the form used in a write's reply. Long values are shared, not copied.
     pub(super) fn entry(&self, key: Bytes) -> KeyValue {
-        KeyValue { value: self.value.bytes(), ..self.entry_without_value(key) }
-    }
-
-    /// Like [`Self::entry`], for an item that may have been replaced.
-    pub(super) fn read(&self, key: Bytes) -> Result<KeyValue, Lost> {
-        Ok(KeyValue { value: self.value.read()?, ..self.entry_without_value(key) })
+        KeyValue { value: self.value.read_or_exit(), ..self.entry_without_value(key) }
     }
 
     /// Like [`Self::entry`], with an empty value. This never reads a file.

@@ -93,7 +93,8 @@ impl Watches {
     #[must_use]
     pub fn has_work(&self) -> bool {
         self.published < self.applied
-            || !self.queue.is_empty()
+            || (!self.queue.is_empty() && !self.read_ahead.is_awaited())
+            || self.read_ahead.holds_values()
             || !self.resuming.is_empty()
             || !self.ending.is_empty()
     }
@@ -107,7 +108,12 @@ impl Watches {
         out: &mut Notices,
     ) {
         self.remove_ended();
-        self.replay(history, has_time, out);
+        if !self.read_ahead.is_awaited() {
+            self.replay(history, has_time, out);
+        }
+        if self.queue.is_empty() {
+            self.read_ahead.release();
+        }
         // Only now is it known whether the watches that were resumed before have left any room.
         match self.resuming.pop_first() {
             Some(connection) if self.is_full(connection) => self.ask_for_report(connection, out),
@@ -134,7 +140,7 @@ impl Watches {
         let known = history.from(from).take_while(|change| change.revision() <= last);
         each_revision(known, |changes| {
             let is_over = count >= self.bounds.part_events || self.queue.is_empty();
-            if is_over || (count > 0 && !has_time()) {
+            if is_over || (count > 0 && !has_time()) || self.awaits_values(history, changes) {
                 to = revision_of(changes) - 1;
                 return false;
             }
@@ -143,6 +149,9 @@ impl Watches {
             true
         });
         self.sweep = to + 1;
+        if to < from {
+            return;
+        }
         let kept_up = self.queue.range((from, (0, 0))..=(to, (u64::MAX, u64::MAX)));
         let kept_up: Vec<WatchId> = kept_up.map(|(_, name)| *name).collect();
         for name in kept_up {

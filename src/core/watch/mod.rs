@@ -39,6 +39,7 @@ use index::{Index, Keys};
 use notices::LargeEvents;
 use progress::{Demand, LEAST_PROGRESS};
 use queues::Queue;
+use read_ahead::ReadAhead;
 use refusals::{compacted, no_watch};
 
 mod delivery;
@@ -50,6 +51,7 @@ mod publisher;
 mod queues;
 mod quiet;
 mod ranges;
+mod read_ahead;
 mod refusals;
 mod streams;
 #[cfg(test)]
@@ -189,6 +191,7 @@ pub struct Watches {
     /// Where the sweep wraps around: at the newest revision when it began. Otherwise it would follow
     /// the writes for ever.
     sweep_end: u64,
+    read_ahead: ReadAhead,
     /// When each watch's next progress report is due.
     due: BTreeSet<(Moment, WatchId)>,
     /// The connections that wait for a progress report on all their watches.
@@ -217,6 +220,7 @@ impl Watches {
             queue: BTreeSet::new(),
             sweep: 0,
             sweep_end: 0,
+            read_ahead: ReadAhead::default(),
             due: BTreeSet::new(),
             demands: BTreeMap::new(),
             store: StoreId::UNKNOWN,

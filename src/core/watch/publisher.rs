@@ -3,7 +3,7 @@
 use super::index::Keys;
 use super::quiet::Quiet;
 use super::{Bounds, Notices, StreamOp, Watches};
-use crate::kv::StateMachine;
+use crate::kv::{LargeValues, Loan, StateMachine};
 use crate::types::Moment;
 use crate::wire::client::{Begin, Watch, WatchOp};
 
@@ -110,6 +110,18 @@ impl Publisher {
         self.watches.catch_up(state.history(), &mut has_time, &mut out);
         self.watches.answer_demands(&mut out);
         out
+    }
+
+    /// The values in files that the watches that are catching up wait for. Call this after
+    /// [`catch_up`](Self::catch_up), lend them on another thread, and call [`loaded`](Self::loaded).
+    #[must_use]
+    pub fn wanted_values(&mut self) -> Option<LargeValues> {
+        self.watches.read_ahead.take_wanted()
+    }
+
+    /// Takes the [wanted values](Self::wanted_values). Call [`catch_up`](Self::catch_up) next.
+    pub fn loaded(&mut self, loan: Loan) {
+        self.watches.read_ahead.receive(loan);
     }
 
     /// The revision at which a new watch would start. This may visit all its keys, and a request

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::queues::{NOTICE_BYTES, REPLAYED_BYTES};
 use super::{Notice, Notices, WatchId, Watches};
-use crate::kv::{History, KeyChange, Lost};
+use crate::kv::{History, KeyChange, Lost, Value};
 use crate::types::Moment;
 use crate::wire::client::{Event, Failure, Watch};
 
@@ -78,6 +78,18 @@ impl SharedEvents {
             json: OnceLock::new(),
             protobuf: OnceLock::new(),
         }
+    }
+
+    /// The values of the events after the first `skipped`, for at least as many events as begin
+    /// within the next `bytes` of any encoding.
+    pub fn values(&self, skipped: usize, bytes: usize) -> impl Iterator<Item = &Value> + Clone {
+        let changes = self.changes.iter().skip(skipped);
+        let next = changes.scan(0, move |before, change| {
+            let values = change.values(self.with_previous).into_iter().flatten();
+            let own = change.key().len() + values.clone().map(Value::len).sum::<usize>();
+            (std::mem::replace(before, *before + own) <= bytes).then_some(values)
+        });
+        next.flatten()
     }
 
     /// The events after the first `skipped`. Each may read its values from files.

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::kv::LargeValues;
 use quorate_core::watch::{Notice, StreamNotice, StreamOp};
 use quorate_core::wire::client::{ErrorCode, Failure, Limits, Watch};
 
@@ -271,6 +272,12 @@ impl WatchStream {
                 ..response(id, 0)
             });
         }
+    }
+
+    /// The values for which [`next_message`](Self::next_message) would wait for the disk.
+    #[must_use]
+    pub fn values_on_disk(&self) -> Option<LargeValues> {
+        self.outbox.values_on_disk()
     }
 
     /// The next message for the client.

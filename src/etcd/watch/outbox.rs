@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use quorate_core::kv::Lost;
+use quorate_core::kv::{LargeValues, Lost};
 use quorate_core::watch::SharedEvents;
 
 use super::{event, response};
@@ -78,6 +78,11 @@ impl Outbox {
     /// Lets no more events join the queued messages. Call this before [`pop`](Self::pop).
     pub(super) fn seal(&mut self) {
         self.open.clear();
+    }
+
+    pub(super) fn values_on_disk(&self) -> Option<LargeValues> {
+        let Queued::Fragments { events, sent, .. } = self.queue.front()? else { return None };
+        LargeValues::on_disk(events.values(*sent, MESSAGE_BYTES))
     }
 
     pub(super) fn pop(&mut self) -> Option<Message> {

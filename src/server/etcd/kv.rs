@@ -2,7 +2,7 @@
 
 use quorate_actors::view::levels::draw;
 use quorate_core::gateway::is_out_of_space;
-use quorate_core::kv::{ReadOp, Selected, StateMachine, WriteOp};
+use quorate_core::kv::{Found, ReadOp, StateMachine, WriteOp};
 use quorate_core::wire::client::{Limits, Op, OpResult};
 use quorate_etcd::messages::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
@@ -103,10 +103,12 @@ impl Store for Call {
         let has_later_values = self.later_values.borrow().is_some();
         Ok(match op {
             ReadOp::Select(selection) if has_later_values => {
-                Box::pin(self.client.select(selection)).await.map(|Selected { range, values }| {
-                    self.later_values.replace(Some(values));
-                    range
-                })
+                Box::pin(self.client.select(selection)).await.map(
+                    |Found { result: range, values }| {
+                        self.later_values.replace(Some(values));
+                        range
+                    },
+                )
             }
             op => self.client.read(op).await,
         })

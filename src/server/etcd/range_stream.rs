@@ -81,7 +81,7 @@ impl Pages {
     async fn next(&mut self) -> Result<RangeResponse, Error> {
         let limit = self.entries.min(self.left);
         let page = RangeRequest { limit, ..self.request.clone() };
-        let mut page = cut(kv::list(&self.open.call, page).await?)?;
+        let mut page = cut(kv::list(&self.open.call, page).await?).await?;
         let kvs = std::mem::take(&mut page.kvs);
         let more = page.more;
         let summary = self.summary.get_or_insert(page);
@@ -102,22 +102,19 @@ impl Pages {
 }
 
 /// Keeps the entries that fit into a message, and reads their large values.
-fn cut(Listed { mut range, values }: Listed) -> Result<RangeResponse, Error> {
-    let mut values = values.into_iter().peekable();
+async fn cut(mut listed: Listed) -> Result<RangeResponse, Error> {
+    let Listed { range, values } = &mut listed;
+    let mut large = values.iter().peekable();
     let mut bytes = 0;
-    let mut fitting = 0;
-    for (position, entry) in range.kvs.iter_mut().enumerate() {
-        let value = values.next_if(|(at, _)| *at == position).map(|(_, value)| value);
-        bytes += entry.encoded_len() + value.as_ref().map_or(0, quorate_core::kv::Value::len);
-        if bytes > MESSAGE_BYTES && position > 0 {
-            range.more = true;
-            break;
-        }
-        if let Some(value) = value {
-            entry.value = value.read().map_err(|_| Error::UNREADABLE)?;
-        }
-        fitting += 1;
+    let beyond = range.kvs.iter().enumerate().position(|(position, entry)| {
+        let value = large.next_if(|(at, _)| *at == position).map_or(0, |(_, value)| value.len());
+        bytes += entry.encoded_len() + value;
+        bytes > MESSAGE_BYTES && position > 0
+    });
+    if let Some(beyond) = beyond {
+        range.more = true;
+        range.kvs.truncate(beyond);
+        values.retain(|(position, _)| *position < beyond);
     }
-    range.kvs.truncate(fitting);
-    Ok(range)
+    listed.whole().await
 }

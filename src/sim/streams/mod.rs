@@ -16,6 +16,7 @@ use quorate_core::wire::client::{KeyRange, Watch, Watched};
 
 use crate::chance::Chance;
 use crate::coverage::{Coverage, Sometimes};
+use crate::slices::catch_up;
 use model::{Model, Name};
 
 mod model;
@@ -208,7 +209,7 @@ impl<'a> Node<'a> {
     }
 
     fn catch_up(&mut self) -> Checked {
-        let notices = self.publisher.catch_up(&self.state, || true);
+        let notices = catch_up(&mut self.publisher, &self.state, || true);
         self.state.trim_history();
         self.spill.add(self.state.take_replaced()).expect("files in memory do not fail");
         self.receive(notices, 0)

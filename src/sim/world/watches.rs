@@ -13,7 +13,7 @@ use super::World;
 use super::queue::Event;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
-use crate::slices::has_time;
+use crate::slices::{catch_up, has_time};
 
 impl World {
     /// A connection asks for a watch, or ends one.
@@ -90,7 +90,7 @@ impl World {
             return;
         }
         let Some(process) = &mut self.machine_mut(node).process else { return };
-        let notices = process.publisher.catch_up(&process.state, has_time(&process.state));
+        let notices = catch_up(&mut process.publisher, &process.state, has_time(&process.state));
         process.catches_up = false;
         if process.publisher.has_work() {
             self.observer.sometimes(Sometimes::WatchCaughtUpInParts);

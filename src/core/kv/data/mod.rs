@@ -171,7 +171,7 @@ impl Data {
             WriteOp::Update { key, value, lease, return_previous } => {
                 self.leases.check_exists(lease.unwrap_or(0))?;
                 let item = self.existing(&key)?;
-                let value = value.unwrap_or_else(|| item.value.bytes());
+                let value = value.unwrap_or_else(|| item.value.read_or_exit());
                 let lease = lease.unwrap_or(item.lease);
                 Ok(self.put(&key, &value, lease, return_previous, index, changes))
             }
@@ -337,7 +337,7 @@ impl Data {
     ) -> Result<KeyValue, Option<Item>> {
         let held = Value::copied(value);
         // The session caches the reply, which should not hold a second copy of the value.
-        let value = held.bytes();
+        let value = held.read_or_exit();
         let written = self.write(&key, None, changes, |item| {
             if is_expected(expect, item) { Ok(held) } else { Err(item.cloned()) }
         })?;

@@ -108,7 +108,18 @@ impl PageBuilder {
 
 impl Data {
     /// Reads a page of a range, and counts up to `counted` keys beyond it.
-    pub(in crate::kv) fn scan(&self, scan: &Scan, page: Page, counted: usize) -> Scanned {
+    pub(super) fn scan(&self, scan: &Scan, page: Page, counted: usize) -> Scanned {
+        self.scan_with(scan, page, counted, Item::entry)
+    }
+
+    /// Like [`scan`](Self::scan). `read` converts an item with its value.
+    pub(in crate::kv) fn scan_with(
+        &self,
+        scan: &Scan,
+        page: Page,
+        counted: usize,
+        mut read: impl FnMut(&Item, Bytes) -> KeyValue,
+    ) -> Scanned {
         let start = &scan.keys.start()[..];
         let end = scan.keys.end();
         let end = end.as_deref();
@@ -120,7 +131,7 @@ impl Data {
         let mut builder = PageBuilder::new(scan, page);
         let more = self
             .between(start, end, scan.reverse)
-            .any(|(key, item)| !builder.try_push(key, item, Item::entry));
+            .any(|(key, item)| !builder.try_push(key, item, &mut read));
         let found = builder.entries.len();
         let count = if more { count(found.saturating_add(counted)) } else { found as u64 };
         Scanned { entries: builder.entries, count, more }

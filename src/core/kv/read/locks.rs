@@ -118,8 +118,8 @@ impl StateMachine {
 }
 
 fn contender(key: &Bytes, item: &Item) -> Contender {
-    let mut entry =
-        item.read(key.clone()).unwrap_or_else(|_| item.entry_without_value(key.clone()));
+    let value = item.value.read().unwrap_or_default();
+    let mut entry = KeyValue { value, ..item.entry_without_value(key.clone()) };
     entry.value.truncate(VALUE_BYTES);
     Contender { entry, since: item.create_revision }
 }

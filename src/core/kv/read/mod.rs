@@ -12,10 +12,12 @@ use super::pacemaker::Timed;
 use super::state::StateMachine;
 use super::value::Lost;
 use crate::types::Index;
-use crate::wire::client::{Consistency, ErrorCode, Failure, Get, OpResult, Range, Success};
+use crate::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
 
 pub(super) mod counts;
+pub(super) mod found;
 pub(super) mod locks;
+pub(super) mod op;
 pub(super) mod overview;
 mod past;
 mod quiet;
@@ -23,80 +25,10 @@ pub(super) mod selection;
 pub(super) mod usage;
 
 use counts::KnownCount;
+use found::{Entries, Found};
+use op::ReadOp;
 use past::Past;
-use selection::{Selected, Selection};
-
-/// A client's read. Reads do not go through the log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReadOp {
-    /// Reads one key.
-    Get(Get),
-    /// Reads one page of a range. It is boxed to keep this enum small.
-    Range(Box<Range>, Page),
-    /// Reads a complete range, and counts its keys exactly.
-    Select(Box<Selection>),
-    /// Reads one lease. The flag adds its keys and its remaining time.
-    Lease(u64, bool),
-    /// Lists one page of the leases with numbers greater than this one.
-    Leases(u64),
-    /// Lists the tokens.
-    Tokens,
-}
-
-impl ReadOp {
-    /// A read of no key. Its result has only the revision and index, so it shows when a node has
-    /// caught up.
-    #[must_use]
-    pub fn catch_up() -> Self {
-        Self::Get(Get::default())
-    }
-
-    /// The key, if this reads a single key.
-    #[must_use]
-    pub fn key(&self) -> Option<&Bytes> {
-        match self {
-            Self::Get(get) => Some(&get.key),
-            Self::Range(..)
-            | Self::Select(_)
-            | Self::Lease(..)
-            | Self::Leases(_)
-            | Self::Tokens => None,
-        }
-    }
-
-    /// How fresh the read must be.
-    #[must_use]
-    pub fn consistency(&self) -> Consistency {
-        match self {
-            Self::Get(get) => get.consistency,
-            Self::Range(range, _) => range.consistency,
-            Self::Select(selection) => selection.range.consistency,
-            Self::Lease(..) | Self::Leases(_) | Self::Tokens => Consistency::default(),
-        }
-    }
-
-    /// For a `stale` read: the lowest acceptable revision.
-    #[must_use]
-    pub fn min_revision(&self) -> u64 {
-        match self {
-            Self::Get(get) => get.min_revision,
-            Self::Range(range, _) => range.min_revision,
-            Self::Select(selection) => selection.range.min_revision,
-            Self::Lease(..) | Self::Leases(_) | Self::Tokens => 0,
-        }
-    }
-
-    /// For a `stale` read: the maximum age of the node's state, in milliseconds.
-    #[must_use]
-    pub fn max_age_ms(&self) -> Option<u64> {
-        match self {
-            Self::Get(get) => get.max_age_ms,
-            Self::Range(range, _) => range.max_age_ms,
-            Self::Select(selection) => selection.range.max_age_ms,
-            Self::Lease(..) | Self::Leases(_) | Self::Tokens => None,
-        }
-    }
-}
+use selection::Selection;
 
 /// Statistics about the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,45 +87,52 @@ impl StateMachine {
         }
     }
 
-    /// Executes a read on the applied state.
+    /// Executes a read, but for the values that are in files. Only sorting by value reads a file.
+    ///
+    /// # Errors
+    /// See [`get`](Self::get).
+    pub fn find(&self, op: &ReadOp) -> Result<Found, Failure> {
+        let clock_ms = self.sessions.clock_ms();
+        let result = match op {
+            ReadOp::Get(get) => return self.find_key(get),
+            ReadOp::Range(range, page) => return self.find_page(range, *page),
+            ReadOp::Select(selection) => return self.select(selection, None),
+            ReadOp::Tokens => Success::Tokens(self.access.told()),
+            ReadOp::Lease(lease, with_keys) => {
+                Success::Lease(self.data.leases.info(*lease, clock_ms, *with_keys)?)
+            }
+            ReadOp::Leases(after) => Success::Leases(self.data.leases.list(*after, clock_ms)),
+        };
+        Ok(result.into())
+    }
+
+    /// Executes a read, and waits for the disk if it must. A node uses [`find`](Self::find).
     ///
     /// # Errors
     /// See [`get`](Self::get).
     pub fn read(&self, op: &ReadOp) -> OpResult {
-        match op {
-            ReadOp::Get(get) => self.get(get),
-            ReadOp::Range(range, page) => self.range(range, *page),
-            ReadOp::Select(selection) => {
-                let whole = self.select(selection, None)?.whole();
-                whole.map_err(|Lost| self.unreadable(selection.range.revision))
-            }
-            ReadOp::Tokens => Ok(Success::Tokens(self.access.told())),
-            ReadOp::Lease(lease, with_keys) => {
-                let clock_ms = self.sessions.clock_ms();
-                self.data.leases.info(*lease, clock_ms, *with_keys).map(Success::Lease)
-            }
-            ReadOp::Leases(after) => {
-                Ok(Success::Leases(self.data.leases.list(*after, self.sessions.clock_ms())))
-            }
-        }
+        self.find(op)?.whole().map_err(|Lost| self.unreadable(op.revision()))
     }
 
-    /// Reads a page of a range.
+    /// Like [`read`](Self::read), for a page of a range.
     ///
     /// # Errors
     /// See [`get`](Self::get).
     pub fn range(&self, range: &Range, page: Page) -> OpResult {
+        self.find_page(range, page)?.whole().map_err(|Lost| self.unreadable(range.revision))
+    }
+
+    fn find_page(&self, range: &Range, page: Page) -> Result<Found, Failure> {
         let counted = if range.count_only { usize::MAX } else { COUNTED };
-        let past = self.past(range.revision)?;
-        let Scanned { entries, count, more } = match past {
-            None => self.data.scan(&Scan::from(range), page, counted),
-            Some(past) => past
-                .scan(&Scan::from(range), page, counted)
-                .map_err(|Lost| self.unreadable(range.revision))?,
+        let mut made = Entries::default();
+        let read = |item: &_, key| made.next(item, key);
+        let Scanned { entries, count, more } = match self.past(range.revision)? {
+            None => self.data.scan_with(&Scan::from(range), page, counted, read),
+            Some(past) => past.scan(&Scan::from(range), page, counted, read),
         };
         let revision = self.revision();
         let index = self.applied.index.0;
-        Ok(Success::Range { revision, index, entries, count, more })
+        Ok(made.of(Success::Range { revision, index, entries, count, more }))
     }
 
     /// Reads a selection, however long that takes. `known` is an earlier count of this store.
@@ -205,19 +144,19 @@ impl StateMachine {
         &self,
         selection: &Selection,
         known: Option<&KnownCount>,
-    ) -> Result<Selected, Failure> {
+    ) -> Result<Found, Failure> {
         self.select_within(selection, known, u64::MAX).expect("the steps are not limited")
     }
 
     /// Like [`select`](Self::select), but gives up if reading or counting would visit more than
-    /// `steps` keys and changes.
+    /// `steps` keys and changes, or sorting would need a file.
     #[must_use]
     pub fn select_within(
         &self,
         selection: &Selection,
         known: Option<&KnownCount>,
         steps: u64,
-    ) -> Option<Result<Selected, Failure>> {
+    ) -> Option<Result<Found, Failure>> {
         let revision = self.revision();
         let past = match self.past(selection.range.revision) {
             Ok(past) => past.unwrap_or_else(|| Past::new(&self.data, self.history(), revision)),
@@ -227,8 +166,8 @@ impl StateMachine {
         else {
             return Some(Err(self.unreadable(selection.range.revision)));
         };
-        let range = Success::Range { revision, index: self.applied.index.0, entries, count, more };
-        Some(Ok(Selected { range, values }))
+        let result = Success::Range { revision, index: self.applied.index.0, entries, count, more };
+        Some(Ok(Found { result, values }))
     }
 
     /// The hash of all keys at `revision`; 0 means the current one. Unlike [`hash`](Self::hash), it
@@ -285,19 +224,23 @@ impl StateMachine {
         Failure::new(ErrorCode::Overloaded, text)
     }
 
-    /// Reads one key. Ignores `consistency`, `min_revision` and `max_age_ms`.
+    /// Like [`read`](Self::read), for one key. Ignores `consistency`, `min_revision` and `max_age_ms`.
     ///
     /// # Errors
     /// If the requested revision does not exist yet, or was compacted.
     pub fn get(&self, get: &Get) -> OpResult {
+        self.find_key(get)?.whole().map_err(|Lost| self.unreadable(get.revision))
+    }
+
+    fn find_key(&self, get: &Get) -> Result<Found, Failure> {
         let catches_up = get.key.is_empty() && get.revision == 0;
         let found = match if catches_up { None } else { self.past(get.revision)? } {
             None => self.data.map().get(&get.key),
             Some(past) => past.get(&get.key),
         };
-        let entry = found.map(|item| item.read(get.key.clone())).transpose();
-        let entry = entry.map_err(|Lost| self.unreadable(get.revision))?;
-        Ok(Success::Get { revision: self.revision(), index: self.applied.index.0, entry })
+        let mut made = Entries::default();
+        let entry = found.map(|item| made.next(item, get.key.clone()));
+        Ok(made.of(Success::Get { revision: self.revision(), index: self.applied.index.0, entry }))
     }
 
     /// What the sessions and leases need of the cluster clock.

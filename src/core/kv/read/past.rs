@@ -3,6 +3,8 @@
 
 use std::ops::Bound;
 
+use bytes::Bytes;
+
 use crate::kv::budget::Budget;
 use crate::kv::command::write::Scan;
 use crate::kv::data::Data;
@@ -10,7 +12,7 @@ use crate::kv::data::ranges::{Page, Scanned};
 use crate::kv::digest::Tally;
 use crate::kv::history::History;
 use crate::kv::item::Item;
-use crate::kv::value::Lost;
+use crate::wire::client::KeyValue;
 
 /// A view of the data at the current revision, or at one that the history still covers.
 pub(in crate::kv) struct Past<'a> {
@@ -37,33 +39,28 @@ impl<'a> Past<'a> {
         self.history.item_at(key, self.data.map().get(key), self.revision, &Budget::unlimited())
     }
 
-    /// Like [`Data::scan`], at this revision.
+    /// Like [`Data::scan_with`], at this revision.
     pub(in crate::kv) fn scan(
         &self,
         scan: &Scan,
         page: Page,
         counted: usize,
-    ) -> Result<Scanned, Lost> {
+        read: impl FnMut(&Item, Bytes) -> KeyValue,
+    ) -> Scanned {
         let start = scan.keys.start();
         let end = scan.keys.end();
         let end = end.as_deref();
         let budget = Budget::unlimited();
         let count = |most| self.existing(start, end, &budget).take(most).count() as u64;
         if scan.count_only {
-            return Ok(Scanned { count: count(counted), ..Scanned::default() });
+            return Scanned { count: count(counted), ..Scanned::default() };
         }
-        let mut is_lost = false;
         let entries = self.entries(start, end, scan.reverse, &budget);
-        let mut found = Scanned::of(entries, scan, page, 0, |item, key| {
-            item.read(key.clone()).unwrap_or_else(|Lost| {
-                is_lost = true;
-                item.entry_without_value(key)
-            })
-        });
+        let mut found = Scanned::of(entries, scan, page, 0, read);
         if found.more {
             found.count = count(counted.saturating_add(found.entries.len() + 1));
         }
-        if is_lost { Err(Lost) } else { Ok(found) }
+        found
     }
 
     /// The entries of `[start, end)`, in order or backwards.

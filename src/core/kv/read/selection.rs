@@ -11,7 +11,7 @@ use crate::kv::budget::Budget;
 use crate::kv::data::ranges::Scanned;
 use crate::kv::item::Item;
 use crate::kv::value::{Lost, Value};
-use crate::wire::client::{KeyValue, Range, Success};
+use crate::wire::client::{KeyValue, Range};
 
 /// Sorting by value costs one more step for this many bytes of a value.
 const STEP_BYTES: u64 = 256;
@@ -31,35 +31,7 @@ pub struct Selection {
 }
 
 /// A range, and the large values that its entries lack.
-type Found = (Scanned, Vec<(usize, Value)>);
-
-/// The result of a selection. A list may be the whole store, and may take long to send. So its large
-/// values are apart, and take memory only once they are read.
-#[derive(Debug)]
-pub struct Selected {
-    /// A [`Success::Range`] whose entries lack their large values.
-    pub range: Success,
-    /// Those values, each with the position of its entry, in order.
-    pub values: Vec<(usize, Value)>,
-}
-
-impl Selected {
-    /// Reads all values.
-    ///
-    /// # Errors
-    /// If a file is damaged.
-    ///
-    /// # Panics
-    /// If entries were removed from the range.
-    pub fn whole(mut self) -> Result<Success, Lost> {
-        if let Success::Range { entries, .. } = &mut self.range {
-            for (position, value) in self.values {
-                entries.get_mut(position).expect("each value has an entry").value = value.read()?;
-            }
-        }
-        Ok(self.range)
-    }
-}
+type Listed = (Scanned, Vec<(usize, Value)>);
 
 /// The field by which entries are sorted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,7 +63,7 @@ impl Selection {
         past: &Past<'_>,
         known: Option<&KnownCount>,
         steps: u64,
-    ) -> Option<Result<Found, Lost>> {
+    ) -> Option<Result<Listed, Lost>> {
         if self.range.count_only {
             let count = self.count(past, known, steps)?;
             return Some(Ok((Scanned { count, ..Scanned::default() }, Vec::new())));
@@ -110,6 +82,10 @@ impl Selection {
             .take(needed)
             .collect();
         if self.order == Order::Value {
+            // A read with a limit on its steps runs on a thread that must not wait for the disk.
+            if steps < u64::MAX && found.iter().any(|(_, item)| !item.value.is_in_memory()) {
+                return None;
+            }
             budget.spend(found.iter().map(|(_, item)| item.value.len() as u64 / STEP_BYTES).sum());
         }
         if budget.is_spent() {

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use super::history::{Node, entries, keeping};
 use super::*;
-use crate::kv::{Builder, Counts, Order, Selected, Selection, Step, Transaction};
+use crate::kv::{Builder, Counts, Found, Order, Selection, Step, Transaction};
 use crate::raft::Random;
 use crate::wire::client::{EventKind, Get, KeyRange, Range};
 
-fn whole(selected: Selected) -> Success {
+fn whole(selected: Found) -> Success {
     selected.whole().unwrap()
 }
 

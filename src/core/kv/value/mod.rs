@@ -10,9 +10,10 @@
 //! bytes for each old value. Where a value is changes no result, so replicas need not agree on it.
 //!
 //! A value that is only in a file may be [`Lost`]. No write reads a replaced value, so that changes no
-//! result either. Readers of the history, or of a copy of the state, must use [`Value::read`].
+//! result either. Readers of the history, or of a copy of the state, must use [`Value::read`]. A thread
+//! that others wait for takes a [`loan`] first.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
@@ -21,11 +22,13 @@ use super::keyed::small_bytes::Inline;
 use crate::store::StoreError;
 
 pub(super) mod files;
+pub(super) mod loan;
 pub(super) mod memory;
 pub(super) mod spill;
 pub(super) mod stored;
 
 use files::Place;
+use loan::Lent;
 
 /// Longer values are large. Replicas must agree on it, because the history's limits depend on it.
 const SMALL_BYTES: usize = 256;
@@ -59,6 +62,7 @@ pub(super) struct Large {
 struct Copies {
     bytes: Option<Arc<[u8]>>,
     place: Option<Place>,
+    lent: Weak<Lent>,
     /// Whether the value has left the current state, so that it must not be loaded to stay.
     is_replaced: bool,
     /// Whether it has neither, or the latest read of its place has failed.
@@ -89,7 +93,8 @@ impl Value {
 
     fn large(length: usize, hash: u64, bytes: Option<Arc<[u8]>>, place: Option<Place>) -> Self {
         let is_lost = bytes.is_none() && place.is_none();
-        let copies = Mutex::new(Copies { bytes, place, is_replaced: false, is_lost });
+        let lent = Weak::new();
+        let copies = Mutex::new(Copies { bytes, place, lent, is_replaced: false, is_lost });
         Self(Kind::Large(Arc::new(Large { length, hash, copies })))
     }
 
@@ -133,16 +138,32 @@ impl Value {
         self.as_large().is_some_and(|large| large.copies().is_lost)
     }
 
-    /// Like [`read`](Self::read), for a value that the node cannot do without.
-    #[must_use]
-    pub fn bytes(&self) -> Bytes {
+    /// Like [`read`](Self::read), for a value that a write needs. If it is lost, the node ends.
+    pub(super) fn read_or_exit(&self) -> Bytes {
         match &self.0 {
             Kind::Small(bytes) => bytes.bytes(),
-            Kind::Large(large) => Bytes::from_owner(large.bytes()),
+            Kind::Large(large) => Bytes::from_owner(large.read_or_exit()),
         }
     }
 
-    /// Whether [`bytes`](Self::bytes) needs no file.
+    /// Whether [`read`](Self::read) would wait for the disk now.
+    #[must_use]
+    pub fn needs_file(&self) -> bool {
+        self.as_large().is_some_and(|large| {
+            let copies = large.copies();
+            copies.bytes.is_none() && copies.place.is_some() && copies.lent.strong_count() == 0
+        })
+    }
+
+    /// The bytes, if they are in memory without a loan.
+    pub(super) fn in_memory(&self) -> Option<Bytes> {
+        match &self.0 {
+            Kind::Small(bytes) => Some(bytes.bytes()),
+            Kind::Large(large) => large.copies().bytes.clone().map(Bytes::from_owner),
+        }
+    }
+
+    /// Whether the value is in memory without a loan.
     #[must_use]
     pub fn is_in_memory(&self) -> bool {
         self.as_large().is_none_or(|large| large.copies().bytes.is_some())
@@ -152,7 +173,7 @@ impl Value {
     pub(super) fn with<T>(&self, read: impl FnOnce(&[u8]) -> T) -> T {
         match &self.0 {
             Kind::Small(bytes) => read(bytes),
-            Kind::Large(large) => read(&large.bytes()),
+            Kind::Large(large) => read(&large.read_or_exit()),
         }
     }
 
@@ -186,6 +207,9 @@ impl Large {
         if let Some(bytes) = &copies.bytes {
             return Ok(Arc::clone(bytes));
         }
+        if let Some(lent) = copies.lent.upgrade() {
+            return lent.0.clone();
+        }
         let place = copies.place.clone().ok_or(Lost)?;
         drop(copies);
         self.read_from(&place).map_err(|_| Lost)
@@ -201,7 +225,7 @@ impl Large {
         })
     }
 
-    fn bytes(&self) -> Arc<[u8]> {
+    fn read_or_exit(&self) -> Arc<[u8]> {
         self.read().unwrap_or_else(|Lost| {
             let place = self.copies().place.clone();
             place.expect("a value that is needed is missing from its file").fail()

@@ -70,7 +70,7 @@ impl<'a> Responses<'a> {
         // A response with a turn counts towards that budget, until only its last piece is left.
         let queued = (!message.has_turn()).then(|| backlog.add(message.length()));
         self.is_mid_message = true;
-        let mut piece = message.next().unwrap_or_default();
+        let mut piece = message.piece().await.unwrap_or_default();
         while message.length() > 0 {
             self.queue(Piece::new(length.take(), piece, None))?;
             match patience {
@@ -81,7 +81,7 @@ impl<'a> Responses<'a> {
                 None => self.room().await?,
             }
             backlog.progress.made();
-            piece = message.next().unwrap_or_default();
+            piece = message.piece().await.unwrap_or_default();
         }
         self.is_mid_message = false;
         let queued = queued.unwrap_or_else(|| backlog.add(piece.len()));

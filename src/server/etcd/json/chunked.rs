@@ -27,11 +27,11 @@ pub(super) fn response(
 ) -> HttpResponse {
     if version != Version::HTTP_11 {
         // HTTP/2 has frames instead. For HTTP/1.0, the middleware closes the connection at the end.
-        let pieces = lines.flat_map(stream::iter).map(Ok::<_, Infallible>);
+        let pieces = lines.flat_map(Outgoing::pieces).map(Ok::<_, Infallible>);
         return HttpResponse::Ok().content_type(JSON).streaming(pieces);
     }
     let end = stream::once(ready(Bytes::from_static(LAST_CHUNK)));
-    let chunks = lines.map(chunk).flat_map(stream::iter).chain(end);
+    let chunks = lines.map(chunk).flat_map(Outgoing::pieces).chain(end);
     let mut response = HttpResponse::Ok().streaming(chunks.map(Ok::<_, Infallible>));
     response.head_mut().no_chunking(true);
     *response.headers_mut() = ordered_headers();

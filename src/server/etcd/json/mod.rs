@@ -7,7 +7,7 @@ use actix_web::body::{BoxBody, SizedStream};
 use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
 use actix_web::http::{ConnectionType, StatusCode};
 use actix_web::{HttpRequest, HttpResponse};
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 use quorate_core::gateway::Way;
 use quorate_etcd::{Code, Error, json};
 use quorate_net::tls::certificate::common_name;
@@ -76,8 +76,11 @@ pub(crate) fn overloaded(why: &str) -> HttpResponse {
 }
 
 fn response(status: StatusCode, json: Outgoing) -> Response<BoxBody> {
-    let body =
-        if json.length() <= PIECE_BYTES { BoxBody::new(json.whole()) } else { in_pieces(json) };
+    let body = if json.is_at_hand(PIECE_BYTES) {
+        BoxBody::new(json.read_whole())
+    } else {
+        in_pieces(json)
+    };
     let mut response = Response::with_body(status, body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
@@ -87,7 +90,7 @@ fn response(status: StatusCode, json: Outgoing) -> Response<BoxBody> {
 fn in_pieces(body: Outgoing) -> BoxBody {
     let size = body.length() as u64;
     // The server goes on writing for as long as the client reads, so make room for others.
-    let pieces = stream::iter(body).then(async |piece| {
+    let pieces = body.pieces().then(async |piece| {
         tokio::task::yield_now().await;
         Ok::<_, Infallible>(piece)
     });

@@ -143,13 +143,13 @@ async fn write(
 async fn send(mut json: Outgoing, socket: &mut Session, outbox: &Outbox) -> Result<(), Closed> {
     let length = json.length();
     if length <= PIECE_BYTES {
-        socket.text(&*String::from_utf8_lossy(json.whole().trim_ascii_end())).await?;
+        socket.text(&*String::from_utf8_lossy(json.whole().await.trim_ascii_end())).await?;
         outbox.put(length);
         outbox.room().await;
         return Ok(());
     }
     socket.continuation(Item::FirstText(Bytes::new())).await?;
-    while let Some(piece) = json.next() {
+    while let Some(piece) = json.piece().await {
         let length = piece.len();
         let frame = match json.length() {
             0 => Item::Last(piece.slice(..piece.trim_ascii_end().len())),

@@ -1,8 +1,11 @@
 //! A watch that the node holds for a lock or an election.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
-use quorate_core::watch::{Notice, StreamNotice, StreamOp};
+use quorate_actors::runtime::values;
+use quorate_core::kv::LargeValues;
+use quorate_core::watch::{Notice, SharedEvents, StreamNotice, StreamOp};
 use quorate_core::wire::client::{ErrorCode, Event, Watch, Watched};
 use quorate_etcd::Error;
 
@@ -13,6 +16,8 @@ pub(super) struct Changes {
     call: Call,
     watch: Watch,
     subscription: Subscription,
+    /// The revisions whose values are not read yet. They follow `events`.
+    unread: VecDeque<Arc<SharedEvents>>,
     events: VecDeque<Event>,
 }
 
@@ -21,19 +26,29 @@ impl Changes {
         let watch = Watch { from_revision: revision.cast_unsigned() + 1, ..Watch::of(keys) };
         let subscription = Subscription::new(call);
         subscription.ask(StreamOp::Begin(0, watch.clone()));
-        Self { call: call.clone(), watch, subscription, events: VecDeque::new() }
+        Self {
+            call: call.clone(),
+            watch,
+            subscription,
+            unread: VecDeque::new(),
+            events: VecDeque::new(),
+        }
     }
 
     /// The next event, or `None` if it was compacted and the keys must be read again.
     pub(super) async fn next(&mut self) -> Result<Option<Event>, Error> {
         while self.events.is_empty() {
+            if let Some(next) = self.unread.front() {
+                let _loan = values::load(LargeValues::on_disk(next.values(0, usize::MAX))).await;
+                let Ok(events) = next.read_events(0).collect() else { return Ok(None) };
+                self.events = events;
+                self.unread.pop_front();
+                continue;
+            }
             for (_, notice) in self.subscription.next().await {
                 match notice {
                     Notice::Stream(StreamNotice::Live(new) | StreamNotice::Replayed(new)) => {
-                        let Ok(new) = new.read_events(0).collect::<Result<Vec<_>, _>>() else {
-                            return Ok(None);
-                        };
-                        self.events.extend(new);
+                        self.unread.push_back(new);
                     }
                     Notice::End(failure)
                     | Notice::Stream(StreamNotice::Answer { refusal: Some(failure), .. }) => {

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_actors::budget::{Budgets, Turn};
-use quorate_core::kv::{KeyChange, Lost, Value};
+use quorate_core::kv::{KeyChange, LargeValues, Lost, Value};
 use quorate_core::watch::SharedEvents;
 use quorate_etcd::watch::{Message, event};
 use quorate_etcd::{Error, json};
@@ -121,6 +121,19 @@ impl Parts for Events {
         }
         Ok(whole)
     }
+
+    fn values_on_disk(&self, bytes: usize) -> Option<LargeValues> {
+        let next = self.revisions.iter().scan((self.done, Some(bytes)), |(done, left), events| {
+            let room = (*left)?;
+            let done = std::mem::take(done);
+            let is_encoded =
+                done == 0 && matches!(slot(events, self.encoding).get(), Some(Some(_)));
+            let values = events.values(if is_encoded { events.changes.len() } else { done }, room);
+            *left = room.checked_sub(values.clone().map(Value::len).sum());
+            Some(values)
+        });
+        LargeValues::on_disk(next.flatten())
+    }
 }
 
 fn slot(events: &SharedEvents, encoding: Encoding) -> &OnceLock<Option<Bytes>> {
@@ -128,9 +141,11 @@ fn slot(events: &SharedEvents, encoding: Encoding) -> &OnceLock<Option<Bytes>> {
 }
 
 /// Whether it takes long to measure these events, or to encode them for all streams.
-fn takes_long(events: &SharedEvents, encoding: Encoding) -> bool {
+fn takes_long(events: &Arc<SharedEvents>, encoding: Encoding) -> bool {
     let is_encoded = matches!(slot(events, encoding).get(), Some(Some(_)));
-    !is_encoded && (events.changes.len() > MANY || events.bytes > MANY_BYTES)
+    let needs_file =
+        || Arc::strong_count(events) > 1 && events.values(0, usize::MAX).any(Value::needs_file);
+    !is_encoded && (events.changes.len() > MANY || events.bytes > MANY_BYTES || needs_file())
 }
 
 /// The encoded events, if other streams have them too and the node has room.

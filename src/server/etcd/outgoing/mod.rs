@@ -2,16 +2,15 @@
 //! so a response may be as large as the store. It is encoded a piece at a time, as the client reads
 //! it. What it holds in memory counts towards its connection's share until it is sent.
 
-use std::iter::Chain;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Bytes, BytesMut};
-use futures_util::stream::LocalBoxStream;
+use futures_util::stream::{self, LocalBoxStream, Stream};
 use prost::Message;
 use quorate_actors::budget::Turn;
-use quorate_actors::runtime::tasks;
-use quorate_core::kv::Lost;
+use quorate_actors::runtime::{tasks, values};
+use quorate_core::kv::{LargeValues, Lost};
 use quorate_etcd::Error;
 use serde::Serialize;
 
@@ -31,7 +30,7 @@ const MANY: usize = 4_096;
 /// The responses of a stream.
 pub(super) type Responses = LocalBoxStream<'static, Result<Outgoing, Error>>;
 
-/// An encoded response. Iterating gives its pieces.
+/// An encoded response, which is sent in [pieces](Self::piece).
 pub(super) struct Outgoing {
     /// The bytes that are not handed out yet, including those of `parts`.
     length: usize,
@@ -51,6 +50,9 @@ pub(super) struct Outgoing {
 trait Parts: Send {
     /// Appends the next part to `piece`, or returns it if it exists already. Some part must be left.
     fn next_part(&mut self, piece: &mut BytesMut) -> Result<Option<Bytes>, Lost>;
+
+    /// The values for which the parts that begin within the next `bytes` would wait for the disk.
+    fn values_on_disk(&self, bytes: usize) -> Option<LargeValues>;
 }
 
 /// The rest of a response whose value was lost after it had been verified. The length may have been
@@ -63,11 +65,22 @@ impl Parts for Spoiled {
         self.0 -= length;
         Ok(Some(vec![0xff; length].into()))
     }
+
+    fn values_on_disk(&self, _: usize) -> Option<LargeValues> {
+        None
+    }
 }
 
-impl Parts for Chain<Outgoing, std::array::IntoIter<Bytes, 1>> {
+/// A response, and the bytes after it.
+struct Followed(Outgoing, &'static [u8]);
+
+impl Parts for Followed {
     fn next_part(&mut self, _: &mut BytesMut) -> Result<Option<Bytes>, Lost> {
-        Ok(Some(self.next().expect("a piece is left")))
+        Ok(Some(self.0.read_piece().unwrap_or(Bytes::from_static(self.1))))
+    }
+
+    fn values_on_disk(&self, bytes: usize) -> Option<LargeValues> {
+        self.0.values_on_disk(bytes + self.0.piece_bytes)
     }
 }
 
@@ -125,22 +138,51 @@ impl Outgoing {
     /// The same response with `before` and `after` around it.
     pub(super) fn between(mut self, before: &[u8], after: &'static [u8]) -> Self {
         let turn = self.turn.take();
-        if self.length <= self.piece_bytes {
-            return Self::of([before, &self.whole(), after].concat().into(), turn);
+        if self.is_at_hand(self.piece_bytes) {
+            return Self::of([before, &self.read_whole(), after].concat().into(), turn);
         }
         let length = self.length + after.len();
         let piece_bytes = self.piece_bytes;
-        let parts = self.chain([Bytes::from_static(after)]);
+        let parts = Followed(self, after);
         Self { piece_bytes, turn, ..Self::of_parts(Bytes::copy_from_slice(before), parts, length) }
     }
 
+    /// Whether the response has at most this many bytes, and needs no file.
+    pub(super) fn is_at_hand(&self, bytes: usize) -> bool {
+        self.length <= bytes && self.values_on_disk(self.length).is_none()
+    }
+
+    /// The next piece, if any is left.
+    pub(super) async fn piece(&mut self) -> Option<Bytes> {
+        let _loan = values::load(self.values_on_disk(self.piece_bytes)).await;
+        self.read_piece()
+    }
+
+    pub(super) fn pieces(self) -> impl Stream<Item = Bytes> {
+        stream::unfold(self, async |mut rest| Some((rest.piece().await?, rest)))
+    }
+
     /// All bytes, for a transport that cannot send pieces.
-    pub(super) fn whole(mut self) -> Bytes {
+    pub(super) async fn whole(self) -> Bytes {
+        let _loan = values::load(self.values_on_disk(self.length)).await;
+        self.read_whole()
+    }
+
+    /// The values for which the next `bytes` would wait for the disk.
+    fn values_on_disk(&self, bytes: usize) -> Option<LargeValues> {
+        let lacking = bytes.min(self.length).saturating_sub(self.encoded.len());
+        self.parts.as_ref().filter(|_| lacking > 0)?.values_on_disk(lacking)
+    }
+
+    /// Like [`whole`](Self::whole), for a response that is [at hand](Self::is_at_hand).
+    pub(super) fn read_whole(mut self) -> Bytes {
         if self.encoded.len() == self.length {
             return std::mem::take(&mut self.encoded);
         }
         let mut whole = BytesMut::with_capacity(self.length);
-        self.for_each(|piece| whole.extend_from_slice(&piece));
+        while let Some(piece) = self.read_piece() {
+            whole.extend_from_slice(&piece);
+        }
         whole.freeze()
     }
 
@@ -168,12 +210,8 @@ impl Outgoing {
         self.encoded = piece.freeze();
         None
     }
-}
 
-impl Iterator for Outgoing {
-    type Item = Bytes;
-
-    fn next(&mut self) -> Option<Bytes> {
+    fn read_piece(&mut self) -> Option<Bytes> {
         if self.encoded.len() < self.piece_bytes.min(self.length)
             && let Some(piece) = self.fill()
         {

@@ -1,11 +1,11 @@
 //! Encodes a range, and reads each large value only when its entry is next.
 
-use std::iter::{Enumerate, Peekable};
 use std::vec::IntoIter;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
-use quorate_core::kv::{Lost, Value};
+use quorate_actors::runtime::values;
+use quorate_core::kv::{LargeValues, Lost, Value};
 use quorate_etcd::messages::{KeyValue, RangeResponse};
 use quorate_etcd::{Error, json};
 
@@ -15,17 +15,31 @@ use crate::etcd::{Call, Encoding};
 /// The number of the field `kvs` of [`RangeResponse`].
 const ENTRIES_FIELD: u32 = 2;
 
-/// A range whose entries lack some values; see [`Selected`](quorate_core::kv::Selected).
+/// A range whose entries lack some values; see [`Found`](quorate_core::kv::Found).
 pub(in crate::etcd) struct Listed {
     pub(in crate::etcd) range: RangeResponse,
     pub(in crate::etcd) values: Vec<(usize, Value)>,
 }
 
+impl Listed {
+    /// Reads all values.
+    pub(in crate::etcd) async fn whole(mut self) -> Result<RangeResponse, Error> {
+        let on_disk = LargeValues::on_disk(self.values.iter().map(|(_, value)| value));
+        let _loan = values::load(on_disk).await;
+        for (position, value) in self.values {
+            self.range.kvs[position].value = value.read().map_err(|Lost| Error::UNREADABLE)?;
+        }
+        Ok(self.range)
+    }
+}
+
 /// What is left to encode of a range.
 struct Entries {
     encoding: Encoding,
-    entries: Enumerate<IntoIter<KeyValue>>,
-    values: Peekable<IntoIter<(usize, Value)>>,
+    entries: IntoIter<KeyValue>,
+    /// The position of the next entry.
+    position: usize,
+    values: IntoIter<(usize, Value)>,
     /// What follows the entries.
     tail: Bytes,
 }
@@ -35,16 +49,12 @@ impl Outgoing {
     pub(in crate::etcd) async fn range(
         call: &Call,
         encoding: Encoding,
-        mut listed: Listed,
+        listed: Listed,
     ) -> Result<Self, Error> {
         let is_few = listed.range.kvs.len() <= MANY;
         let values = || listed.values.iter().map(|(_, value)| value.len()).sum::<usize>();
         if is_few && listed.range.encoded_len() + values() <= PIECE_BYTES {
-            for (position, value) in listed.values {
-                listed.range.kvs[position].value =
-                    value.read().map_err(|Lost| Error::UNREADABLE)?;
-            }
-            return Ok(Self::of(encoding.encode(&listed.range), None));
+            return Ok(Self::of(encoding.encode(&listed.whole().await?), None));
         }
         let (held, outgoing) = if is_few && encoding == Encoding::Protobuf {
             Self::of_range(encoding, listed)
@@ -77,18 +87,21 @@ impl Outgoing {
         // These stay in memory even if they are overwritten.
         let present: usize = kvs.iter().map(|entry| entry.value.len()).sum();
         let held = keys + present + size_of_val(&values[..]) + longest + 2 * PIECE_BYTES;
-        let entries = kvs.into_iter().enumerate();
-        let parts = Entries { encoding, entries, values: values.into_iter().peekable(), tail };
+        let entries = kvs.into_iter();
+        let parts = Entries { encoding, entries, position: 0, values: values.into_iter(), tail };
         (held, Self::of_parts(head, parts, length))
     }
 }
 
 impl Parts for Entries {
     fn next_part(&mut self, piece: &mut BytesMut) -> Result<Option<Bytes>, Lost> {
-        let (position, mut entry) = self.entries.next().expect("an entry is left");
-        if let Some((_, value)) = self.values.next_if(|(at, _)| *at == position) {
+        let mut entry = self.entries.next().expect("an entry is left");
+        if self.values.as_slice().first().is_some_and(|(at, _)| *at == self.position)
+            && let Some((_, value)) = self.values.next()
+        {
             entry.value = value.read()?;
         }
+        self.position += 1;
         let is_last = self.entries.len() == 0;
         if self.encoding == Encoding::Protobuf {
             piece.reserve(entry.encoded_len() + self.tail.len() + size_of::<u64>());
@@ -98,6 +111,19 @@ impl Parts for Entries {
             piece.put_bytes(b',', usize::from(!is_last));
         }
         Ok(is_last.then(|| self.tail.clone()))
+    }
+
+    fn values_on_disk(&self, bytes: usize) -> Option<LargeValues> {
+        let values = self.values.as_slice();
+        let mut needed = 0;
+        let mut before = 0;
+        for (position, entry) in (self.position..).zip(self.entries.as_slice()) {
+            let Some((at, value)) = values.get(needed).filter(|_| before <= bytes) else { break };
+            let is_apart = *at == position;
+            needed += usize::from(is_apart);
+            before += entry.key.len() + if is_apart { value.len() } else { entry.value.len() };
+        }
+        LargeValues::on_disk(values[..needed].iter().map(|(_, value)| value))
     }
 }
 

@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use quorate_actors::budget::Budgets;
 use quorate_actors::settings::Queues;
-use quorate_core::kv::{Command, ReadOp, Selected, Selection, StateMachine, WriteOp};
+use quorate_core::kv::{Command, Found, ReadOp, Selection, StateMachine, WriteOp};
 use quorate_core::types::{Entry, Payload, Term};
 use quorate_core::watch::SharedEvents;
 use quorate_core::wire::client::{KeyRange, Range, Success};
@@ -41,9 +41,9 @@ fn shapes() -> [Vec<usize>; 5] {
     [vec![1], vec![1 << 20], edges, vec![40; 5_000], vec![1_024; 300]]
 }
 
-fn assert_pieces(outgoing: Outgoing, whole: &[u8]) {
+fn assert_pieces(mut outgoing: Outgoing, whole: &[u8]) {
     assert_eq!(outgoing.length(), whole.len());
-    let pieces: Vec<Bytes> = outgoing.collect();
+    let pieces: Vec<Bytes> = std::iter::from_fn(|| outgoing.read_piece()).collect();
     assert!(pieces.iter().all(|piece| piece.len() < 2 * PIECE_BYTES));
     assert!(pieces.concat() == whole);
 }
@@ -58,7 +58,7 @@ fn the_pieces_of_a_range_are_short_and_add_up_to_the_whole() {
     for (sizes, encoding) in shapes().iter().flat_map(|sizes| ENCODINGS.map(|it| (sizes, it))) {
         let state = state_of(sizes);
         let selection = Selection::of(Range::of(all_keys()));
-        let Selected { range, values } = state.select(&selection, None).unwrap();
+        let Found { result: range, values } = state.select(&selection, None).unwrap();
         let whole = response(state.read(&ReadOp::Select(Box::new(selection))).unwrap());
         let (_, outgoing) = Outgoing::of_range(encoding, Listed { range: response(range), values });
         assert_pieces(outgoing, &encoding.encode(&whole));

@@ -11,7 +11,7 @@ use quorate_etcd::watch::{Message, WatchStream, event};
 use super::super::replica::Replica;
 use super::super::{CALLS_END, Checked, Scene};
 use super::watcher::Watcher;
-use crate::slices::has_time;
+use crate::slices::{catch_up, has_time};
 
 const CONNECTION: u64 = 1;
 
@@ -40,7 +40,7 @@ impl Stream {
     pub(super) fn step(&mut self, replica: &mut Replica, seen: u64, scene: &mut Scene) -> Checked {
         let now = scene.now;
         let Replica { publisher, state, status, .. } = replica;
-        self.queue(publisher.catch_up(state, has_time(state)));
+        self.queue(catch_up(publisher, state, has_time(state)));
         state.trim_history();
         if status.is_kept_up(now) {
             self.queue(publisher.progress(now));

@@ -1,0 +1,73 @@
+//! The result of a read, before any file is read for it.
+
+use bytes::Bytes;
+
+use crate::kv::item::Item;
+use crate::kv::value::files::LargeValues;
+use crate::kv::value::{Lost, Value};
+use crate::wire::client::{KeyValue, Success};
+
+/// A result whose entries may lack their values: those that are in files, and all large ones of a
+/// selection, which may be the whole store. They take memory only once they are read.
+#[derive(Debug)]
+pub struct Found {
+    /// The result, with empty bytes in the place of those values.
+    pub result: Success,
+    /// Those values, each with the position of its entry, in order.
+    pub values: Vec<(usize, Value)>,
+}
+
+impl Found {
+    /// The values to [lend](LargeValues::lend), if [`whole`](Self::whole) would wait for the disk.
+    #[must_use]
+    pub fn on_disk(&self) -> Option<LargeValues> {
+        LargeValues::on_disk(self.values.iter().map(|(_, value)| value))
+    }
+
+    /// Reads all values.
+    ///
+    /// # Errors
+    /// If a file is damaged.
+    ///
+    /// # Panics
+    /// If entries were removed from the result.
+    pub fn whole(mut self) -> Result<Success, Lost> {
+        let entries = match &mut self.result {
+            Success::Range { entries, .. } => entries,
+            Success::Get { entry, .. } => entry.as_mut_slice(),
+            _ => &mut [],
+        };
+        for (position, value) in self.values {
+            entries.get_mut(position).expect("each value has an entry").value = value.read()?;
+        }
+        Ok(self.result)
+    }
+}
+
+impl From<Success> for Found {
+    fn from(result: Success) -> Self {
+        Self { result, values: Vec::new() }
+    }
+}
+
+/// Makes the entries of a result, and keeps their values apart if they are in files.
+#[derive(Default)]
+pub(super) struct Entries {
+    count: usize,
+    values: Vec<(usize, Value)>,
+}
+
+impl Entries {
+    pub(super) fn next(&mut self, item: &Item, key: Bytes) -> KeyValue {
+        let value = item.value.in_memory().unwrap_or_else(|| {
+            self.values.push((self.count, item.value.clone()));
+            Bytes::new()
+        });
+        self.count += 1;
+        KeyValue { value, ..item.entry_without_value(key) }
+    }
+
+    pub(super) fn of(self, result: Success) -> Found {
+        Found { result, values: self.values }
+    }
+}

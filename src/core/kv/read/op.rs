@@ -1,0 +1,90 @@
+//! What a client can read.
+
+use bytes::Bytes;
+
+use super::selection::Selection;
+use crate::kv::data::ranges::Page;
+use crate::wire::client::{Consistency, Get, Range};
+
+/// A client's read. Reads do not go through the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReadOp {
+    /// Reads one key.
+    Get(Get),
+    /// Reads one page of a range. It is boxed to keep this enum small.
+    Range(Box<Range>, Page),
+    /// Reads a complete range, and counts its keys exactly.
+    Select(Box<Selection>),
+    /// Reads one lease. The flag adds its keys and its remaining time.
+    Lease(u64, bool),
+    /// Lists one page of the leases with numbers greater than this one.
+    Leases(u64),
+    /// Lists the tokens.
+    Tokens,
+}
+
+impl ReadOp {
+    /// A read of no key. Its result has only the revision and index, so it shows when a node has
+    /// caught up.
+    #[must_use]
+    pub fn catch_up() -> Self {
+        Self::Get(Get::default())
+    }
+
+    /// The key, if this reads a single key.
+    #[must_use]
+    pub fn key(&self) -> Option<&Bytes> {
+        match self {
+            Self::Get(get) => Some(&get.key),
+            Self::Range(..)
+            | Self::Select(_)
+            | Self::Lease(..)
+            | Self::Leases(_)
+            | Self::Tokens => None,
+        }
+    }
+
+    /// How fresh the read must be.
+    #[must_use]
+    pub fn consistency(&self) -> Consistency {
+        match self {
+            Self::Get(get) => get.consistency,
+            Self::Range(range, _) => range.consistency,
+            Self::Select(selection) => selection.range.consistency,
+            Self::Lease(..) | Self::Leases(_) | Self::Tokens => Consistency::default(),
+        }
+    }
+
+    /// The revision to read at; 0 for the current one.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        match self {
+            Self::Get(get) => get.revision,
+            Self::Range(range, _) => range.revision,
+            Self::Select(selection) => selection.range.revision,
+            Self::Lease(..) | Self::Leases(_) | Self::Tokens => 0,
+        }
+    }
+
+    /// For a `stale` read: the lowest acceptable revision.
+    #[must_use]
+    pub fn min_revision(&self) -> u64 {
+        match self {
+            Self::Get(get) => get.min_revision,
+            Self::Range(range, _) => range.min_revision,
+            Self::Select(selection) => selection.range.min_revision,
+            Self::Lease(..) | Self::Leases(_) | Self::Tokens => 0,
+        }
+    }
+
+    /// For a `stale` read: the maximum age of the node's state, in milliseconds.
+    #[must_use]
+    pub fn max_age_ms(&self) -> Option<u64> {
+        match self {
+            Self::Get(get) => get.max_age_ms,
+            Self::Range(range, _) => range.max_age_ms,
+            Self::Select(selection) => selection.range.max_age_ms,
+            Self::Lease(..) | Self::Leases(_) | Self::Tokens => None,
+        }
+    }
+}
