@@ -89,6 +89,15 @@ fn files_are_short_and_actor_files_shorter() {
     }
 }
 
+#[test]
+fn a_module_with_a_folder_is_its_mod_rs() {
+    let names: Vec<String> = tree().into_iter().filter(|name| name.ends_with(".rs")).collect();
+    for name in &names {
+        let (folder, _) = name.rsplit_once('/').unwrap_or_default();
+        assert!(!names.contains(&format!("{folder}.rs")), "move {folder}.rs to {folder}/mod.rs");
+    }
+}
+
 /// The name and line count of each function with a body, counted from signature to closing brace.
 fn functions(text: &str) -> Vec<(&str, usize)> {
     let lines: Vec<&str> = text.lines().collect();

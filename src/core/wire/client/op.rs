@@ -22,13 +22,13 @@
 //!    `actors/access/audit.rs` whether it belongs in the audit log. Unless it waits by design, add
 //!    it to `QUICK` in `actors/metrics/requests.rs`.
 //! 6. **Rust client and command line.** Extend `src/client/answers.rs`, `src/client/handle.rs`,
-//!    `src/client/store.rs` and `src/client/txn.rs`; then `src/cli/args.rs`, `src/cli/keys.rs` and
+//!    `src/client/store.rs` and `src/client/txn.rs`; then `src/cli/args/mod.rs`, `src/cli/keys.rs` and
 //!    `src/cli/txn/`.
 //! 7. **Python and JavaScript clients.** Under `clients/`, extend `quorate/client.py`,
 //!    `quorate/sync/client.py`, `txn.py`, `store.js` and `txn.js`. Add a read to `READS` in
 //!    `calls.py` and `call.js`. Add cases to `clients/scenarios.json` and to
 //!    `src/core/tests/vectors.rs`, which generates `clients/vectors.json`.
-//! 8. **Simulator.** Send the operation in `src/sim/habits.rs`, and model it in `src/sim/oracle.rs`
+//! 8. **Simulator.** Send the operation in `src/sim/habits.rs`, and model it in `src/sim/oracle/mod.rs`
 //!    (from the documentation, not from the code) and in `src/sim/history/`.
 //! 9. **Cluster tests.** Extend `tests/harness/history.rs` and `tests/second_opinion`.
 //! 10. **Documentation.** Describe the operation in `docs/protocol.md`; a test checks for it.
