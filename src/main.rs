@@ -5,7 +5,10 @@
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ErrorKind};
-use quorate::cli::{self, output::exit, parsing, say::say, words};
+use quorate::cli;
+use quorate::cli::args::{parsing, values};
+use quorate::cli::shared::output::exit;
+use quorate::cli::shared::say::say;
 
 /// A put allocates and frees about a dozen times on each node, often in batches that overflow
 /// glibc's caches (docs/benchmarks.md).
@@ -14,8 +17,8 @@ use quorate::cli::{self, output::exit, parsing, say::say, words};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    cli::lock::become_job_if_asked();
-    let (words, takes_values) = words::marked(std::env::args_os());
+    cli::locks::lock::become_job_if_asked();
+    let (words, takes_values) = values::marked(std::env::args_os());
     let cli = match parsing::parse(words) {
         Ok(cli) => cli,
         Err(error) if takes_values && error.kind() == ErrorKind::UnknownArgument => {

@@ -2,63 +2,26 @@
 //!
 //! Standard output carries only data. A failure is reported by a message on standard error and an
 //! exit code ([`output::exit`]).
+//!
+//! The commands are grouped as in `--help`. They use [`shared`], which uses [`args`].
 
-pub mod access;
-mod ahead;
 pub mod args;
-pub mod backup;
-pub mod bench;
-pub mod bulk;
-pub mod certs;
-mod client_log;
 pub mod cluster;
-mod config_file;
-pub mod configuration;
-pub mod connect;
-pub mod doctor;
-pub mod du;
-pub mod export;
-pub mod fsync;
-mod grpc;
-mod help;
-pub mod keys;
-pub mod lease;
-pub mod lock;
-pub mod meant;
-pub mod members;
-pub mod migrate;
-pub mod node;
-mod out_file;
-pub mod output;
-pub mod panics;
-pub mod parsing;
-pub mod past;
-pub mod playground;
-pub mod range;
-pub mod records;
-pub mod recover;
-#[cfg(test)]
-mod released;
-pub mod restore;
-pub mod rollback;
-pub mod say;
-mod signals;
-pub mod status;
-mod this_machine;
-mod times;
-mod token_file;
-pub mod tokens;
-pub mod top;
-pub mod txn;
-mod unfinished;
-pub mod watch;
-pub mod words;
+pub mod data;
+pub mod locks;
+pub mod repair;
+pub mod shared;
 
 use clap::CommandFactory;
 
-use args::{Cli, Command, Common, ConfigCommand};
-use connect::run as block_on;
-use output::{Failed, print_line};
+use args::{Cli, Command, Common, ConfigCommand, help};
+use cluster::{certs, configuration, launch, members, node, playground, status, tokens, top};
+use data::{bulk, export, history, keys, range, txn, watch};
+use locks::{lease, lock};
+use repair::{backup, bench, doctor, du, fsync, migrate, recover, restore, rollback};
+use shared::connect::{self, run as block_on};
+use shared::output::{self, Failed, print_line};
+use shared::{access, client_log, config_file, panics, signals};
 
 /// Runs a command.
 ///
@@ -94,7 +57,7 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
 fn execute(common: &Common, command: Command) -> Result<(), Failed> {
     match command {
         Command::Node(args) => node::node(common, &args),
-        Command::Cluster => block_on(cluster::cluster(common)),
+        Command::Cluster => block_on(launch::cluster(common)),
         Command::Playground(args) => block_on(playground::playground(&args)),
         Command::Put(args) => block_on(keys::put(common, &args)),
         Command::Get(args) => block_on(keys::get(common, &args)),
@@ -106,13 +69,13 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Cas(args) => block_on(keys::cas(common, &args)),
         Command::Incr(args) => block_on(keys::incr(common, &args)),
         Command::Watch(args) => block_on(watch::watch(common, &args)),
-        Command::History(args) => block_on(past::history(common, &args)),
+        Command::History(args) => block_on(history::history(common, &args)),
         Command::Lease { command } => block_on(lease::lease(common, &command)),
         Command::Lock(args) => block_on(lock::lock(common, &args)),
         Command::Elect(args) => block_on(lock::elect(common, &args)),
         Command::Observe { name } => block_on(lock::observe(common, &name)),
-        Command::Session { command } => block_on(past::session(common, &command)),
-        Command::Compact { revision } => block_on(past::compact(common, revision)),
+        Command::Session { command } => block_on(history::session(common, &command)),
+        Command::Compact { revision } => block_on(history::compact(common, revision)),
         Command::Status { safe_to_stop: Some(id), wait, .. } => {
             block_on(status::safe_to_stop(common, id, wait))
         }

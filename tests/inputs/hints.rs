@@ -35,7 +35,7 @@ fn a_url_works_as_an_endpoint_and_leads_a_browser_to_the_ui() {
     place.ok("quorate --endpoints http://$NODE/ put a 1");
     place.ok("quorate certs init");
     place.refused("quorate --ca certs/ca.pem --endpoints http://$NODE get a", "write https://");
-    let request = quorate::cli::connect::http_get(place.cluster.endpoint(1), "/");
+    let request = quorate::cli::shared::connect::http_get(place.cluster.endpoint(1), "/");
     let mut page = request.header("accept", "text/html,*/*").call().unwrap();
     assert!(page.body_mut().read_to_string().unwrap().contains("main.js"));
 }

@@ -26,7 +26,7 @@ impl Handler<Touch> for Fragile {
 fn a_panic_in_an_actor_aborts_the_process() {
     const ROLE: &str = "QUORATE_TEST_FRAGILE";
     if std::env::var_os(ROLE).is_some() {
-        quorate::cli::panics::abort_on_panic();
+        quorate::cli::shared::panics::abort_on_panic();
         let system = actix_rt::System::new();
         system.block_on(async {
             Fragile.start().do_send(Touch);

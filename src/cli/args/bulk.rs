@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::Escapes;
-use crate::cli::times::past_time;
+use super::past_time::past_time;
 
 /// How to read the input: the format of its cells, and the records to skip.
 #[derive(Clone, Copy, Debug, Default, Args)]

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use super::times::past_time;
-use super::words::{lease_id, milliseconds, node_id, typed, waiting};
+use crate::cli::args::values::{lease_id, milliseconds, node_id, typed, waiting};
+use past_time::past_time;
 
 /// A fault-tolerant key-value store on Raft.
 #[derive(Debug, Parser)]
@@ -98,15 +98,21 @@ impl Common {
 
 mod bench;
 mod bulk;
+pub(crate) mod help;
 mod migrate;
 mod operator;
+pub mod parsing;
+pub(crate) mod past_time;
 mod playground;
 mod range;
+#[cfg(test)]
+mod released;
 mod rollback;
 mod setup;
 mod time;
 mod tokens;
 mod top;
+pub mod values;
 
 pub use bench::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, FsyncArgs, word};
 pub use bulk::{CellArgs, ExportArgs, ImportArgs, VerifyArgs};

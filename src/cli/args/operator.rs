@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::cli::words::node_id;
+use crate::cli::args::values::node_id;
 use crate::config::address_of;
 
 /// Validates an address before it enters the member list, where nodes and clients will dial it.

@@ -2,8 +2,8 @@
 
 use clap::Args;
 
+use super::past_time::past_time;
 use super::{Escapes, Freshness};
-use crate::cli::times::past_time;
 
 /// The arguments of `ls`.
 #[derive(Debug, Args)]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::Escapes;
-use crate::cli::times::past_time;
+use super::past_time::past_time;
 
 /// The arguments of `rollback`.
 #[derive(Debug, Args)]

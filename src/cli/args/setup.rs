@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::cli::words::node_id;
+use crate::cli::args::values::node_id;
 
 /// The subcommands of `config`.
 #[derive(Debug, Subcommand)]

@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 
 use super::Escapes;
-use crate::cli::times::past_time;
-use crate::cli::words::{lease_id, milliseconds, waiting, write_id};
+use super::past_time::past_time;
+use crate::cli::args::values::{lease_id, milliseconds, waiting, write_id};
 
 /// The subcommands of `lease`.
 #[derive(Debug, Subcommand)]

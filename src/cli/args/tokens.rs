@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use quorate_core::wire::client::{Mode, Role};
 
 use super::Escapes;
-use crate::cli::words::milliseconds;
+use crate::cli::args::values::milliseconds;
 
 /// The subcommands of `auth`.
 #[derive(Debug, Subcommand)]

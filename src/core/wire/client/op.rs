@@ -22,8 +22,8 @@
 //!    `actors/access/audit.rs` whether it belongs in the audit log. Unless it waits by design, add
 //!    it to `QUICK` in `actors/metrics/requests.rs`.
 //! 6. **Rust client and command line.** Extend `src/client/answers.rs`, `src/client/handle.rs`,
-//!    `src/client/store.rs` and `src/client/txn.rs`; then `src/cli/args/mod.rs`, `src/cli/keys.rs` and
-//!    `src/cli/txn/`.
+//!    `src/client/store.rs` and `src/client/txn.rs`; then `src/cli/args/mod.rs`, `src/cli/data/keys.rs` and
+//!    `src/cli/data/txn/`.
 //! 7. **Python and JavaScript clients.** Under `clients/`, extend `quorate/client.py`,
 //!    `quorate/sync/client.py`, `txn.py`, `store.js` and `txn.js`. Add a read to `READS` in
 //!    `calls.py` and `call.js`. Add cases to `clients/scenarios.json` and to

@@ -1,0 +1,102 @@
+//! Times as people write and read them.
+
+use jiff::civil::{DateTime, Time};
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::TimeZone;
+use jiff::{Span, Timestamp, Zoned};
+
+const FORMS: &str = "write a time such as 14:03, 14:03:20, -10m, \"2026-01-31 14:03\" or \
+                     2026-01-31T14:03:00Z";
+
+/// Parses a time in the past. Without a zone, it is in that of this machine.
+pub(super) fn past_time(word: &str) -> Result<Zoned, String> {
+    let zone = TimeZone::try_system();
+    if zone.is_err() && std::env::var_os("TZ").is_some() {
+        return Err("the variable TZ names no time zone that this machine knows".to_owned());
+    }
+    parse(word.trim(), &Timestamp::now().to_zoned(zone.unwrap_or(TimeZone::UTC)))
+}
+
+fn parse(word: &str, now: &Zoned) -> Result<Zoned, String> {
+    let time = if word.starts_with('-') {
+        word.parse::<Span>().and_then(|span| now.checked_add(span)).map_err(|_| FORMS)?
+    } else if word.find(':').is_some_and(|colon| colon <= 2) {
+        time_of_day(word, now)?
+    } else {
+        full_date(word, now.time_zone())?
+    };
+    if time > *now { Err(format!("{} is in the future", shown(&time))) } else { Ok(time) }
+}
+
+/// The latest such time, which may be yesterday's.
+fn time_of_day(word: &str, now: &Zoned) -> Result<Zoned, String> {
+    let padded = if word.find(':') == Some(1) { format!("0{word}") } else { word.to_owned() };
+    // jiff would ignore an offset here.
+    let is_plain = word.bytes().all(|byte| byte.is_ascii_digit() || b":.".contains(&byte));
+    let time = padded.parse::<Time>().ok().filter(|_| is_plain).ok_or(FORMS)?;
+    let day = if time <= now.time() { Ok(now.date()) } else { now.date().yesterday() };
+    in_zone(day.map_err(|_| FORMS)?.to_datetime(time), now.time_zone())
+}
+
+fn full_date(word: &str, zone: &TimeZone) -> Result<Zoned, String> {
+    let pieces = Pieces::parse(word).ok().filter(|_| word.contains('-')).ok_or(FORMS)?;
+    let time = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
+    let named = pieces.to_time_zone().map_err(|error| error.to_string())?;
+    let offset = pieces.to_numeric_offset().map(TimeZone::fixed);
+    in_zone(time, offset.or(named).as_ref().unwrap_or(zone))
+}
+
+fn in_zone(time: DateTime, zone: &TimeZone) -> Result<Zoned, String> {
+    zone.to_ambiguous_zoned(time).unambiguous().map_err(|_| {
+        format!("the clocks were changed at that time: add the offset, as in {time}+02:00")
+    })
+}
+
+/// A time with its zone. A fraction of a second is shown to a tenth.
+pub(crate) fn shown(time: &Zoned) -> String {
+    let name = time.time_zone().iana_name().map(|name| format!(" ({name})")).unwrap_or_default();
+    format!("{}{name}", time.strftime("%F %T%.1f %:z"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(word: &str) -> Result<String, String> {
+        let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        let now = "2026-10-25T09:00:00Z".parse::<Timestamp>().unwrap().to_zoned(zone);
+        parse(word, &now).map(|time| time.timestamp().to_string())
+    }
+
+    #[test]
+    fn times_are_read_as_people_write_them() {
+        for (word, utc) in [
+            ("9:30", "2026-10-25T08:30:00Z"),
+            ("09:30:15.5", "2026-10-25T08:30:15.5Z"),
+            ("14:03", "2026-10-24T12:03:00Z"),
+            ("-10m", "2026-10-25T08:50:00Z"),
+            ("-1h30m", "2026-10-25T07:30:00Z"),
+            ("2026-10-01", "2026-09-30T22:00:00Z"),
+            ("2026-10-01 14:03", "2026-10-01T12:03:00Z"),
+            ("2026-10-01T14:03:00Z", "2026-10-01T14:03:00Z"),
+            ("2026-10-25T02:30+02:00", "2026-10-25T00:30:00Z"),
+        ] {
+            assert_eq!(parsed(word).as_deref(), Ok(utc), "{word}");
+        }
+    }
+
+    #[test]
+    fn a_time_that_is_unclear_is_refused() {
+        for (word, why) in [
+            ("02:30", "clocks were changed"),
+            ("2027-01-01", "future"),
+            ("09:30+05:00", "such as"),
+            ("25:00", "such as"),
+            ("10m", "such as"),
+            ("20260101", "such as"),
+            ("", "such as"),
+        ] {
+            assert!(parsed(word).unwrap_err().contains(why), "{word}");
+        }
+    }
+}

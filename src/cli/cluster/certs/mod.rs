@@ -1,0 +1,300 @@
+//! `certs`: creates a private CA for the cluster, and certificates or signing requests for nodes and clients.
+
+use std::fs::Permissions;
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use quorate_core::types::NodeId;
+use quorate_net::tls::certificate::member_name;
+use quorate_net::tls::pem::{self, Content};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, date_time_ymd,
+};
+
+use self::authority::{Ca, Key};
+use crate::cli::args::{CertsCommand, Common, Signing, Validity};
+use crate::cli::shared::config_file::load;
+use crate::cli::shared::output::{Failed, exit, print_line};
+use crate::config::{Config, Node, host_fault};
+
+mod authority;
+
+const DAY: u64 = 86_400;
+/// The default validity of the CA, and of the certificates it signs.
+const CA_DAYS: u32 = 3_650;
+const DAYS: u32 = 397;
+
+const AFTER_REQUEST: &str = "Have each request signed with its names and key usages. Save each certificate beside \
+    its request, followed by its intermediates, then run: quorate config check";
+
+/// Runs `quorate certs`.
+///
+/// # Errors
+/// If a file already exists or cannot be written.
+pub fn certs(common: &Common, command: &CertsCommand) -> Result<(), Failed> {
+    let config = load(common)?;
+    let mut created = CreatedFiles::default();
+    let done = match command {
+        CertsCommand::Init { validity } => init(&config, *validity, &mut created),
+        CertsCommand::Node { ids, host, signing, validity } => {
+            let nodes = ids.iter().map(|id| config.node(NodeId(*id)));
+            let nodes = nodes.collect::<Result<Vec<_>, _>>();
+            let nodes = nodes.map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?;
+            let hosts = given_hosts(host)?;
+            let ca = signer(&config, signing)?;
+            nodes.into_iter().try_for_each(|one| {
+                node(&config, ca.as_ref(), one, &hosts, *validity, &mut created)
+            })
+        }
+        CertsCommand::Client { name, signing, validity } => {
+            client(&config, name, signing, *validity, &mut created)
+        }
+    };
+    // Files that were written before a failure are listed, too.
+    let printed = created.print(common);
+    done.and(printed)
+}
+
+/// The files that were written, and what to do next.
+#[derive(Default)]
+struct CreatedFiles {
+    files: Vec<String>,
+    next: Option<String>,
+}
+
+impl CreatedFiles {
+    fn print(&self, common: &Common) -> Result<(), Failed> {
+        if common.json() && !self.files.is_empty() {
+            return print_line(serde_json::json!({"files": self.files}));
+        }
+        self.files.iter().chain(&self.next).try_for_each(print_line)
+    }
+}
+
+/// Validates the `--host` values, each of which may be a comma-separated list.
+fn given_hosts(words: &[String]) -> Result<Vec<String>, Failed> {
+    let checked = |host: &str| match host_fault(host.strip_prefix("*.").unwrap_or(host)) {
+        None => Ok(host.trim_matches(['[', ']']).trim_end_matches('.').to_owned()),
+        Some(fault) => Err(Failed::usage(format!(
+            "--host \"{host}\" {fault}: write a name or an IP address, such as db.example"
+        ))),
+    };
+    words.iter().flat_map(|word| word.split(',')).map(str::trim).map(checked).collect()
+}
+
+/// The path of the CA certificate. All nodes share one CA, so the first node's path is used.
+fn ca_file(config: &Config) -> PathBuf {
+    let first = config.nodes.first().map_or(NodeId(1), |node| node.id);
+    config.file(&config.tls.ca, first)
+}
+
+fn init(config: &Config, validity: Validity, created: &mut CreatedFiles) -> Result<(), Failed> {
+    let file = ca_file(config);
+    let pair = key_pair()?;
+    let signed = ca_params(config, validity.days.unwrap_or(CA_DAYS))
+        .self_signed(&pair)
+        .map_err(|error| failed(&error))?;
+    let mut text = signed.pem();
+    if validity.renew {
+        // Keep the old CA, so that its certificates stay trusted until they are renewed.
+        text.push_str(&read(&file, Content::Certificates)?);
+    }
+    write(
+        &[(file.with_extension("key"), pair.serialize_pem(), 0o600), (file.clone(), text, 0o644)],
+        validity.renew,
+        created,
+    )?;
+    let ids: Vec<String> = config.nodes.iter().map(|node| node.id.to_string()).collect();
+    let renew = if validity.renew { " --renew" } else { "" };
+    created.next = Some(format!(
+        "Next: quorate certs node {}{renew}. Anyone with {} can join the cluster: keep it off the nodes' machines",
+        ids.join(" "),
+        file.with_extension("key").display()
+    ));
+    Ok(())
+}
+
+fn ca_params(config: &Config, days: u32) -> CertificateParams {
+    let mut params = params_valid_for(&format!("Quorate CA of {}", config.cluster.name), days);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
+}
+
+/// The CA that signs; `None` if signing requests are wanted.
+fn signer(config: &Config, signing: &Signing) -> Result<Option<Ca>, Failed> {
+    (!signing.request).then(|| Ca::open(&ca_file(config), signing)).transpose()
+}
+
+/// A file's path, text and mode.
+type NewFile = (PathBuf, String, u32);
+
+/// Makes a key and its certificate, or else a signing request beside the certificate's place.
+fn issue(
+    ca: Option<&Ca>,
+    mut params: CertificateParams,
+    certificate: &Path,
+    key_file: &Path,
+) -> Result<Vec<NewFile>, Failed> {
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    // The certificate that is in use needs its key until the new one has come.
+    let is_kept = ca.is_none() && key_file.exists();
+    let text = if is_kept { read(key_file, Content::Key)? } else { key_pair()?.serialize_pem() };
+    let key = Key::parse(&text, key_file)?;
+    let public = match ca {
+        Some(ca) => (certificate.to_owned(), ca.sign(params, &key)?, 0o644),
+        None => {
+            let request = params.serialize_request(&key).and_then(|request| request.pem());
+            (certificate.with_extension("csr"), request.map_err(|error| failed(&error))?, 0o644)
+        }
+    };
+    Ok((!is_kept).then(|| (key_file.to_owned(), text, 0o600)).into_iter().chain([public]).collect())
+}
+
+fn node(
+    config: &Config,
+    ca: Option<&Ca>,
+    node: &Node,
+    more: &[String],
+    validity: Validity,
+    created: &mut CreatedFiles,
+) -> Result<(), Failed> {
+    let id = node.id;
+    let tls = &config.tls;
+    let cluster = &config.cluster.name;
+    let days = validity.days.unwrap_or(DAYS);
+    let name = format!("node {id} of {cluster}");
+    let mut for_clients = params_valid_for(&name, days);
+    for host in hosts(node).iter().chain(more) {
+        let parsed = CertificateParams::new([host.clone()]);
+        let parsed =
+            parsed.map_err(|_| Failed::usage(format!("\"{host}\" is not a valid host name")))?;
+        for_clients.subject_alt_names.extend(parsed.subject_alt_names);
+    }
+    let mut for_peers = params_valid_for(&name, days);
+    let uri = member_name(cluster, id.0).try_into().map_err(|error| failed(&error))?;
+    for_peers.subject_alt_names.push(SanType::URI(uri));
+    let file = |written: &str| config.file(written, id);
+    let mut files = issue(ca, for_clients, &file(&tls.client_cert), &file(&tls.client_key))?;
+    files.extend(issue(ca, for_peers, &file(&tls.peer_cert), &file(&tls.peer_key))?);
+    write(&files, validity.renew, created)?;
+    created.next = ca.is_none().then(|| AFTER_REQUEST.to_owned());
+    Ok(())
+}
+
+/// The host names that clients may use for a node: those in its addresses, plus the loopback names
+/// if it listens on loopback.
+fn hosts(node: &Node) -> Vec<String> {
+    let host = |address: &str| {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        host.trim_start_matches('[').trim_end_matches(']').to_owned()
+    };
+    let mut hosts = vec![host(&node.client_advertise)];
+    let listens = host(&node.client);
+    let ip = listens.parse::<std::net::IpAddr>().ok();
+    if listens == "localhost" || ip.is_some_and(|ip| ip.is_loopback() || ip.is_unspecified()) {
+        hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
+    }
+    if !ip.is_some_and(|ip| ip.is_unspecified()) {
+        hosts.push(listens);
+    }
+    hosts.sort();
+    hosts.dedup();
+    hosts
+}
+
+fn client(
+    config: &Config,
+    name: &str,
+    signing: &Signing,
+    validity: Validity,
+    created: &mut CreatedFiles,
+) -> Result<(), Failed> {
+    let fine = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    if name.is_empty() || name.len() > 64 || name.starts_with('.') || !name.chars().all(fine) {
+        return Err(Failed::usage("a client's name is 1 to 64 letters, digits, -, _ and ."));
+    }
+    let ca = signer(config, signing)?;
+    let trusted = ca_file(config);
+    let file = |end: &str| trusted.with_file_name(format!("client-{name}.{end}"));
+    let params = params_valid_for(name, validity.days.unwrap_or(DAYS));
+    write(&issue(ca.as_ref(), params, &file("pem"), &file("key"))?, validity.renew, created)?;
+    created.next = Some(match ca {
+        None => AFTER_REQUEST.to_owned(),
+        Some(_) => format!(
+            "To use it: --ca {} --cert {}, or QUORATE_CA and QUORATE_CERT",
+            trusted.display(),
+            file("pem").display()
+        ),
+    });
+    Ok(())
+}
+
+/// Parameters for a certificate that expires in `days`. It is valid from yesterday, to allow for
+/// slow clocks.
+fn params_valid_for(name: &str, days: u32) -> CertificateParams {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let date = |seconds: u64| {
+        let (year, month, day) = quorate_net::tls::certificate::date(seconds);
+        date_time_ymd(year, month, day)
+    };
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.not_before = date(now.saturating_sub(DAY));
+    params.not_after = date(now + u64::from(days) * DAY);
+    params
+}
+
+fn key_pair() -> Result<KeyPair, Failed> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| failed(&error))
+}
+
+/// Writes each file atomically. Without `renew`, writes nothing if any of the files exists.
+fn write(files: &[NewFile], renew: bool, created: &mut CreatedFiles) -> Result<(), Failed> {
+    if let Some((file, ..)) =
+        files.iter().find(|(file, ..)| !renew && file.symlink_metadata().is_ok())
+    {
+        let text = format!(
+            "{} already exists, so nothing was written: --renew replaces it",
+            file.display()
+        );
+        return Err(Failed::new(exit::NO, "exists", text));
+    }
+    for (file, text, mode) in files {
+        let written = write_one(file, text, *mode, renew);
+        written.map_err(|error| Failed::file(&file.to_string_lossy(), &error))?;
+        created.files.push(file.display().to_string());
+    }
+    Ok(())
+}
+
+fn write_one(file: &Path, text: &str, mode: u32, renew: bool) -> std::io::Result<()> {
+    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
+    let folder = folder.unwrap_or(Path::new("."));
+    std::fs::create_dir_all(folder)?;
+    let mut builder = tempfile::Builder::new();
+    builder.prefix(".quorate-").suffix(".partial").permissions(Permissions::from_mode(mode));
+    let mut new = builder.tempfile_in(folder)?;
+    new.write_all(text.as_bytes())?;
+    new.as_file().sync_all()?;
+    let kept = if renew { new.persist(file) } else { new.persist_noclobber(file) };
+    kept.map(drop).map_err(|error| error.error)
+}
+
+fn read(file: &Path, content: Content) -> Result<String, Failed> {
+    let hint = if file.exists() { "" } else { ". `quorate certs init` creates the CA" };
+    pem::read(file, content).map_err(|why| unusable(why + hint))
+}
+
+fn unusable(why: String) -> Failed {
+    Failed::new(exit::CONFIG, "certificates", why)
+}
+
+fn failed(error: &rcgen::Error) -> Failed {
+    Failed::new(exit::INTERNAL, "certificates", format!("cannot create the certificate: {error}"))
+}

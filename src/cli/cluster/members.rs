@@ -1,0 +1,391 @@
+//! `members`, `member`, `leader` and `snapshot`: manage membership, leadership and checkpoints.
+//!
+//! Membership changes print their effect on the quorum. The leader refuses a change that would stop
+//! the cluster, unless `--force` is given.
+
+use std::time::Duration;
+
+use comfy_table::{Table, presets::NOTHING};
+use quorate_client::{Addresses, Client, Leader, Safety};
+use quorate_core::health::{Condition, Health, quorum};
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::{Admin, MemberInfo, Op};
+use serde_json::json;
+
+use crate::cli::args::{AddArgs, Common, LeaderCommand, MemberCommand, ReplaceArgs};
+use crate::cli::cluster::status::{Survey, ask_endpoints, filter_by_name};
+use crate::cli::shared::config_file::load;
+use crate::cli::shared::confirm::confirm;
+use crate::cli::shared::connect::cluster_filter::ClusterFilter;
+use crate::cli::shared::connect::{client, short};
+use crate::cli::shared::output::{Failed, exit, print_line};
+use crate::cli::shared::say::say;
+
+/// Runs `quorate members`.
+///
+/// # Errors
+/// If the request fails. Exit code 1 if the nodes belong to different clusters.
+pub async fn members(common: &Common) -> Result<(), Failed> {
+    let listing = async { member_list(common, &short::sessionless(common).await?).await };
+    let (members, survey) = tokio::join!(listing, Survey::take_now(common));
+    let survey = survey?;
+    let members = members.or_else(|failed| survey.one_cluster().and(Err(failed)))?;
+    print(common, &members, &survey.health)?;
+    survey.one_cluster()
+}
+
+/// The members. A node that is still joining knows none, so then the other nodes are asked.
+async fn member_list(common: &Common, client: &Client) -> Result<Vec<MemberInfo>, Failed> {
+    let members = client.members().await?;
+    if !members.is_empty() {
+        return Ok(members);
+    }
+    let health = Survey::take_now(common).await?.health;
+    Ok(health.members.into_iter().map(|it| it.member).collect())
+}
+
+fn print(common: &Common, members: &[MemberInfo], health: &Health) -> Result<(), Failed> {
+    if common.json() {
+        return print_line(json!({ "health": health, "members": members }));
+    }
+    let mut table = Table::new();
+    table.load_preset(NOTHING).set_header(["NODE", "ROLE", "CLIENT", "PEER"]);
+    for member in members {
+        let id = format!("n{}", member.id);
+        table.add_row([id, member.role.clone(), member.client.clone(), member.peer.clone()]);
+    }
+    print_line(table)?;
+    let voters = count_voters(members);
+    print_line(format_args!("{voters} voters: {}", tolerance(voters, health)))?;
+    // On standard error, because scripts count the rows and read the last line.
+    for fault in health.faults() {
+        say(format_args!("! {fault}"));
+    }
+    Ok(())
+}
+
+fn count_voters(members: &[MemberInfo]) -> usize {
+    members.iter().filter(|member| member.role == "voter").count()
+}
+
+/// Describes the quorum and, if known, how many more voters may fail.
+fn tolerance(voters: usize, health: &Health) -> String {
+    let may_lose = health.may_lose.filter(|_| health.voters == voters);
+    let may_lose = may_lose.map(|count| format!(", may lose {count}")).unwrap_or_default();
+    format!("a quorum is {} of {voters}{may_lose}", quorum(voters))
+}
+
+/// Runs `quorate member`.
+///
+/// # Errors
+/// If the leader refuses the change, or the request fails.
+pub async fn member(common: &Common, command: &MemberCommand) -> Result<(), Failed> {
+    let client = for_changes(common).await?;
+    match command {
+        MemberCommand::Add(add) => self::add(common, &client, add).await,
+        MemberCommand::Promote { id, force } => {
+            changed(common, &client.promote_member(NodeId(*id), safety(*force)).await?).await
+        }
+        MemberCommand::Remove { id, force, yes } => {
+            remove(common, &client, NodeId(*id), *force, *yes).await
+        }
+        MemberCommand::Replace(replace) => self::replace(common, &client, replace).await,
+        MemberCommand::Set { id, peer, client: address } => {
+            let to = Addresses { peer: peer.clone(), client: address.clone() };
+            changed(common, &client.move_member(NodeId(*id), to).await?).await
+        }
+    }
+}
+
+async fn for_changes(common: &Common) -> Result<Client, Failed> {
+    // A change waits for two commits, and perhaps for an election.
+    Ok(short::sessionless(common).await?.with_deadline(Duration::from_secs(30)))
+}
+
+fn safety(force: bool) -> Safety {
+    if force { Safety::Forced } else { Safety::Checked }
+}
+
+async fn changed(common: &Common, members: &[MemberInfo]) -> Result<(), Failed> {
+    if common.json() {
+        return print_line(json!({ "members": members }));
+    }
+    print(common, members, &Survey::take_now(common).await?.health)
+}
+
+async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Failed> {
+    let AddArgs { id, peer, client: address, standby, wait } = args;
+    let id = NodeId(*id);
+    let before = count_voters(&member_list(common, client).await?);
+    let health = Survey::take_now(common).await?.health;
+    let members = match standby {
+        true => client.add_standby(id, peer, address).await?,
+        false => client.add_member(id, peer, address).await?,
+    };
+    if common.json() {
+        return changed(common, &members).await;
+    }
+    let kind = if *standby { "standby" } else { "learner" };
+    let printed = print_line(format_args!(
+        "added n{id} as {kind}: {} (unchanged)",
+        tolerance(before, &health)
+    ));
+    if *standby {
+        return printed;
+    }
+    if !wait {
+        printed?;
+        return print_line(format_args!(
+            "start it with an empty data directory and cluster.join (or --join); it becomes a voter once it has caught up"
+        ));
+    }
+    client.await_voter(id, Duration::from_secs(600)).await?;
+    printed?;
+    let health = Survey::take_now(common).await?.health;
+    print_line(format_args!("n{id} is a voter: {}", tolerance(before + 1, &health)))?;
+    if (before + 1).is_multiple_of(2) {
+        print_line(
+            "an odd number of voters is better: with one more voter, the cluster survives one more failure",
+        )?;
+    }
+    Ok(())
+}
+
+async fn remove(
+    common: &Common,
+    client: &Client,
+    id: NodeId,
+    force: bool,
+    yes: bool,
+) -> Result<(), Failed> {
+    preview(common, id).await?;
+    confirm(&format!("remove n{id}?"), yes)?;
+    changed(common, &client.remove_member(id, safety(force)).await?).await
+}
+
+/// Removes a node that lost its disk, and adds it back as a new member. It takes the two steps of
+/// [`Client::replace_member`] itself, to print between them how to go on after an interruption.
+async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result<(), Failed> {
+    let id = NodeId(args.id);
+    let members = member_list(common, client).await?;
+    let old = members.iter().find(|member| member.id == id);
+    let old = old.ok_or_else(|| {
+        let (peer, client) = addresses_of(common, args);
+        let text = format!(
+            "node {id} is not a member: quorate members. If its replacement was interrupted, it is \
+             already removed, so add it again: {}",
+            add_line(id, &peer, &client)
+        );
+        Failed::new(exit::NO, "not_found", text)
+    })?;
+    let peer = args.peer.clone().unwrap_or_else(|| old.peer.clone());
+    let address = args.client.clone().unwrap_or_else(|| old.client.clone());
+    preview(common, id).await?;
+    confirm(
+        &format!("replace n{id}? Its data directory must be empty when it starts again."),
+        args.yes,
+    )?;
+    client.remove_member(id, safety(args.force)).await?;
+    let line = add_line(id, &peer, &address);
+    if !common.json() {
+        say(format_args!(
+            "n{id} is removed. If this command stops before the node is added again: {line}"
+        ));
+    }
+    let added = client.add_member(id, peer, address).await;
+    let members = added.map_err(|error| only_removed(error.into(), id, &line))?;
+    if !common.json() {
+        print_line(format_args!(
+            "n{id} is a new member now. Start it with an empty data directory: quorate node --id {id} --join {}",
+            old_clients(&members, id)
+        ))?;
+    }
+    changed(common, &members).await
+}
+
+/// The command that adds a node.
+fn add_line(id: NodeId, peer: &str, client: &str) -> String {
+    format!("quorate member add {id} --peer {peer} --client {client}")
+}
+
+/// Extends a failure's message when a replacement removed the node but could not add it back.
+fn only_removed(mut failed: Failed, id: NodeId, line: &str) -> Failed {
+    failed.message = format!("{}. n{id} is removed, and not added again: {line}", failed.message);
+    failed
+}
+
+/// The peer and client addresses of a non-member, from the arguments or else the configuration.
+fn addresses_of(common: &Common, args: &ReplaceArgs) -> (String, String) {
+    let node = load(common).ok().and_then(|config| config.node(NodeId(args.id)).ok().cloned());
+    let of = |named: &Option<String>, known: Option<String>| {
+        named.clone().or(known).unwrap_or_else(|| "HOST:PORT".to_owned())
+    };
+    let (peer, client) = node.map(|node| (node.peer_advertise, node.client_advertise)).unzip();
+    (of(&args.peer, peer), of(&args.client, client))
+}
+
+fn old_clients(members: &[MemberInfo], but: NodeId) -> String {
+    let others = members.iter().filter(|member| member.id != but);
+    others.map(|member| member.client.clone()).collect::<Vec<_>>().join(",")
+}
+
+/// Prints the quorum before and after a removal, and how many voters are healthy.
+async fn preview(common: &Common, id: NodeId) -> Result<(), Failed> {
+    if common.json() {
+        return Ok(());
+    }
+    let health = Survey::take_now(common).await?.health;
+    if let Some(split) = &health.split {
+        say(split);
+    }
+    let after = || health.members.iter().filter(|it| it.votes && it.member.id != id);
+    let voters = after().count();
+    let needed = quorum(voters);
+    let up = after().filter(|it| it.condition == Condition::Well).count();
+    say(format_args!(
+        "now: {}. Afterwards: a quorum is {needed} of {voters}, may lose {}, {up} of them reachable",
+        tolerance(health.voters, &health),
+        up.saturating_sub(needed)
+    ));
+    Ok(())
+}
+
+/// Runs `quorate leader` or `quorate leader transfer`.
+///
+/// # Errors
+/// If there is no leader, or the transfer fails.
+pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Result<(), Failed> {
+    if let Some(LeaderCommand::Transfer { to }) = command {
+        return transfer(common, to.filter(|to| *to != 0).map(NodeId)).await;
+    }
+    let mut filter = ClusterFilter::new(common)?;
+    let mut answers = ask_endpoints(common, &filter.endpoints).await;
+    filter_by_name(&mut filter, &mut answers)?;
+    // A new leader's own status may predate its election, so use any node's view of the leader.
+    let newest = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
+    let newest = newest.filter(|status| status.leader.is_some()).max_by_key(|status| status.term);
+    match newest.and_then(|status| Some((status.leader.as_ref()?, status.term))) {
+        Some((leader, term)) => print_leader(common, leader, term),
+        None => Err(Failed::new(exit::UNREACHABLE, "no_leader", "no node knows a leader")),
+    }
+}
+
+async fn transfer(common: &Common, to: Option<NodeId>) -> Result<(), Failed> {
+    let client = for_changes(common).await?;
+    let mut failed = match client.transfer_leadership(to).await {
+        Ok(new) => return print_leader(common, &new.leader, new.term),
+        Err(error) => Failed::from(error),
+    };
+    let members = client.with_deadline(Duration::from_millis(common.timeout_ms)).members().await;
+    let members = members.unwrap_or_default();
+    let is_unknown = |to: &NodeId| !members.is_empty() && members.iter().all(|it| it.id != *to);
+    if let Some(to) = to.filter(is_unknown) {
+        failed.message = format!("there is no node {to}: `quorate members` lists them");
+    }
+    Err(failed)
+}
+
+fn print_leader(common: &Common, leader: &Leader, term: u64) -> Result<(), Failed> {
+    if common.json() {
+        return print_line(json!({ "leader": leader, "term": term }));
+    }
+    print_line(format_args!("n{}  {}  term {term}", leader.id, leader.address))
+}
+
+/// Runs `quorate snapshot`: writes a checkpoint on every node that answers.
+///
+/// # Errors
+/// If no node answers.
+pub async fn snapshot(common: &Common) -> Result<(), Failed> {
+    let mut done = Vec::new();
+    let mut last = String::from("no endpoint belongs to the cluster");
+    // A failure to print must not prevent checkpoints on the remaining nodes.
+    let mut printed = Ok(());
+    // Keep only one disk busy at a time.
+    for (address, client) in connect_to_each(common).await? {
+        let asked = match client {
+            Ok(client) => {
+                let time = Some(Duration::from_secs(60));
+                let answer = client.call(Op::Admin(Admin::Snapshot), time).await;
+                answer.map(drop).map_err(|error| error.to_string())
+            }
+            Err(error) => Err(error),
+        };
+        match asked {
+            Ok(()) => {
+                if !common.json() {
+                    printed =
+                        printed.and(print_line(format_args!("{address}  checkpoint is durable")));
+                }
+                done.push(address);
+            }
+            Err(error) => {
+                last = error;
+                crate::cli::shared::output::warn(common.json(), &format!("{address}: {last}"));
+            }
+        }
+    }
+    if done.is_empty() {
+        return Err(Failed::new(
+            exit::UNREACHABLE,
+            "unreachable",
+            format!("no checkpoint: {last}"),
+        ));
+    }
+    if common.json() {
+        return print_line(json!({"checkpoints": done}));
+    }
+    printed
+}
+
+/// A client for each endpoint that belongs to the cluster, or why it could not connect.
+async fn connect_to_each(common: &Common) -> Result<Vec<(String, Result<Client, String>)>, Failed> {
+    let mut filter = ClusterFilter::new(common)?;
+    let deadline = Duration::from_millis(common.timeout_ms);
+    let connect = |address: String| {
+        let builder = client().endpoint(&address).pinned(true).short_lived(true).deadline(deadline);
+        let connecting = async {
+            let client = builder.connect().await?;
+            Ok::<_, quorate_client::Error>((client.connection().await?.cluster, client))
+        };
+        (address, tokio::spawn(connecting))
+    };
+    let mut reached = Vec::new();
+    let mut clients = Vec::new();
+    for (address, connecting) in filter.endpoints.iter().cloned().map(connect).collect::<Vec<_>>() {
+        match connecting.await {
+            Ok(Ok((cluster, client))) => {
+                filter.hear(&address, &cluster);
+                reached.push((address, cluster, client));
+            }
+            Ok(Err(error)) => clients.push((address, Err(error.to_string()))),
+            Err(_) => {}
+        }
+    }
+    for (address, cluster, client) in reached {
+        if filter.admit(&address, &cluster)?.is_ok() {
+            clients.push((address, Ok(client)));
+        }
+    }
+    Ok(clients)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn half_a_replacement_says_which_half_and_how_to_go_on() {
+        let line = add_line(NodeId(3), "c:1", "c:2");
+        let failed = only_removed(
+            Failed::new(exit::UNREACHABLE, "no_leader", "no leader"),
+            NodeId(3),
+            &line,
+        );
+        assert_eq!(failed.exit, exit::UNREACHABLE);
+        assert_eq!(
+            failed.message,
+            "no leader. n3 is removed, and not added again: quorate member add 3 --peer c:1 --client c:2"
+        );
+    }
+}

@@ -1,0 +1,86 @@
+//! Adds, removes and wipes playground nodes.
+
+use std::time::Duration;
+
+use quorate_client::Client;
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::{Admin, Op};
+
+use super::play::Play;
+use crate::cli::args::MAX_NODES;
+use crate::cli::shared::output::Failed;
+
+/// A change waits for two commits, and perhaps for an election.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+impl Play {
+    /// Sends a membership change to the leader. The error says why it failed.
+    async fn ask(&self, admin: Admin) -> Result<(), String> {
+        let client = Client::builder().endpoints(self.cluster.clients()).sessionless(true);
+        let asked = async {
+            let client = client.connect().await?;
+            client.call(Op::Admin(admin), Some(PATIENCE)).await
+        };
+        match tokio::time::timeout(PATIENCE, asked).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err("no leader accepted the change within 10 s".to_owned()),
+        }
+    }
+
+    /// Adds a node, which catches up as a learner and then gets a vote.
+    pub(super) async fn add(&mut self) -> Result<(), Failed> {
+        let Some(id) = self.cluster.next_id() else {
+            self.fail(format!(
+                "all {MAX_NODES} node ids have been used, and an id is never used twice"
+            ));
+            return Ok(());
+        };
+        match self.admit(id).await? {
+            Ok(()) => self.print(format!("n{id} joins: it catches up, and then gets a vote")),
+            Err(why) => self.fail(format!("no node was added: {why}")),
+        }
+        Ok(())
+    }
+
+    /// Adds a member and starts it with an empty disk. The inner error is the cluster's refusal.
+    async fn admit(&mut self, id: u64) -> Result<Result<(), String>, Failed> {
+        let Some((client, peer)) = self.cluster.addresses(id) else { return Ok(Ok(())) };
+        let admin = Admin::AddMember { id: NodeId(id), peer, client, standby: false };
+        if let Err(why) = self.ask(admin).await {
+            return Ok(Err(why));
+        }
+        self.cluster.add(id)?;
+        self.cluster.start(id)?;
+        Ok(Ok(()))
+    }
+
+    /// Removes a node from the cluster and kills it.
+    pub(super) async fn remove(&mut self, id: u64) -> Result<(), Failed> {
+        if let Err(why) = self.ask(Admin::RemoveMember { id: NodeId(id), force: false }).await {
+            self.fail(format!("n{id} stays: {why}"));
+            return Ok(());
+        }
+        self.cluster.kill(id).await;
+        self.cluster.remove(id)?;
+        self.print(format!("n{id} is no longer a member"));
+        Ok(())
+    }
+
+    /// Erases a node's disk. Its votes and log are lost, so it must rejoin as a new member.
+    pub(super) async fn wipe(&mut self, id: u64) -> Result<(), Failed> {
+        self.cluster.kill(id).await;
+        if let Err(why) = self.ask(Admin::RemoveMember { id: NodeId(id), force: false }).await {
+            self.fail(format!("n{id} was killed, but its disk was not erased: {why}"));
+            return Ok(());
+        }
+        match self.admit(id).await? {
+            Ok(()) => self.print(format!("n{id} has lost its disk, and joins as a new member")),
+            Err(why) => {
+                self.cluster.remove(id)?;
+                self.fail(format!("n{id} has lost its disk, and could not rejoin: {why}"));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,293 @@
+//! Executes the playground's commands.
+
+use std::cell::{Cell, RefCell};
+use std::io::IsTerminal;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use indicatif::{ProgressBar, ProgressStyle};
+use quorate_core::wire::client::Status;
+use quorate_server::ui::PlaygroundReply;
+
+use super::cluster::Cluster;
+use super::proof::Proof;
+use super::words::{Action, HELP, Target};
+use crate::cli::cluster::status::{ask_all, leader};
+use crate::cli::shared::connect::http_get;
+use crate::cli::shared::output::{Failed, exit, print_line};
+
+/// How long the nodes may take to elect their first leader.
+const READY_TIME: Duration = Duration::from_secs(30);
+/// How long a node may take to report its status.
+const ANSWER_TIME: Duration = Duration::from_millis(500);
+
+/// A running playground.
+pub(super) struct Play {
+    pub(super) cluster: Cluster,
+    pub(super) proof: Arc<Proof>,
+    bar: ProgressBar,
+    /// The lines printed since the last reply was taken.
+    output: RefCell<Vec<String>>,
+    /// Whether one of those lines reports a failure.
+    failed: Cell<bool>,
+}
+
+impl Play {
+    /// Starts the nodes. Returns the first leader and how long it took to elect.
+    pub(super) async fn begin(cluster: &mut Cluster) -> Result<(u64, Duration), Failed> {
+        let began = Instant::now();
+        for id in cluster.ids() {
+            cluster.start(id)?;
+        }
+        loop {
+            if let Some(status) = leader(&ask_all(&cluster.clients(), ANSWER_TIME).await) {
+                return Ok((status.node, began.elapsed()));
+            }
+            if let Some((id, why)) = cluster.ended().pop() {
+                let text = format!("node {id} did not start: {why}");
+                return Err(Failed::new(exit::INTERNAL, "node", text));
+            }
+            if began.elapsed() > READY_TIME {
+                let text = format!("no leader after {} s", READY_TIME.as_secs());
+                return Err(Failed::new(exit::UNREACHABLE, "playground", text));
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Starts the checking clients and the status line, for a cluster that has a leader.
+    pub(super) fn of(cluster: Cluster) -> Self {
+        let proof = Proof::begin(&cluster.clients());
+        let bar = ProgressBar::new_spinner();
+        bar.set_style(
+            ProgressStyle::with_template("{msg}")
+                .unwrap_or_else(|_| ProgressStyle::default_spinner()),
+        );
+        let line = Arc::clone(&proof);
+        let shown = bar.clone();
+        tokio::spawn(async move {
+            while !shown.is_finished() {
+                shown.set_message(line.line());
+                tokio::time::sleep(Duration::from_millis(250)).await;
+            }
+        });
+        Self { cluster, proof, bar, output: RefCell::default(), failed: Cell::new(false) }
+    }
+
+    /// Prints a line above the status line, and adds it to the reply.
+    pub(super) fn print(&self, line: impl std::fmt::Display) {
+        let line = line.to_string();
+        if std::io::stderr().is_terminal() {
+            self.bar.println(&line);
+        } else {
+            let _ = print_line(&line);
+        }
+        self.output.borrow_mut().push(line);
+    }
+
+    /// Prints why a command had no effect, and marks its reply as failed.
+    pub(super) fn fail(&self, why: impl std::fmt::Display) {
+        self.failed.set(true);
+        self.print(why);
+    }
+
+    /// Reports the nodes that have exited by themselves.
+    pub(super) fn report_exits(&mut self) {
+        for (id, why) in self.cluster.ended() {
+            self.print(format!("n{id} has exited by itself: {why}"));
+        }
+    }
+
+    /// Returns and resets the output and the result of the commands since the last call.
+    pub(super) fn take_reply(&self) -> PlaygroundReply {
+        PlaygroundReply::new(self.output.take().join("\n"), !self.failed.take())
+    }
+
+    /// Executes an action and prints its result.
+    ///
+    /// # Errors
+    /// If a file cannot be written or a process cannot be started.
+    pub(super) async fn act(&mut self, action: Action) -> Result<(), Failed> {
+        match action {
+            Action::Heal => {
+                self.cluster.heal()?;
+                self.print("all network and disk faults are repaired");
+            }
+            Action::Load(rate) => {
+                self.proof.set_rate(rate);
+                self.print(format!("{rate} writes a second"));
+            }
+            Action::StartAll => {
+                for id in self.cluster.ids() {
+                    if self.cluster.start(id)? {
+                        self.print(format!("n{id} is started"));
+                    }
+                }
+            }
+            Action::Cost => self.print(match self.proof.take_cost() {
+                Some(gap) => format!("that cost {} ms without a write", gap.as_millis()),
+                None => "that cost nothing".to_owned(),
+            }),
+            Action::Cut { from, to, both } => self.cut(from, to, both).await,
+            Action::Add => self.add().await?,
+            Action::Status => self.status().await,
+            Action::Replay => self.replay().await,
+            Action::Help => self.print(HELP),
+            Action::Wait(_) | Action::Quit => {}
+            Action::To(target, action) => {
+                if let Some(id) = self.find(target).await {
+                    self.act_on(id, action).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn act_on(&mut self, id: u64, action: super::words::NodeAction) -> Result<(), Failed> {
+        use super::words::NodeAction;
+        match action {
+            NodeAction::Kill => {
+                if self.cluster.kill(id).await {
+                    self.print(format!("n{id} is killed"));
+                } else {
+                    self.fail(format!("n{id} is not running"));
+                }
+            }
+            NodeAction::Start => {
+                if self.cluster.start(id)? {
+                    self.print(format!("n{id} is started"));
+                } else {
+                    self.fail(format!("n{id} is already running"));
+                }
+            }
+            NodeAction::Restart => {
+                let word = if self.cluster.kill(id).await {
+                    "is killed, and started again"
+                } else {
+                    "is started"
+                };
+                self.cluster.start(id)?;
+                self.print(format!("n{id} {word}"));
+            }
+            NodeAction::Pause(time) => {
+                if self.cluster.pause(id, time) {
+                    self.print(format!("n{id} is paused for {time:?}"));
+                } else {
+                    self.fail(format!("n{id} is not running"));
+                }
+            }
+            NodeAction::Isolate => {
+                for other in self.cluster.others(id) {
+                    self.cut_link(id, other, true);
+                }
+                self.print(format!("traffic is blocked between n{id} and the others"));
+            }
+            NodeAction::Slow(time) => {
+                self.cluster.delay(id, time);
+                self.print(format!("messages from n{id} are delayed by {time:?}"));
+            }
+            NodeAction::Disk(fault) => {
+                self.cluster.set_disk_fault(id, fault.word())?;
+                self.print(format!("n{id}'s disk {}", fault.description()));
+            }
+            NodeAction::Wipe => self.wipe(id).await?,
+            NodeAction::Remove => self.remove(id).await?,
+        }
+        Ok(())
+    }
+
+    async fn cut(&self, from: Target, to: Target, both: bool) {
+        if let (Some(from), Some(to)) = (self.find(from).await, self.find(to).await) {
+            if from == to {
+                return self.fail("a node cannot be cut off from itself");
+            }
+            self.cut_link(from, to, both);
+            self.print(if both {
+                format!("traffic is blocked between n{from} and n{to}")
+            } else {
+                format!("traffic is blocked from n{from} to n{to}")
+            });
+        }
+    }
+
+    fn cut_link(&self, from: u64, to: u64, both: bool) {
+        self.cluster.cut(from, to);
+        if both {
+            self.cluster.cut(to, from);
+        }
+    }
+
+    /// Resolves a target to a node id. Prints an error if there is no such node.
+    async fn find(&self, target: Target) -> Option<u64> {
+        let ids = self.cluster.ids();
+        match target {
+            Target::Node(id) if ids.contains(&id) => Some(id),
+            Target::Node(id) => {
+                let names: Vec<String> = ids.iter().map(|id| format!("n{id}")).collect();
+                self.fail(format!("there is no n{id}, only {}", names.join(", ")));
+                None
+            }
+            Target::Leader => {
+                let answers = ask_all(&self.cluster.clients(), ANSWER_TIME).await;
+                let found = leader(&answers).map(|status| status.node);
+                if found.is_none() {
+                    self.fail("no node leads now");
+                }
+                found
+            }
+        }
+    }
+
+    async fn status(&self) {
+        let answers = ask_all(&self.cluster.clients(), ANSWER_TIME).await;
+        for (id, answer) in self.cluster.ids().into_iter().zip(answers) {
+            let state = answer.status.map_or_else(
+                |_| "does not answer".to_owned(),
+                |status| {
+                    let Status { role, term, commit_index, .. } = *status;
+                    format!("{role}, term {term}, commit {commit_index}")
+                },
+            );
+            self.print(format!("n{id}  {}  {state}", answer.address));
+        }
+        self.print(self.proof.line());
+    }
+
+    /// Prints the last failover, from the first node that answers.
+    async fn replay(&self) {
+        for address in self.cluster.clients() {
+            let asking = move || {
+                let mut answer = http_get(&address, "/ui/film").call().ok()?;
+                let text = answer.body_mut().read_to_string().ok()?;
+                serde_json::from_str::<serde_json::Value>(&text).ok()
+            };
+            let Ok(Some(film)) = tokio::task::spawn_blocking(asking).await else { continue };
+            for step in film["steps"].as_array().into_iter().flatten() {
+                let at = Duration::from_micros(step["at"].as_u64().unwrap_or(0));
+                let text = step["text"].as_str().unwrap_or_default();
+                self.print(format!("{:>8.1} ms  {text}", at.as_secs_f64() * 1_000.0));
+            }
+            return;
+        }
+        self.fail("no node has a failover to replay");
+    }
+
+    /// Stops the clients and nodes, and prints the result of the checks.
+    pub(super) async fn end(mut self) -> Result<(), Failed> {
+        self.proof.stop().await;
+        // The final check needs a majority. If this fails, the unread keys are reported below.
+        let _ = self.cluster.restore();
+        let unread = self.proof.check_all(&self.cluster.clients()).await;
+        self.bar.finish_and_clear();
+        self.cluster.clear().await?;
+        if unread > 0 {
+            print_line(format!("the final check is incomplete: {unread} keys could not be read"))?;
+        }
+        print_line(self.proof.line())?;
+        if self.proof.holds() {
+            return Ok(());
+        }
+        let text = "the cluster broke a promise: please report it";
+        Err(Failed::new(exit::INTERNAL, "playground", text))
+    }
+}

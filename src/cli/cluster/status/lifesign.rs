@@ -1,0 +1,56 @@
+//! Finds out whether a node that gives no status is running. `/readyz` needs no token and no leader.
+
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use crate::cli::shared::connect::http_get;
+use crate::cli::shared::connect::refusal::Refusal;
+
+/// Parts of the errors that only a running node can cause.
+const REFUSALS: [&str; 4] =
+    ["its certificate", "asks for a certificate", "encrypted connections only", "speaks no TLS"];
+
+/// A request that is sent only if the status is late or fails.
+pub(super) struct Lifesign {
+    /// Sending hurries the request, and dropping cancels it.
+    hurry: oneshot::Sender<()>,
+    task: JoinHandle<Option<bool>>,
+}
+
+impl Lifesign {
+    /// Prepares the request, so that it ends within `timeout`.
+    pub(super) fn ask(address: &str, timeout: Duration) -> Self {
+        let address = address.to_owned();
+        let (hurry, hurried) = oneshot::channel();
+        let task = tokio::spawn(async move {
+            tokio::time::timeout(timeout / 4, hurried).await.unwrap_or(Ok(())).ok()?;
+            tokio::task::spawn_blocking(move || is_ready(&address, timeout / 2)).await.ok()?
+        });
+        Self { hurry, task }
+    }
+
+    /// Why the node gave `error` instead of its status; `None` if it does not seem to run.
+    pub(super) async fn explain(self, error: &str) -> Option<String> {
+        if REFUSALS.iter().any(|sign| error.contains(sign)) {
+            return Some(error.to_owned());
+        }
+        let _ = self.hurry.send(());
+        let is_ready = self.task.await.ok()??;
+        Some(if is_ready {
+            error.to_owned()
+        } else {
+            format!("it is not ready, and may have no leader: {error}")
+        })
+    }
+}
+
+/// `None` if no node answers.
+fn is_ready(address: &str, timeout: Duration) -> Option<bool> {
+    let request = http_get(address, "/readyz").config().timeout_global(Some(timeout));
+    match request.build().call() {
+        Ok(mut answer) => (answer.body_mut().read_to_string().ok()? == "ready\n").then_some(true),
+        Err(error) => Refusal::of(&error).filter(|it| it.is_not_ready()).map(|_| false),
+    }
+}

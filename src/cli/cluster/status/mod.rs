@@ -1,0 +1,427 @@
+//! `status`: queries all nodes concurrently and prints the cluster's health.
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+use std::time::{Duration, Instant};
+
+use comfy_table::{CellAlignment, Table, presets::NOTHING};
+use quorate_core::capacity::in_words;
+use quorate_core::health::{Health, Verdict, alarms};
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::{ErrorCode, Op, PeerStatus, Status, Success};
+use serde_json::{Value, json};
+
+use crate::cli::args::Common;
+use crate::cli::shared::connect::cluster_filter::ClusterFilter;
+use crate::cli::shared::connect::{client, http_get};
+use crate::cli::shared::output::{Failed, exit, is_read, print_line};
+
+mod level;
+mod lifesign;
+mod placement;
+mod stopping;
+mod survey;
+
+use level::Level;
+use stopping::Stop;
+pub use stopping::safe_to_stop;
+pub use survey::{Survey, ask_endpoints};
+
+/// One node's answer to a status request.
+pub struct Answer {
+    /// The address that was queried.
+    pub address: String,
+    /// The node's status, or the reason that the request failed.
+    pub status: Result<Box<Status>, String>,
+    /// How long the answer took.
+    pub took: Duration,
+    /// Whether the node refuses new clients, because it has too many.
+    pub is_full: bool,
+    /// If the node gives no status although it is running, why.
+    pub runs: Option<String>,
+}
+
+impl Answer {
+    /// Whether the node is running but requires a token.
+    #[must_use]
+    pub fn wants_token(&self) -> bool {
+        let wants = |why: &String| why.contains(ErrorCode::Unauthenticated.as_str());
+        self.status.as_ref().is_err_and(wants)
+    }
+}
+
+/// Checks that a missing token is not the reason why no node returned its status.
+///
+/// # Errors
+/// Exit code 77 if all nodes that answer require a token.
+pub fn admitted(answers: &[Answer]) -> Result<(), Failed> {
+    if answers.iter().any(|answer| answer.status.is_ok())
+        || !answers.iter().any(Answer::wants_token)
+    {
+        return Ok(());
+    }
+    let text =
+        "the nodes are running, but ask for a token: --token-file FILE, or QUORATE_TOKEN_FILE";
+    Err(Failed::new(exit::NOT_PERMITTED, ErrorCode::Unauthenticated.as_str(), text))
+}
+
+/// Replaces the reports of other clusters' nodes with the reason.
+pub(crate) fn filter_by_name(
+    filter: &mut ClusterFilter,
+    answers: &mut [Answer],
+) -> Result<(), Failed> {
+    for Answer { address, status, .. } in answers.iter() {
+        status.iter().for_each(|status| filter.hear(address, &status.cluster));
+    }
+    for answer in answers {
+        if let Ok(status) = &answer.status
+            && let Err(reason) = filter.admit(&answer.address, &status.cluster)?
+        {
+            answer.status = Err(reason);
+        }
+    }
+    Ok(())
+}
+
+/// Replaces a report with the reason, if a member's address leads to another store from here.
+fn filter_by_store(filter: &mut ClusterFilter, answers: &mut [Answer]) -> Result<(), Failed> {
+    for Answer { address, status, .. } in answers.iter() {
+        status.iter().for_each(|status| filter.hear_status(address, status));
+    }
+    for answer in answers {
+        if let Ok(status) = &answer.status
+            && let Err(reason) = filter.admit_store(&answer.address, status)?
+        {
+            answer.status = Err(reason);
+        }
+    }
+    Ok(())
+}
+
+/// Requests the status from all addresses concurrently.
+pub async fn ask_all(addresses: &[String], timeout: Duration) -> Vec<Answer> {
+    ask_each(addresses, timeout, ClosedPort::Retry).await
+}
+
+/// What to do if a node refuses the connection.
+#[derive(Clone, Copy)]
+enum ClosedPort {
+    /// Retry until the timeout, because the node may be starting.
+    Retry,
+    /// Report the node as unreachable at once.
+    GiveUp,
+}
+
+async fn ask_each(addresses: &[String], timeout: Duration, closed: ClosedPort) -> Vec<Answer> {
+    let asked: Vec<_> = addresses
+        .iter()
+        .map(|address| tokio::spawn(ask(address.clone(), timeout, closed)))
+        .collect();
+    let mut answers = Vec::new();
+    for answer in asked {
+        if let Ok(answer) = answer.await {
+            answers.push(answer);
+        }
+    }
+    answers
+}
+
+async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
+    let started = Instant::now();
+    let asking = async {
+        let client = client().endpoint(&address).pinned(true).short_lived(true);
+        // Expire before the outer timeout, so that the error names the actual cause.
+        let client = client.deadline(timeout * 3 / 4);
+        let client = match closed {
+            ClosedPort::Retry => client.connect().await?,
+            ClosedPort::GiveUp => client.connect_now().await?,
+        };
+        let mut answer = client.call(Op::Status, None).await;
+        // Older versions do not report the members with the status.
+        if let Ok(Success::Status(status)) = &mut answer
+            && status.members.is_empty()
+        {
+            status.members = client.members().await?;
+        }
+        answer
+    };
+    let sign = lifesign::Lifesign::ask(&address, timeout);
+    let status = match tokio::time::timeout(timeout, asking).await {
+        Ok(Ok(Success::Status(status))) => Ok(status),
+        Ok(Ok(_)) => Err("sent an unexpected reply".to_owned()),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("no answer within {} ms", timeout.as_millis())),
+    };
+    let is_full = status.as_ref().is_err_and(|why| why.contains("(limits.connections)"));
+    if !is_full {
+        let took = started.elapsed();
+        let runs = match &status {
+            Ok(_) => None,
+            Err(error) => sign.explain(error).await,
+        };
+        return Answer { address, status, took, is_full, runs };
+    }
+    let started = Instant::now();
+    let by_http = ask_by_http(&address, timeout).await;
+    let status = by_http.ok_or(()).or(status);
+    let runs = status.as_ref().err().cloned();
+    Answer { address, status, took: started.elapsed(), is_full, runs }
+}
+
+/// A full node opens no session, but keeps room for this request.
+async fn ask_by_http(address: &str, timeout: Duration) -> Option<Box<Status>> {
+    let request = http_get(address, "/v1/status").config().timeout_global(Some(timeout));
+    let request = request.http_status_as_error(true).build();
+    let fetch = move || request.call().ok()?.body_mut().read_to_string().ok();
+    serde_json::from_str(&tokio::task::spawn_blocking(fetch).await.ok()??).ok()
+}
+
+/// Runs `quorate status`.
+///
+/// # Errors
+/// Exit code 69 without a leader or a quorum, and 1 if the nodes belong to different clusters.
+pub async fn status(common: &Common) -> Result<(), Failed> {
+    let survey = Survey::take(common).await?;
+    admitted(&survey.answers)?;
+    if common.json() {
+        print_line(as_json(&survey))?;
+    } else {
+        print_table(&survey)?;
+    }
+    match survey.health.verdict {
+        Verdict::Healthy | Verdict::Degraded | Verdict::Unknown => Ok(()),
+        Verdict::Split => survey.one_cluster(),
+        Verdict::Stalled => {
+            let text =
+                "fewer than a quorum of the voters are healthy, so writes wait: quorate doctor";
+            Err(Failed::new(exit::UNREACHABLE, "no_quorum", text))
+        }
+        Verdict::NoLeader | Verdict::NoQuorum => {
+            let up = survey.running();
+            let text = format!("no leader: {up} of {} nodes answer", survey.answers.len());
+            Err(Failed::new(exit::UNREACHABLE, "no_leader", text))
+        }
+    }
+}
+
+/// Runs `quorate status --watch`: prints the status every second until interrupted.
+///
+/// # Errors
+/// If the output cannot be written or access is refused. An unreachable cluster is only reported.
+pub async fn watch(common: &Common) -> Result<(), Failed> {
+    loop {
+        if std::io::stdout().is_terminal() {
+            // Clear the screen and move the cursor to the top.
+            print_line("\x1b[2J\x1b[H")?;
+        }
+        match status(common).await {
+            Err(failed) if matches!(failed.exit, exit::UNREACHABLE | exit::NO) => {
+                failed.print(common.json());
+            }
+            other => other?,
+        }
+        if !is_read() {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// The leader of the highest term.
+#[must_use]
+pub fn leader(answers: &[Answer]) -> Option<&Status> {
+    let statuses = answers.iter().filter_map(|answer| answer.status.as_deref().ok());
+    statuses.filter(|status| status.role == "leader").max_by_key(|status| status.term)
+}
+
+/// The cluster's health and each node's answer.
+#[must_use]
+pub fn as_json(survey: &Survey) -> Value {
+    let nodes: Vec<_> = survey
+        .answers
+        .iter()
+        .map(|answer| match &answer.status {
+            Ok(status) => json!({"address": answer.address, "status": status}),
+            Err(error) => {
+                json!({"address": answer.address, "error": error, "runs": answer.runs.is_some()})
+            }
+        })
+        .collect();
+    json!({
+        "health": survey.health,
+        "level": Level::of(survey),
+        "nodes": nodes,
+        "safe_to_stop": Stop::all(survey),
+    })
+}
+
+fn print_table(survey: &Survey) -> Result<(), Failed> {
+    print_line(headline(survey))?;
+    let leader = survey.leader();
+    let mut table = Table::new();
+    table.load_preset(NOTHING);
+    table.set_header([
+        "NODE", "ROLE", "CLIENT", "TERM", "LAST", "COMMIT", "APPLIED", "LAG", "CONTACT", "STATE",
+        "VERSION",
+    ]);
+    let followers: BTreeMap<u64, &PeerStatus> = leader
+        .map(|leader| leader.peers.iter().map(|peer| (peer.id, peer)).collect())
+        .unwrap_or_default();
+    for answer in &survey.answers {
+        table.add_row(row(answer, survey, &followers));
+    }
+    for column in 3..9 {
+        if let Some(column) = table.column_mut(column) {
+            column.set_cell_alignment(CellAlignment::Right);
+        }
+    }
+    for line in table.to_string().lines() {
+        print_line(line.trim())?;
+    }
+    if survey.health.split.is_some() {
+        return Ok(());
+    }
+    print_line(hashes(&survey.answers))?;
+    warnings(survey).iter().try_for_each(|text| print_line(format_args!("! {text}")))?;
+    survey.outsiders().into_iter().try_for_each(print_line)?;
+    if survey.health.members.is_empty() {
+        return Ok(());
+    }
+    // Scripts read the lines above by position, so new lines go last.
+    print_line(Level::of(survey).line())?;
+    let placement = placement::round_trips(survey).into_iter().chain(placement::priorities(survey));
+    placement.chain(stopping::lines(survey)).chain(space(survey)).try_for_each(print_line)
+}
+
+/// The quota, and how far back the history reaches. Older nodes report neither.
+fn space(survey: &Survey) -> Option<String> {
+    let status = survey.leader().or_else(|| survey.reports().max_by_key(|it| it.applied_index))?;
+    let Status { size_bytes, quota_bytes, oldest_revision, history_ms, history_bytes, .. } =
+        *status;
+    let percent = size_bytes.saturating_mul(100).checked_div(quota_bytes)?;
+    let reach = match history_ms / 1_000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds => format!("{} min", seconds / 60),
+    };
+    Some(format!(
+        "size  {} of a quota of {} ({percent} %), history of {} from revision {oldest_revision}, at \
+         least {reach}",
+        in_words(size_bytes),
+        in_words(quota_bytes),
+        in_words(history_bytes)
+    ))
+}
+
+/// Formats ids as `nodes 2, 3`. Scripts search for `n2` to find that node's row.
+fn nodes(ids: &[NodeId]) -> String {
+    let list = ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
+    format!("{} {list}", if ids.len() == 1 { "node" } else { "nodes" })
+}
+
+/// A node's role. A standby is called "standby" rather than "learner", as in `quorate members`.
+#[must_use]
+pub fn role(status: &Status) -> &str {
+    let listed = status.members.iter().find(|member| member.id.0 == status.node);
+    listed.filter(|_| status.role == "learner").map_or(&status.role, |member| &member.role)
+}
+
+fn row(answer: &Answer, survey: &Survey, followers: &BTreeMap<u64, &PeerStatus>) -> Vec<String> {
+    let status = match &answer.status {
+        Ok(status) => status,
+        Err(error) => {
+            let listed = survey.health.members.iter().find(|it| it.member.client == answer.address);
+            let name = listed.map_or("-".into(), |it| format!("n{}", it.member.id));
+            let role = if answer.runs.is_some() { "running" } else { "unreachable" };
+            let mut row = vec![name, role.into(), answer.address.clone()];
+            row.extend(std::iter::repeat_n("-".to_owned(), 7));
+            row.push(answer.runs.as_ref().unwrap_or(error).clone());
+            return row;
+        }
+    };
+    let leader = survey.leader();
+    let leads = leader.is_some_and(|leader| leader.node == status.node);
+    let lag = leader.map_or("?".to_owned(), |leader| {
+        leader.commit_index.saturating_sub(status.applied_index).to_string()
+    });
+    let follower = followers.get(&status.node);
+    let contact = follower.map_or("-".into(), |peer| format!("{} ms", peer.last_contact_ms));
+    vec![
+        format!("n{}{}", status.node, if leads { "*" } else { "" }),
+        role(status).to_owned(),
+        answer.address.clone(),
+        status.term.to_string(),
+        status.last_index.to_string(),
+        status.commit_index.to_string(),
+        status.applied_index.to_string(),
+        lag,
+        contact,
+        follower.map_or("-".into(), |peer| peer.state.clone()),
+        status.version.clone(),
+    ]
+}
+
+fn headline(survey: &Survey) -> String {
+    if let Some(split) = &survey.health.split {
+        return split.clone();
+    }
+    let newest = || survey.reports().max_by_key(|status| (status.term, status.revision));
+    let Some(Status { cluster, term, revision, .. }) = survey.leader().or_else(newest) else {
+        let asked = survey.answers.len();
+        return match survey.running() {
+            0 => format!("no node answers (0 of {asked})"),
+            running => format!("{running} of {asked} nodes run, but give no status"),
+        };
+    };
+    let summary = survey.health.summary();
+    match survey.health.leader {
+        Some(id) => {
+            format!(
+                "cluster {cluster}   term {term}   leader n{id}   revision {revision}   {summary}"
+            )
+        }
+        None => format!("cluster {cluster}   no leader   {summary}"),
+    }
+}
+
+/// Describes the data's size, and whether nodes at the same applied index have the same state hash.
+fn hashes(answers: &[Answer]) -> String {
+    let mut by_index: BTreeMap<u64, BTreeMap<&str, u64>> = BTreeMap::new();
+    let statuses = || answers.iter().filter_map(|answer| answer.status.as_deref().ok());
+    for status in statuses() {
+        let hash = &status.state_hash;
+        *by_index.entry(hash.index).or_default().entry(&hash.hash).or_default() += 1;
+    }
+    let newest = statuses().max_by_key(|status| status.applied_index);
+    let data = newest.map_or_else(String::new, |status| {
+        let kib = status.state_bytes / 1_024;
+        let log = status.log_bytes / (1 << 20);
+        format!(
+            "data  {} keys, {kib} KiB state, {log} MiB log, {} sessions",
+            status.keys, status.sessions
+        )
+    });
+    if let Some((index, _)) = by_index.iter().find(|(_, hashes)| hashes.len() > 1) {
+        return format!("{data}, STATE HASHES DIFFER at {index}: stop writing and report this");
+    }
+    let most = by_index.iter().max_by_key(|(_, hashes)| hashes.values().sum::<u64>());
+    match most.and_then(|(index, hashes)| Some((index, hashes.iter().next()?))) {
+        Some((index, (hash, count))) => {
+            format!("{data}, state hash {hash} equal on {count} at {index}")
+        }
+        None => data,
+    }
+}
+
+fn warnings(survey: &Survey) -> Vec<String> {
+    let Health { verdict, voters, voters_up, may_lose, .. } = survey.health;
+    let mut warnings = Vec::new();
+    if verdict == Verdict::Degraded && may_lose == Some(0) {
+        warnings.push(format!("{voters_up} of {voters} voters up: the next failure stops writes"));
+    }
+    warnings.extend(survey.health.faults());
+    warnings.extend(survey.reports().flat_map(alarms));
+    let full = survey.answers.iter().filter(|answer| answer.is_full);
+    warnings
+        .extend(full.map(|it| format!("{} refuses new clients (limits.connections)", it.address)));
+    warnings
+}

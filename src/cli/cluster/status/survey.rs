@@ -1,0 +1,268 @@
+//! Collects the nodes' reports for `status`, `members` and `doctor`. It queries the endpoints
+//! first, then any other nodes in the member list.
+
+use std::time::{Duration, Instant};
+
+use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout, longest_lag};
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::Status;
+
+use super::{Answer, ClosedPort, ask_each, filter_by_name, filter_by_store, leader};
+use crate::cli::args::Common;
+use crate::cli::shared::connect::cluster_filter::ClusterFilter;
+use crate::cli::shared::output::{Failed, exit};
+
+/// The pause before nodes are asked again.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How long a node has for its status, unless all nodes are slow.
+const BRIEF: Duration = Duration::from_secs(2);
+/// Parts of the errors that a slow node causes.
+const LATE: [&str; 3] = ["without an answer", "no answer within", "no answer for"];
+
+/// The nodes' answers, and the cluster health derived from them.
+pub struct Survey {
+    /// The answers, sorted by node id, with unreachable addresses last.
+    pub answers: Vec<Answer>,
+    /// The cluster's health.
+    pub health: Health,
+}
+
+impl Survey {
+    /// Asks the endpoints, and all members that they name.
+    ///
+    /// # Errors
+    /// If the endpoints cannot be read.
+    pub async fn take(common: &Common) -> Result<Self, Failed> {
+        Self::collect(common, ClosedPort::Retry).await
+    }
+
+    /// Like [`Survey::take`], but does not wait for a stopped node to start.
+    ///
+    /// # Errors
+    /// If the endpoints cannot be read.
+    pub async fn take_now(common: &Common) -> Result<Self, Failed> {
+        Self::collect(common, ClosedPort::GiveUp).await
+    }
+
+    async fn collect(common: &Common, closed: ClosedPort) -> Result<Self, Failed> {
+        let filter = ClusterFilter::new(common)?;
+        let (mut answers, timeout) = ask_patiently(common, &filter.endpoints, closed).await;
+        let mut filter = Filtering { by_name: filters_by_name(common, &filter, &answers), filter };
+        filter.apply(&mut answers)?;
+        let mut survey = Self { answers, health: assess(&[]) };
+        survey.ask(survey.not_asked(), timeout, closed, &mut filter).await?;
+        let started = Instant::now();
+        let first = leader(&survey.answers).cloned();
+        let election = survey.reports().map(election_timeout).max().unwrap_or_default();
+        let most = Duration::from_millis(common.timeout_ms);
+        loop {
+            let waits_for_entries = first.as_ref().is_some_and(|it| survey.mark_laggards(it));
+            survey.health = assess(&survey.reports().collect::<Vec<_>>());
+            let patience = if waits_for_entries { longest_lag(election) } else { election * 2 };
+            if survey.is_settled() || started.elapsed() > patience.min(most) {
+                survey.mark_running();
+                return Ok(survey);
+            }
+            tokio::time::sleep(PAUSE).await;
+            survey.ask(survey.answering(), timeout, closed, &mut filter).await?;
+        }
+    }
+
+    /// The reports of the nodes that answered.
+    pub fn reports(&self) -> impl Iterator<Item = &Status> {
+        self.answers.iter().filter_map(|answer| answer.status.as_deref().ok())
+    }
+
+    /// How many of the nodes are running, with or without a report.
+    #[must_use]
+    pub fn running(&self) -> usize {
+        self.answers.iter().filter(|it| it.status.is_ok() || it.runs.is_some()).count()
+    }
+
+    /// Why the node at this address gives no report, if it is running.
+    #[must_use]
+    pub fn runs_at(&self, address: &str) -> Option<&String> {
+        self.answers.iter().find(|it| it.address == address)?.runs.as_ref()
+    }
+
+    fn mark_running(&mut self) {
+        let mut members = std::mem::take(&mut self.health.members);
+        for it in members.iter_mut().filter(|it| it.condition == Condition::Unreachable) {
+            if self.runs_at(&it.member.client).is_some() {
+                it.condition = Condition::NoReport;
+            }
+        }
+        self.health.members = members;
+    }
+
+    /// The report of node `id`, if it answered.
+    #[must_use]
+    pub fn report_of(&self, id: NodeId) -> Option<&Status> {
+        self.reports().find(|report| report.node == id.0)
+    }
+
+    /// Whether member `id` answers neither this command nor the leader.
+    pub(super) fn is_down(&self, id: NodeId) -> bool {
+        let mut members = self.health.members.iter();
+        members.any(|it| it.member.id == id && it.condition == Condition::Unreachable)
+    }
+
+    /// The leader's own report, unless the nodes belong to different clusters.
+    #[must_use]
+    pub fn leader(&self) -> Option<&Status> {
+        let id = self.health.leader.filter(|_| self.health.split.is_none())?;
+        self.report_of(id).filter(|report| report.role == "leader")
+    }
+
+    /// Checks that all nodes belong to the same cluster.
+    ///
+    /// # Errors
+    /// Exit code 1 if they do not.
+    pub fn one_cluster(&self) -> Result<(), Failed> {
+        let split = self.health.split.as_ref();
+        split.map_or(Ok(()), |split| Err(Failed::new(exit::NO, "two_clusters", split)))
+    }
+
+    /// A note for each endpoint that is not a member, and so does not count toward the cluster's
+    /// health.
+    #[must_use]
+    pub fn outsiders(&self) -> Vec<String> {
+        let members = &self.health.members;
+        if members.is_empty() || self.health.split.is_some() {
+            return vec![];
+        }
+        let describe = |Answer { address, status, .. }: &Answer| match status {
+            Ok(report) if members.iter().all(|it| it.member.id.0 != report.node) => {
+                Some(format!("n{} at {address} is not a member, and does not count", report.node))
+            }
+            Err(_) if members.iter().all(|it| it.member.client != *address) => Some(format!(
+                "{address} is not in the member list, and does not count: if its node was removed \
+                 or moved, update the file or --endpoints"
+            )),
+            _ => None,
+        };
+        self.answers.iter().filter_map(describe).collect()
+    }
+
+    /// Asks these addresses, then the members that have not been asked yet.
+    async fn ask(
+        &mut self,
+        mut addresses: Vec<String>,
+        timeout: Duration,
+        closed: ClosedPort,
+        filter: &mut Filtering,
+    ) -> Result<(), Failed> {
+        while !addresses.is_empty() {
+            let mut new = ask_each(&addresses, timeout, closed).await;
+            filter.apply(&mut new)?;
+            // A load balancer may pick a different node each time. Keep the earlier report, which
+            // may be the leader's.
+            let is_balanced = |old: &Answer| {
+                let node = |answer: &Answer| answer.status.as_ref().ok().map(|it| it.node);
+                let now = new.iter().find(|it| it.address == old.address).and_then(node);
+                now.is_some() && new.iter().all(|it| node(it) != node(old))
+            };
+            self.answers.retain(|old| !addresses.contains(&old.address) || is_balanced(old));
+            self.answers.extend(new);
+            addresses = self.not_asked();
+        }
+        self.answers.sort_by_key(|it| it.status.as_ref().map_or(u64::MAX, |report| report.node));
+        Ok(())
+    }
+
+    fn answering(&self) -> Vec<String> {
+        let answered = self.answers.iter().filter(|answer| answer.status.is_ok());
+        let mut addresses: Vec<String> = answered.map(|answer| answer.address.clone()).collect();
+        addresses.sort();
+        addresses.dedup();
+        addresses
+    }
+
+    fn not_asked(&self) -> Vec<String> {
+        let members = assess(&self.reports().collect::<Vec<_>>()).members;
+        let missing = members.into_iter().filter(|it| self.report_of(it.member.id).is_none());
+        let addresses = missing.map(|it| it.member.client);
+        addresses.filter(|address| self.answers.iter().all(|it| it.address != *address)).collect()
+    }
+
+    /// Whether the reports agree. Just after a node has started or died they do not.
+    fn is_settled(&self) -> bool {
+        let agree = self.health.members.iter().all(|it| match it.condition {
+            Condition::Well => self.report_of(it.member.id).is_some(),
+            Condition::CutOff | Condition::Behind => false,
+            Condition::Unreachable
+            | Condition::DiskHangs
+            | Condition::NeedsSnapshot
+            | Condition::DirectoryLost
+            | Condition::NoReport => true,
+        });
+        match self.health.verdict {
+            Verdict::Healthy | Verdict::Degraded => agree && self.health.broken_links.is_empty(),
+            Verdict::Unknown | Verdict::Stalled => false,
+            Verdict::NoLeader | Verdict::NoQuorum | Verdict::Split => true,
+        }
+    }
+
+    /// Marks followers as lagging if they still lack entries that the leader had in its `first`
+    /// report, and returns whether there are any. Leaders of older versions do not report this.
+    fn mark_laggards(&mut self, first: &Status) -> bool {
+        let reports = self.answers.iter_mut().filter_map(|it| it.status.as_deref_mut().ok());
+        let same_term = reports.filter(|report| report.term == first.term);
+        let peers = same_term.flat_map(|report| &mut report.peers);
+        let mut any = false;
+        for peer in peers.filter(|it| it.keeps_up.is_none() && it.match_index < first.last_index) {
+            peer.keeps_up = Some(false);
+            any = true;
+        }
+        any
+    }
+}
+
+/// Leaves out the reports that do not count.
+struct Filtering {
+    filter: ClusterFilter,
+    /// See [`filters_by_name`].
+    by_name: bool,
+}
+
+impl Filtering {
+    fn apply(&mut self, answers: &mut [Answer]) -> Result<(), Failed> {
+        if self.by_name {
+            filter_by_name(&mut self.filter, answers)?;
+        }
+        filter_by_store(&mut self.filter, answers)
+    }
+}
+
+/// Asks the endpoints for their status, without waiting long for some that are dead.
+pub async fn ask_endpoints(common: &Common, endpoints: &[String]) -> Vec<Answer> {
+    ask_patiently(common, endpoints, ClosedPort::Retry).await.0
+}
+
+/// Asks briefly. If no node answers in that time, all may be slow, so they then get the command's
+/// whole time. Returns the limit that further questions need.
+async fn ask_patiently(
+    common: &Common,
+    endpoints: &[String],
+    closed: ClosedPort,
+) -> (Vec<Answer>, Duration) {
+    let most = Duration::from_millis(common.timeout_ms);
+    let brief = most.min(BRIEF);
+    let answers = ask_each(endpoints, brief, closed).await;
+    let is_late =
+        |it: &Answer| it.status.as_ref().is_err_and(|why| LATE.iter().any(|it| why.contains(it)));
+    if brief == most || answers.iter().any(|it| it.status.is_ok()) || !answers.iter().any(is_late) {
+        return (answers, brief);
+    }
+    // `ask` keeps a quarter of its time in reserve.
+    let long = most.saturating_add(most / 3);
+    (ask_each(endpoints, long, closed).await, long)
+}
+
+/// Whether to leave out the nodes of other clusters. Otherwise the report says that the endpoints
+/// belong to several, which is what an operator needs to hear about a list or a configuration.
+fn filters_by_name(common: &Common, filter: &ClusterFilter, answers: &[Answer]) -> bool {
+    let Some(own) = filter.cluster() else { return false };
+    let mut reports = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
+    common.named_cluster().is_some() || reports.all(|report| report.cluster != own)
+}

@@ -1,0 +1,53 @@
+//! `export` over plain HTTP, for nodes behind a proxy that does not forward websockets.
+
+use serde::Deserialize;
+
+use super::print_entry;
+use crate::cli::args::Common;
+use crate::cli::shared::connect::http::{Nodes, decode, percent};
+use crate::cli::shared::output::{Failed, exit, is_read, warn};
+
+#[derive(Deserialize)]
+struct Page {
+    entries: Vec<Entry>,
+    more: bool,
+    revision: u64,
+}
+
+#[derive(Deserialize)]
+struct Entry {
+    key_base64: String,
+    value_base64: String,
+}
+
+/// Prints the keys of a prefix. Fails with `unreachable` if HTTP does not work either.
+pub(super) fn export(
+    common: &Common,
+    prefix: &[u8],
+    revision: u64,
+    unreachable: Failed,
+) -> Result<(), Failed> {
+    let mut nodes = Nodes::new(common)?;
+    let at = if revision == 0 { String::new() } else { format!("&revision={revision}") };
+    let query = format!("/v1/kv?limit=1000&prefix={}{at}", percent(prefix));
+    let mut page: Page = match nodes.try_each(&query) {
+        Err(failed) if failed.exit == exit::UNREACHABLE => return Err(unreachable),
+        page => page?,
+    };
+    let first = page.revision;
+    loop {
+        for entry in &page.entries {
+            print_entry(&decode(&entry.key_base64)?, &decode(&entry.value_base64)?)?;
+        }
+        let Some(last) = page.entries.last().filter(|_| page.more && is_read()) else { break };
+        page = nodes.retry(&format!("{query}&after={}", percent(&decode(&last.key_base64)?)))?;
+    }
+    if page.revision != first {
+        let text = format!(
+            "the store changed during the export: the pages come from revisions {first} to {}",
+            page.revision
+        );
+        warn(common.json(), &text);
+    }
+    Ok(())
+}

@@ -1,0 +1,70 @@
+//! Reads records ahead on a separate thread, so that `import` can keep writing the records it has
+//! while it waits for a slow pipe.
+
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+use crate::cli::shared::output::Failed;
+use crate::cli::shared::records::{Record, Records};
+
+/// The most bytes of records that are read but not yet acknowledged. A single larger record is
+/// allowed when the buffer is otherwise empty.
+const MOST_BYTES: usize = 8 << 20;
+/// The size counted for each record in addition to its key and value.
+const OVERHEAD_BYTES: usize = 256;
+
+/// A record that counts against the buffer limit until it is dropped.
+pub(super) struct BufferedRecord {
+    /// The record.
+    pub(super) record: Record,
+    /// The offset in the input just after this record.
+    pub(super) read: u64,
+    /// See [`Records::etcd_revision`].
+    pub(super) etcd_revision: u64,
+    _room: OwnedSemaphorePermit,
+}
+
+/// Receives records in input order, up to and including the first error.
+pub(super) type RecordReceiver = mpsc::UnboundedReceiver<Result<BufferedRecord, Failed>>;
+
+/// Starts the reader thread. It exits at the end of the input, or when the receiver is dropped.
+///
+/// # Panics
+/// Outside of a runtime, or when no thread can be started.
+pub(super) fn read(mut records: Records) -> RecordReceiver {
+    let (sender, incoming) = mpsc::unbounded_channel();
+    let room = Arc::new(Semaphore::new(MOST_BYTES));
+    let runtime = Handle::current();
+    let reading = move || {
+        while let Some(record) = records.next() {
+            let held = record.map(|record| {
+                let bytes = record.key.len() + record.value.len() + OVERHEAD_BYTES;
+                let read = records.read;
+                BufferedRecord {
+                    record,
+                    read,
+                    etcd_revision: records.etcd_revision(),
+                    _room: take(&room, &runtime, bytes.min(MOST_BYTES)),
+                }
+            });
+            let wrong = held.is_err();
+            if sender.send(held).is_err() || wrong {
+                break;
+            }
+        }
+    };
+    std::thread::Builder::new().name("records".into()).spawn(reading).expect("a thread can start");
+    incoming
+}
+
+/// Reserves buffer space, blocking until enough is free.
+fn take(room: &Arc<Semaphore>, runtime: &Handle, bytes: usize) -> OwnedSemaphorePermit {
+    let bytes = u32::try_from(bytes).expect("bounded by the buffer limit");
+    let at_once = Arc::clone(room).try_acquire_many_owned(bytes);
+    at_once.unwrap_or_else(|_| {
+        let later = runtime.block_on(Arc::clone(room).acquire_many_owned(bytes));
+        later.expect("it is never closed")
+    })
+}

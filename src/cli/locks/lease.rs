@@ -1,0 +1,114 @@
+//! `lease`: grants, renews, revokes and shows leases.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use quorate_client::{Client, Error};
+use quorate_core::wire::client::{ErrorCode, Lease, LeaseOp, Op, Success};
+use serde_json::{Value, json};
+
+use crate::cli::args::{Common, LeaseCommand};
+use crate::cli::shared::connect::short;
+use crate::cli::shared::output::{Failed, escape, exit, print_line, print_list};
+
+/// Runs `quorate lease`.
+///
+/// # Errors
+/// If a request fails. Exit code 1 if there is no such lease.
+pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed> {
+    let client = short::with_session(common).await?;
+    let done = match command {
+        LeaseCommand::Grant { ttl } => {
+            call_lease(&client, LeaseOp::Grant { lease: 0, ttl_ms: *ttl }).await.and_then(|lease| {
+                let object = json!({"lease": lease.lease, "ttl_ms": lease.ttl_ms});
+                if common.json() { print_line(object) } else { print_line(lease.lease) }
+            })
+        }
+        LeaseCommand::Keep { lease, once } => keep(&client, *lease, *once).await,
+        LeaseCommand::Revoke { lease } => revoke(common, &client, *lease).await,
+        LeaseCommand::Show { lease } => show(common, &client, *lease).await,
+        LeaseCommand::List => list(common, &client).await,
+    };
+    // Close the session now, so that the cluster need not wait for it to expire.
+    short::leave(client).await;
+    done
+}
+
+/// Sends a lease operation and returns the lease from the reply.
+async fn call_lease(client: &Client, op: LeaseOp) -> Result<Lease, Failed> {
+    match client.call(Op::Lease(op), None).await {
+        Ok(Success::Lease(lease)) => Ok(lease),
+        Ok(other) => Err(Failed::surprised(&other)),
+        Err(error) => Err(refused(error)),
+    }
+}
+
+/// Converts a client error, using exit code 1 for a lease that does not exist.
+fn refused(error: Error) -> Failed {
+    let is_gone = matches!(&error, Error::NotExecuted { code: ErrorCode::NotFound, .. });
+    let failed = Failed::from(error);
+    if is_gone { Failed { exit: exit::NO, ..failed } } else { failed }
+}
+
+async fn keep(client: &Client, lease: u64, once: bool) -> Result<(), Failed> {
+    loop {
+        let Lease { ttl_ms, .. } = call_lease(client, LeaseOp::KeepAlive(lease)).await?;
+        if once {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_millis(ttl_ms / 3)).await;
+    }
+}
+
+async fn revoke(common: &Common, client: &Client, lease: u64) -> Result<(), Failed> {
+    match client.call(Op::Lease(LeaseOp::Revoke(lease)), None).await.map_err(refused)? {
+        Success::Delete { revision, deleted, .. } if common.json() => {
+            print_line(json!({"lease": lease, "deleted": deleted, "revision": revision}))
+        }
+        Success::Delete { .. } => Ok(()),
+        other => Err(Failed::surprised(&other)),
+    }
+}
+
+async fn show(common: &Common, client: &Client, lease: u64) -> Result<(), Failed> {
+    let lease = call_lease(client, LeaseOp::Info(lease)).await?;
+    let keys = lease.keys.clone().unwrap_or_default();
+    if common.json() {
+        let mut object = as_json(&lease);
+        let names = keys.iter().map(|key| String::from_utf8_lossy(key).into_owned());
+        object["keys"] = names.collect::<Vec<_>>().into();
+        return print_line(object);
+    }
+    print_line(in_words(&lease))?;
+    keys.iter().try_for_each(|key| print_line(escape(key)))
+}
+
+async fn list(common: &Common, client: &Client) -> Result<(), Failed> {
+    print_list(common, "leases", &client.leases().await?, as_json, in_words)
+}
+
+fn as_json(lease: &Lease) -> Value {
+    let Lease { lease, ttl_ms, left_ms, .. } = lease;
+    json!({"lease": lease, "lease_hex": format!("{lease:016x}"), "ttl_ms": ttl_ms, "left_ms": left_ms})
+}
+
+fn in_words(lease: &Lease) -> String {
+    let Lease { lease, ttl_ms, left_ms, .. } = lease;
+    format!("{}  {} left of {}", named(*lease), span(left_ms.unwrap_or(0)), span(*ttl_ms))
+}
+
+/// A lease's number, and on a terminal also its id as etcdctl writes it. Scripts get the number alone.
+pub(super) fn named(lease: u64) -> String {
+    if std::io::stdout().is_terminal() {
+        format!("{lease} ({lease:016x})")
+    } else {
+        lease.to_string()
+    }
+}
+
+/// Formats a duration in seconds, or in days if it is longer than 30 days.
+fn span(ms: u64) -> String {
+    const DAY: f64 = 86_400.0;
+    let seconds = Duration::from_millis(ms).as_secs_f64();
+    if seconds > 30.0 * DAY { format!("{:.1} d", seconds / DAY) } else { format!("{seconds:.1} s") }
+}

@@ -1,0 +1,76 @@
+//! `lock --list` without a name: all locks and elections, those that are held longest first.
+
+use comfy_table::{Table, presets::NOTHING};
+use serde_json::Value;
+
+use crate::cli::args::Common;
+use crate::cli::shared::connect::http::{Nodes, decode};
+use crate::cli::shared::output::{Failed, escape, print_line, print_list, warn};
+use crate::cli::shared::say::say;
+
+pub(super) fn list(common: &Common) -> Result<(), Failed> {
+    let answer: Value = Nodes::new(common)?.retry("/v1/locks?limit=10000")?;
+    let locks = answer["locks"].as_array().map_or(&[][..], Vec::as_slice);
+    if let Some(omitted @ 1..) = answer["omitted"].as_u64() {
+        warn(common.json(), &format!("{omitted} newer locks are not listed"));
+    }
+    if common.json() {
+        return print_list(common, "locks", locks, Value::clone, Value::to_string);
+    }
+    if locks.is_empty() {
+        say("no lock or election is held");
+        return Ok(());
+    }
+    let mut table = Table::new();
+    table
+        .load_preset(NOTHING)
+        .set_header(["NAME", "KIND", "STATE", "FOR", "HOLDER", "BY", "LEASE"]);
+    for lock in locks {
+        table.add_row(row(lock, &lock["holder"], "holds")?);
+        let waiters = lock["waiters"].as_array().map_or(&[][..], Vec::as_slice);
+        for waiter in waiters {
+            table.add_row(row(lock, waiter, "waits")?);
+        }
+        let more = lock["waiting"].as_u64().unwrap_or(0).saturating_sub(waiters.len() as u64);
+        if more > 0 {
+            table.add_row([
+                bytes(&lock["name_base64"])?,
+                text(&lock["kind"]),
+                format!("{more} more wait"),
+            ]);
+        }
+    }
+    print_line(table.trim_fmt())
+}
+
+fn row(lock: &Value, place: &Value, state: &str) -> Result<[String; 7], Failed> {
+    let about = if place["is_exact"] == true { "" } else { "about " };
+    let time =
+        place["for_ms"].as_u64().map_or("unknown".to_owned(), |ms| format!("{about}{}", span(ms)));
+    Ok([
+        bytes(&lock["name_base64"])?,
+        text(&lock["kind"]),
+        state.to_owned(),
+        time,
+        bytes(&place["value_base64"])?,
+        text(&place["by"]),
+        format!("{} ({})", text(&place["lease"]), text(&place["lease_hex"])),
+    ])
+}
+
+fn text(value: &Value) -> String {
+    escape(value.as_str().unwrap_or_default().as_bytes())
+}
+
+fn bytes(base64: &Value) -> Result<String, Failed> {
+    Ok(escape(&decode(base64.as_str().unwrap_or_default())?))
+}
+
+fn span(ms: u64) -> String {
+    match ms / 1_000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7_200 => format!("{} min", seconds / 60),
+        seconds @ ..172_800 => format!("{} h", seconds / 3_600),
+        seconds => format!("{} d", seconds / 86_400),
+    }
+}

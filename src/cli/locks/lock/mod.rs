@@ -1,0 +1,184 @@
+//! `lock`, `elect` and `observe`: run a command on one machine at a time, and show the leader.
+
+use std::time::Duration;
+
+use quorate_client::{Client, Contender, Error, Held, Lock};
+use serde_json::{Map, Value};
+use signal_hook::consts::{SIGINT, SIGTERM};
+use tokio::time::timeout;
+
+use crate::cli::args::{Common, ElectArgs, LockArgs};
+use crate::cli::shared::connect::builder;
+use crate::cli::shared::output::{
+    Failed, escape, exit, insert_bytes, is_read, print_line, print_list,
+};
+use endings::Endings;
+
+mod all;
+mod descendants;
+mod detach;
+mod endings;
+mod job;
+
+pub use detach::become_job_if_asked;
+
+/// How long a waiter that gives up tries to leave the lock's queue. Long enough for a failover.
+const LEAVING: Duration = Duration::from_secs(3);
+
+/// Runs `quorate lock`.
+///
+/// # Errors
+/// The job's exit code, or 75 if the lock was not acquired in time or was lost.
+pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
+    let Some(name) = &args.name else { return all::list(common) };
+    let mut endings = Endings::listen();
+    let client = unless_ended(&mut endings, builder(common)?.connect()).await?;
+    let mut lock = client.lock(name).slots(args.slots);
+    if let Some(ttl) = args.ttl {
+        lock = lock.ttl(Duration::from_millis(ttl));
+    }
+    if let Some(holder) = &args.holder {
+        lock = lock.holder(holder.clone());
+    }
+    if args.list {
+        return unless_ended(&mut endings, list(common, &lock)).await;
+    }
+    let ask = async {
+        match args.wait {
+            Some(wait) => lock.acquire_within(Duration::from_millis(wait)).await,
+            None => lock.acquire().await.map(Some),
+        }
+    };
+    let Some(held) = wait(&client, &mut endings, ask).await? else {
+        if !leave(&client).await {
+            let text = format!("the lock \"{name}\" was not acquired in time, and no node answers");
+            return Err(Failed::new(exit::OVERLOADED, "locked", text));
+        }
+        let text = format!("somebody else has the lock \"{name}\": `quorate lock {name} --list`");
+        return Err(Failed::new(exit::OVERLOADED, "locked", text));
+    };
+    let done = work(held, &mut endings, &args.command).await;
+    let _ = client.close().await;
+    done
+}
+
+/// Runs `quorate elect`.
+///
+/// # Errors
+/// The same as [`lock`].
+pub async fn elect(common: &Common, args: &ElectArgs) -> Result<(), Failed> {
+    let mut endings = Endings::listen();
+    let client = unless_ended(&mut endings, builder(common)?.connect()).await?;
+    let mut election = client.election(&args.name);
+    if let Some(ttl) = args.ttl {
+        election = election.ttl(Duration::from_millis(ttl));
+    }
+    let held = wait(&client, &mut endings, election.campaign(args.value.clone())).await?;
+    let done = work(held, &mut endings, &args.command).await;
+    let _ = client.close().await;
+    done
+}
+
+/// Runs `quorate observe`.
+///
+/// # Errors
+/// If standard output cannot be written.
+pub async fn observe(common: &Common, name: &str) -> Result<(), Failed> {
+    let client = builder(common)?.sessionless(true).connect().await?;
+    let mut leaders = client.election(name).leaders();
+    while is_read() {
+        match leaders.next().await {
+            Some(leader) if common.json() => {
+                let mut map = Map::new();
+                map.insert("fence".to_owned(), leader.fence.into());
+                insert_bytes(&mut map, "value", &leader.value);
+                print_line(Value::from(map))?;
+            }
+            Some(leader) => print_line(escape(&leader.value))?,
+            None if common.json() => print_line("null")?,
+            None => print_line("")?,
+        }
+    }
+    Ok(())
+}
+
+/// Waits for the lock or for leadership. Leaves the queue if a signal or an error comes first.
+async fn wait<T>(
+    client: &Client,
+    endings: &mut Endings,
+    turn: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Failed> {
+    let turn = unless_ended(endings, turn).await;
+    if turn.is_err() {
+        leave(client).await;
+    }
+    turn
+}
+
+/// Runs `work` until a signal cancels it. Signals have priority, so no job starts after one.
+async fn unless_ended<T, E: Into<Failed>>(
+    endings: &mut Endings,
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, Failed> {
+    tokio::select! {
+        biased;
+        // Scripts rely on 130 for SIGTERM, too.
+        number = endings.next() => Err(Failed::silent(128 + if number == SIGTERM { SIGINT } else { number })),
+        done = work => done.map_err(Into::into),
+    }
+}
+
+/// Closes the session, after the abandoned queue entry is released. Returns false if no node
+/// answers.
+async fn leave(client: &Client) -> bool {
+    matches!(timeout(LEAVING, client.clone().close()).await, Ok(Ok(())))
+}
+
+/// Runs the job, or waits for a signal if there is no job. Then releases the lock.
+async fn work(held: Held, endings: &mut Endings, command: &[String]) -> Result<(), Failed> {
+    let done = match command.split_first() {
+        Some((program, words)) => job::run(&held, endings, program, words).await,
+        None => hold(&held, endings).await,
+    };
+    // If the release fails, the lock is freed when its lease expires.
+    let _ = held.release().await;
+    done
+}
+
+async fn list(common: &Common, lock: &Lock) -> Result<(), Failed> {
+    print_list(common, "contenders", &lock.contenders().await?, as_json, in_words)
+}
+
+fn as_json(Contender { value, fence, lease, holds, .. }: &Contender) -> Value {
+    let mut object = Map::new();
+    object.insert("fence".to_owned(), (*fence).into());
+    object.insert("lease".to_owned(), (*lease).into());
+    object.insert("holds".to_owned(), (*holds).into());
+    insert_bytes(&mut object, "holder", value);
+    object.into()
+}
+
+fn in_words(Contender { value, fence, lease, holds, .. }: &Contender) -> String {
+    let does = if *holds { "holds" } else { "waits" };
+    format!(
+        "{does}  {}  fence {fence}  lease {}",
+        escape(value),
+        crate::cli::locks::lease::named(*lease)
+    )
+}
+
+/// Prints the fencing number, and holds the lock until a signal arrives or the lock is lost.
+async fn hold(held: &Held, endings: &mut Endings) -> Result<(), Failed> {
+    print_line(held.fence())?;
+    tokio::select! {
+        number = endings.next() => match number {
+            SIGINT | SIGTERM => Ok(()),
+            _ => Err(Failed::silent(128 + number)),
+        },
+        () = held.lost() => Err(lost("the lock was lost")),
+    }
+}
+
+fn lost(text: &str) -> Failed {
+    Failed::new(exit::OVERLOADED, "lost", text)
+}

@@ -1,0 +1,99 @@
+//! `backup save --format etcd`: saves a snapshot that etcd's own tools restore.
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_core::kv::Access;
+use quorate_etcd::file::keeps_logins;
+use quorate_etcd::messages::{Empty, SnapshotResponse};
+use tokio::time::timeout;
+
+use super::etcd::{Input, Snapshot};
+use super::spool::Spool;
+use super::{begin, finish, name};
+use crate::cli::args::Common;
+use crate::cli::repair::migrate::Target;
+use crate::cli::shared::connect::run;
+use crate::cli::shared::grpc::{Refused, silent};
+use crate::cli::shared::out_file::OutFile;
+use crate::cli::shared::output::{Failed, warn};
+
+/// A node sorts its keys before it sends the first byte.
+const SILENCE: Duration = Duration::from_secs(60);
+
+pub(super) fn save(common: &Common, path: &Path) -> Result<(), Failed> {
+    let mut out = begin(path)?;
+    let failed = |error| Failed::file(&name(path), &error);
+    let input = match out.emptied().map_err(failed)? {
+        Some(file) => {
+            run(download(common, path, file))?;
+            Input::File(file.try_clone().map_err(failed)?, file.metadata().map_err(failed)?.len())
+        }
+        // Bytes in a pipe cannot be taken back.
+        None => {
+            let mut spool = Spool::new(&std::env::temp_dir());
+            run(download(common, path, &mut spool))?;
+            Input::Spool(spool)
+        }
+    };
+    let (snapshot, outline) = Snapshot::read(common, path, input, 0)?;
+    unspool(snapshot.file.source(), &mut out).map_err(failed)?;
+    for text in left_out(outline.access()) {
+        warn(common.json(), &text);
+    }
+    finish(common, (path, out), &snapshot.head(&outline))
+}
+
+async fn download(common: &Common, path: &Path, to: &mut impl Write) -> Result<(), Failed> {
+    let cluster = Target::new(common)?;
+    // This finds a node of the right cluster, and of a version that writes etcd's format.
+    cluster.report().await?;
+    let failed = |refused: Refused| cluster.failed(&refused);
+    let call = cluster.remote.open("/etcdserverpb.Maintenance/Snapshot", &Empty {}, true);
+    let mut responses = call.await.map_err(failed)?;
+    while let Some(SnapshotResponse { blob, .. }) = timeout(SILENCE, responses.next())
+        .await
+        .unwrap_or_else(|_| Err(silent()))
+        .map_err(failed)?
+    {
+        to.write_all(&blob).map_err(|error| Failed::file(&name(path), &error))?;
+    }
+    Ok(())
+}
+
+fn unspool(input: &Input, out: &mut OutFile) -> io::Result<()> {
+    let Input::Spool(spool) = input else { return Ok(()) };
+    io::copy(&mut spool.read()?, out).map(drop)
+}
+
+fn quoted(names: &[&String]) -> String {
+    names.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ")
+}
+
+/// What etcd cannot take from the snapshot.
+fn left_out(access: &Access) -> Vec<String> {
+    let mut texts = vec![
+        "etcd has no sessions: a write of Quorate's own clients cannot be retried there".to_owned(),
+    ];
+    let tokens: Vec<_> = access.tokens().map(|(_, stored)| &stored.token.name).collect();
+    if !tokens.is_empty() {
+        texts.push(format!("etcd cannot store the tokens {}", quoted(&tokens)));
+    }
+    let users = access.users().users.iter();
+    let unusable =
+        users.filter(|(_, user)| user.password.as_ref().is_some_and(|it| it.bcrypt.is_none()));
+    let unusable: Vec<_> = unusable.map(|(name, _)| name).collect();
+    if !unusable.is_empty() {
+        texts.push(format!(
+            "etcd cannot check the passwords of {}: run `etcdctl user passwd` for each",
+            quoted(&unusable)
+        ));
+    }
+    if access.of_anybody().is_none() && !keeps_logins(access.users()) {
+        texts.push(
+            "etcd will be open to everybody until you run `etcdctl auth enable` there".to_owned(),
+        );
+    }
+    texts
+}

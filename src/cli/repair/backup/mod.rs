@@ -1,0 +1,313 @@
+//! `backup`: saves the state of a running cluster to a file that `restore` can read.
+
+pub(crate) mod etcd;
+mod for_etcd;
+pub(crate) mod saved;
+pub(crate) mod spool;
+pub(crate) mod verified;
+
+use std::borrow::Cow;
+use std::fmt::Display;
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter, IntoInnerError, Read, Write};
+use std::os::fd::AsFd;
+use std::path::Path;
+use std::time::Duration;
+
+use indicatif::{ProgressBar, ProgressDrawTarget};
+use quorate_client::Consistency;
+use quorate_client::download::{self, NotCopied, NotSent, Request, exact_reader};
+use quorate_core::kv::backup::{Head, MAGIC, Reader, Writer};
+use quorate_core::kv::{Outline, StateMachine};
+use quorate_etcd::file::is_etcds;
+use serde_json::json;
+
+use self::etcd::{Input, Snapshot};
+use self::spool::Spool;
+use crate::cli::args::{BackupCommand, BackupFormat, Common};
+use crate::cli::cluster::status::{Survey, admitted};
+use crate::cli::shared::access;
+use crate::cli::shared::connect::cluster_filter::ClusterFilter;
+use crate::cli::shared::connect::refusal::{of_status, plain, refused};
+use crate::cli::shared::out_file::OutFile;
+use crate::cli::shared::output::{Failed, exit, print_line};
+use crate::cli::shared::records::start::packer;
+use crate::cli::shared::say::say;
+
+/// Runs `quorate backup`.
+///
+/// # Errors
+/// If no node answers, or the file cannot be read or written, or is damaged (76).
+pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
+    match command {
+        BackupCommand::Save { file, format: BackupFormat::Quorate, stale } => {
+            save(common, file, *stale)
+        }
+        BackupCommand::Save { file, format: BackupFormat::Etcd, .. } => {
+            for_etcd::save(common, file)
+        }
+        BackupCommand::Verify { file } => inspect(common, file, true),
+        BackupCommand::Show { file } => inspect(common, file, false),
+    }
+}
+
+fn inspect(common: &Common, path: &Path, verifies: bool) -> Result<(), Failed> {
+    let file = open(path)?;
+    let mut verdict = "whole: every checksum and the state's hash are right";
+    let head = match recognized(path, &file)? {
+        // etcd's files have no head, so only reading them shows what they hold.
+        (true, from) => {
+            let input = Input::of(path, &file, from, &std::env::temp_dir())?;
+            let (snapshot, outline) = Snapshot::read(common, path, input, 0)?;
+            if !snapshot.file.has_checksum {
+                verdict = "its structure is whole, but it has no checksum that would show a damaged value";
+            }
+            snapshot.head(&outline)
+        }
+        (false, from) if verifies => {
+            copy_verified(common, from, io::sink()).map_err(|error| not_read(path, error))?.0
+        }
+        (false, from) => Reader::new(exact_reader(from)).map_err(|what| damaged(path, &what))?.head,
+    };
+    print_summary(common, &head, if verifies { verdict } else { "" }, false)
+}
+
+/// Prints a line to standard output, or to standard error if standard output carries the backup.
+pub(crate) fn line(to_stderr: bool, line: impl Display) -> Result<(), Failed> {
+    if !to_stderr {
+        return print_line(line);
+    }
+    say(line);
+    Ok(())
+}
+
+fn print_summary(
+    common: &Common,
+    head: &Head,
+    verdict: &str,
+    to_stderr: bool,
+) -> Result<(), Failed> {
+    if common.json() {
+        let head = json!({
+            "cluster": head.cluster, "cluster_id": head.cluster_id, "version": head.version,
+            "index": head.position.index.0, "term": head.position.term.0,
+            "revision": head.revision, "keys": head.keys, "hash": format!("{:016x}", head.hash),
+            "verified": !verdict.is_empty(),
+        });
+        return line(to_stderr, head);
+    }
+    let cluster = &head.cluster;
+    let position = head.position;
+    let about = format!(
+        "cluster {cluster}, as of {position}: {} keys, revision {}, state hash {:016x}, written by {}",
+        head.keys, head.revision, head.hash, head.version
+    );
+    line(to_stderr, about)?;
+    if verdict.is_empty() { Ok(()) } else { line(to_stderr, verdict) }
+}
+
+fn bar(common: &Common, records: u64) -> ProgressBar {
+    let bar = ProgressBar::new(records);
+    if common.json() {
+        bar.set_draw_target(ProgressDrawTarget::hidden());
+    }
+    bar
+}
+
+/// Whether a CR precedes every LF at the start of a file, which is unlikely in binary data.
+fn was_copied_as_text(file: &Path) -> bool {
+    // A pipe cannot be read again.
+    let read = || crate::cli::shared::connect::read_bounded(File::open(file)?, 1 << 20);
+    let Some(Ok(bytes)) = file.is_file().then(read) else { return false };
+    let mut line_ends = bytes.windows(2).filter(|pair| pair[1] == b'\n').peekable();
+    let is_backup = bytes.starts_with(MAGIC) || is_etcds(&bytes);
+    is_backup && line_ends.peek().is_some() && line_ends.all(|pair| pair[0] == b'\r')
+}
+
+fn damaged(file: &Path, what: &str) -> Failed {
+    let hint = if was_copied_as_text(file) {
+        ". Its line ends were changed on the way: copy it in binary mode"
+    } else if what.contains("checksum") || what.contains("damaged") {
+        ". If it was copied in text mode, which changes line ends, copy it in binary mode"
+    } else {
+        ""
+    };
+    let file =
+        if file == Path::new("-") { "standard input".into() } else { file.to_string_lossy() };
+    let text = format!("damaged backup: {file}: {what}{hint}");
+    Failed::new(exit::DAMAGED, "damaged", text)
+}
+
+/// Opens a backup; `-` is standard input.
+fn open(file: &Path) -> Result<File, Failed> {
+    let opened = if file == Path::new("-") {
+        io::stdin().as_fd().try_clone_to_owned().map(File::from)
+    } else {
+        File::open(file)
+    };
+    opened.map_err(|error| Failed::file(&file.to_string_lossy(), &error))
+}
+
+/// Returns whether the input is in etcd's format, and a reader of all of it. Refuses compressed input.
+fn recognized<R: Read>(file: &Path, mut from: R) -> Result<(bool, impl Read + use<R>), Failed> {
+    let mut start = Vec::new();
+    let read = from.by_ref().take(512).read_to_end(&mut start);
+    read.map_err(|error| damaged(file, &error.to_string()))?;
+    if let Some((kind, command)) = packer(&start) {
+        let what = format!("it is {kind}: unpack it, as in `{command} FILE | quorate restore -`");
+        return Err(damaged(file, &what));
+    }
+    Ok((is_etcds(&start), io::Cursor::new(start).chain(BufReader::new(from))))
+}
+
+/// The failure of a command that reads `file`.
+fn not_read(file: &Path, error: NotCopied) -> Failed {
+    match error {
+        NotCopied::Damaged(what) => damaged(file, &what),
+        NotCopied::File(error) => Failed::file(&file.to_string_lossy(), &error),
+    }
+}
+
+/// Verifies a backup while it copies it, and shows the progress.
+fn copy_verified(
+    common: &Common,
+    from: impl Read,
+    to: impl Write,
+) -> Result<(Head, Outline), NotCopied> {
+    let mut shown = None;
+    let copied = download::copy_verified(from, to, |done, records| {
+        shown.get_or_insert_with(|| bar(common, records)).set_position(done);
+    });
+    shown.iter().for_each(ProgressBar::finish_and_clear);
+    copied
+}
+
+/// Downloads and verifies the state from the first node that answers. The file gets its final name
+/// only when it is complete and durable.
+fn save(common: &Common, file: &Path, is_stale: bool) -> Result<(), Failed> {
+    let mut errors = Vec::new();
+    let mut filter = ClusterFilter::new(common)?;
+    let mut refusal = None;
+    // Open the file first, so that an unwritable path fails before the download.
+    let mut out = begin(file)?;
+    let (addresses, consistency) = match is_stale {
+        true => (most_advanced(common)?, Consistency::Stale),
+        false => (filter.endpoints.clone(), Consistency::Linearizable),
+    };
+    let request = Request {
+        security: access::security(),
+        token: access::token().map(str::to_owned),
+        patience: Duration::from_millis(common.timeout_ms),
+        consistency,
+    };
+    for address in addresses {
+        let body = match request.send(&address).map_err(not_sent) {
+            Ok(body) => body,
+            Err(error) => {
+                // A node that refuses the token does not name its cluster, so the others are asked too.
+                refusal = refusal.or_else(|| refused(&error));
+                errors.push(format!("{address}: {}", plain(&error)));
+                continue;
+            }
+        };
+        match receive(common, body, &mut out) {
+            Ok((head, spool)) => match filter.admit_by_http(&address, &head.cluster)? {
+                Ok(()) => {
+                    unspool(spool, &mut out).map_err(|error| Failed::file(&name(file), &error))?;
+                    return finish(common, (file, out), &head);
+                }
+                Err(reason) => errors.push(format!("{address}: {reason}")),
+            },
+            Err(NotCopied::File(error)) => return Err(Failed::file(&name(file), &error)),
+            Err(NotCopied::Damaged(what)) => {
+                errors.push(format!("{address}: the backup did not arrive whole: {what}"));
+            }
+        }
+    }
+    let text =
+        format!("no backup, nothing was saved: no node provided one ({})", errors.join("; "));
+    Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
+}
+
+/// Converts the error, so that it is explained as in the other commands that use HTTP.
+fn not_sent(error: NotSent) -> ureq::Error {
+    match error {
+        NotSent::Refused(status, message) => of_status(status, message),
+        NotSent::Unreachable(error) => ureq::Error::Io(error),
+    }
+}
+
+/// The address of the node that has applied the most. Another would silently give an older state.
+fn most_advanced(common: &Common) -> Result<Vec<String>, Failed> {
+    let survey = crate::cli::shared::connect::run(Survey::take_now(common))?;
+    admitted(&survey.answers)?;
+    survey.one_cluster()?;
+    let answered =
+        survey.answers.iter().filter_map(|it| Some((it.status.as_ref().ok()?, &it.address)));
+    let best = answered.max_by_key(|(status, _)| status.applied_index);
+    let Some((status, address)) = best else {
+        return Err(Failed::new(exit::UNREACHABLE, "unreachable", "no backup: no node answers"));
+    };
+    let answering = survey.reports().count();
+    say(format_args!(
+        "saving the state of node {}, the most advanced of the {answering} that answer: it may lack acknowledged writes",
+        status.node
+    ));
+    Ok(vec![address.clone()])
+}
+
+/// Verifies a download and writes it to `out`, in place of any earlier attempt. Bytes in a pipe
+/// cannot be taken back, so for a pipe they go to the returned spool.
+fn receive(
+    common: &Common,
+    from: impl Read,
+    out: &mut OutFile,
+) -> Result<(Head, Option<Spool>), NotCopied> {
+    if let Some(file) = out.emptied()? {
+        return copy_verified(common, from, file).map(|(head, _)| (head, None));
+    }
+    let mut spool = Spool::new(&std::env::temp_dir());
+    let (head, _) = copy_verified(common, from, &mut spool)?;
+    Ok((head, Some(spool)))
+}
+
+fn unspool(spool: Option<Spool>, out: &mut OutFile) -> io::Result<()> {
+    spool.map_or(Ok(()), |spool| io::copy(&mut spool.read()?, out).map(drop))
+}
+
+fn name(file: &Path) -> Cow<'_, str> {
+    if file == Path::new("-") { "standard output".into() } else { file.to_string_lossy() }
+}
+
+pub(crate) fn begin(file: &Path) -> Result<OutFile, Failed> {
+    OutFile::open(file).map_err(|error| Failed::file(&name(file), &error))
+}
+
+/// Writes a backup and prints its summary.
+pub(crate) fn write(
+    common: &Common,
+    (file, out): (&Path, OutFile),
+    state: StateMachine,
+    head: &Head,
+) -> Result<(), Failed> {
+    let write = || {
+        let mut out = BufWriter::new(out);
+        for piece in Writer::new(state, &head.cluster, head.cluster_id, &head.version) {
+            out.write_all(&piece)?;
+        }
+        out.into_inner().map_err(IntoInnerError::into_error)
+    };
+    let out = write().map_err(|error| Failed::file(&name(file), &error))?;
+    finish(common, (file, out), head)
+}
+
+/// Makes a written backup durable and prints its summary.
+fn finish(common: &Common, (file, out): (&Path, OutFile), head: &Head) -> Result<(), Failed> {
+    let to_stderr = out.is_stdout();
+    out.finish().map_err(|error| Failed::file(&name(file), &error))?;
+    // cron sends a mail for any output.
+    if common.quiet && !common.json() {
+        return Ok(());
+    }
+    print_summary(common, head, &format!("saved to {}", name(file)), to_stderr)
+}

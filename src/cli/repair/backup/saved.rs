@@ -1,0 +1,36 @@
+//! Reads the keys of one prefix from a backup or a snapshot of etcd, without a cluster.
+
+use std::path::Path;
+
+use quorate_core::kv::Record;
+use quorate_core::wire::client::KeyValue;
+
+use super::damaged;
+use super::verified::Verified;
+use crate::cli::args::Common;
+use crate::cli::shared::output::{Failed, escape};
+use crate::cli::shared::say::say;
+
+/// Verifies the whole file, then passes each entry of the prefix to `found`, in order.
+pub(crate) fn each_entry(
+    common: &Common,
+    file: &Path,
+    prefix: &[u8],
+    mut found: impl FnMut(KeyValue) -> Result<(), Failed>,
+) -> Result<(), Failed> {
+    let (backup, _) = Verified::read(common, file, &std::env::temp_dir(), 0)?;
+    let head = &backup.head;
+    if !common.quiet && !common.json() {
+        let cluster = escape(head.cluster.as_bytes());
+        say(format_args!("reading a backup of cluster {cluster} at revision {}", head.revision));
+    }
+    backup.with_keys(|records: &mut dyn Iterator<Item = Record>| {
+        for record in records {
+            let entry = record.entry().ok_or_else(|| damaged(file, "a key cannot be read"))?;
+            if entry.key.starts_with(prefix) {
+                found(entry)?;
+            }
+        }
+        Ok(())
+    })
+}

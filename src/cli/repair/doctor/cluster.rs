@@ -1,0 +1,249 @@
+//! `doctor` for a cluster: its health, with what to do about each fault.
+
+use quorate_core::health::{Condition, MemberHealth, Verdict, alarms, quorum};
+use quorate_core::wire::client::{MemberInfo, Status};
+
+use super::findings::Findings;
+use super::metrics::Scrapes;
+use super::moved;
+use crate::cli::args::Common;
+use crate::cli::cluster::status::{Answer, Survey, admitted, as_json, role};
+use crate::cli::shared::config_file::found_config;
+use crate::cli::shared::connect::endpoints;
+use crate::cli::shared::output::{Failed, exit};
+
+const NO_LEADER: &str =
+    "no node leads: a quorum of the voters must run and reach each other's peer addresses";
+
+const NO_LEADER_SEEN: &str = "no node reports a leader: a quorum of the voters must run and reach each other's peer addresses";
+
+const RECOVER: &str = "If a majority of the disks is lost for good, and not just out of reach from \
+    here: stop the node with the longest log, keep its directory, and run quorate recover --from \
+    DIRECTORY --out FILE, then quorate restore FILE";
+
+const WARNED: &str =
+    "nothing is wrong at this moment, but see the warnings above: docs/monitoring.md explains them";
+
+const MTU: &str = "if small messages arrive and large ones do not, check the MTU";
+
+/// Runs `quorate doctor`.
+///
+/// # Errors
+/// Exit code 69 without a leader or a quorum, and 1 for any other problem.
+pub async fn cluster(common: &Common) -> Result<(), Failed> {
+    let survey = Survey::take(common).await?;
+    admitted(&survey.answers)?;
+    let mut findings = Findings::new(common);
+    notes(&survey).iter().try_for_each(|line| findings.note(line))?;
+    let scrapes = Scrapes::take(&survey).await;
+    scrapes.unchecked().try_for_each(|line| findings.note(line))?;
+    let warnings = scrapes.warnings();
+    warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;
+    findings.problems = match &survey.health.split {
+        // Any other advice could cost the only copy of the data.
+        Some(split) => vec![split.clone()],
+        None => problems(common, &survey, &scrapes).await?,
+    };
+    let code = match survey.health.verdict {
+        Verdict::Healthy | Verdict::Degraded | Verdict::Unknown | Verdict::Split => exit::NO,
+        Verdict::Stalled | Verdict::NoLeader | Verdict::NoQuorum => exit::UNREACHABLE,
+    };
+    let fine = if warnings.is_empty() { "nothing is wrong" } else { WARNED };
+    let mut details = as_json(&survey);
+    details["warnings"] = warnings.into();
+    findings.finish(details, fine, code)
+}
+
+fn notes(survey: &Survey) -> Vec<String> {
+    let mut notes = Vec::from_iter(survey.health.split.clone());
+    notes.extend(survey.answers.iter().map(|Answer { address, status, .. }| match status {
+        Ok(report) => {
+            let Status { node, term, applied_index, .. } = **report;
+            format!("n{node} at {address}: {}, term {term}, applied {applied_index}", role(report))
+        }
+        Err(error) => format!("{address}: {error}"),
+    }));
+    let peers = survey.leader().into_iter().flat_map(|leader| &leader.peers);
+    for peer in peers.filter(|peer| peer.connected && peer.state.starts_with("snapshot")) {
+        notes.push(format!("n{} is getting a snapshot ({})", peer.id, peer.state));
+    }
+    notes.extend(survey.outsiders());
+    if survey.health.may_lose.is_some() {
+        notes.push(survey.health.summary());
+    }
+    notes
+}
+
+async fn problems(
+    common: &Common,
+    survey: &Survey,
+    scrapes: &Scrapes,
+) -> Result<Vec<String>, Failed> {
+    let health = &survey.health;
+    let named = endpoints(common)?;
+    let mut problems: Vec<String> =
+        health.members.iter().filter_map(|member| of_member(survey, member, &named)).collect();
+    if health.members.is_empty() {
+        let silent = survey.answers.iter().filter(|answer| answer.status.is_err());
+        problems.extend(silent.map(|Answer { address, runs, .. }| match runs {
+            Some(why) => format!("{address} {}: {why}", Condition::NoReport.words()),
+            None => format!("{address} does not answer: start it (quorate node --id N)"),
+        }));
+    }
+    problems.extend(health.broken_links.iter().map(|[a, b]| {
+        format!(
+            "n{a} and n{b} do not reach each other: check the network between their peer addresses"
+        )
+    }));
+    problems.extend(survey.reports().flat_map(alarms));
+    problems.extend(different_states(survey, scrapes));
+    problems.extend(of_quorum(survey));
+    problems.extend(moves(common, survey).await);
+    Ok(problems)
+}
+
+/// Describes a member's problem, if any. `named` lists the endpoints that the user expects to
+/// reach.
+fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<String> {
+    let MemberInfo { id, client, peer, .. } = &it.member;
+    let own = survey.report_of(*id);
+    let start = format!(
+        "n{id} at {client} does not answer: start it (quorate node --id {id}), or read in its log why it exits"
+    );
+    match it.condition {
+        Condition::Well => {
+            (own.is_none() && named.contains(client)).then(|| match survey.runs_at(client) {
+                Some(why) => format!("n{id} follows the leader, but gives no status: {why}"),
+                None => format!(
+                    "n{id} follows the leader, but {client} does not answer: check that address"
+                ),
+            })
+        }
+        Condition::NoReport => {
+            Some(format!("n{id} {}: {}", it.condition.words(), survey.runs_at(client)?))
+        }
+        Condition::Unreachable => match survey.health.verdict {
+            Verdict::Unknown | Verdict::Split => None,
+            // A replacement needs a quorum.
+            Verdict::NoQuorum | Verdict::Stalled => Some(start),
+            _ if survey.reports().all(|report| report.never_met.contains(id)) => Some(format!(
+                "{start}. These nodes have never been in contact with it. If they were restarted \
+                 with empty disks, it has the only copy of the data: keep its directory"
+            )),
+            Verdict::Healthy | Verdict::Degraded | Verdict::NoLeader => {
+                Some(format!("{start}; if its disk is lost: quorate member replace {id}"))
+            }
+        },
+        // A voter always has a log, so an empty one has lost its disk.
+        Condition::CutOff if it.votes && own?.last_index == 0 => Some(format!(
+            "n{id} is a voter, but its data directory is empty: check its data_dir; if its disk is \
+             lost: quorate member replace {id}"
+        )),
+        Condition::CutOff => Some(format!(
+            "the leader cannot reach n{id} at {peer}: check that address and its network{}",
+            compare_logs(own?, survey.leader()?)
+        )),
+        Condition::Behind => {
+            let leader = survey.leader()?;
+            let stored = leader.peers.iter().find(|peer| peer.id == id.0)?.match_index;
+            Some(format!(
+                "n{id} {} (stored: {stored} of {} entries): unless it is catching up, check its \
+                 disk and its network; {MTU}",
+                it.condition.words(),
+                leader.last_index
+            ))
+        }
+        Condition::NeedsSnapshot if it.votes => Some(format!(
+            "n{id} does not count until it has its snapshot: quorate status shows the progress; {MTU}"
+        )),
+        // A new learner normally needs a snapshot, and the others are reported as alarms.
+        Condition::NeedsSnapshot | Condition::DiskHangs | Condition::DirectoryLost => None,
+    }
+}
+
+/// Compares a disconnected node's log with the leader's. With older versions, a longer log is the
+/// only sign that the other nodes started over with empty disks.
+fn compare_logs(own: &Status, leader: &Status) -> String {
+    match leader.last_index.checked_sub(own.last_index) {
+        Some(0) => String::new(),
+        Some(lacks) => format!(". It is {lacks} entries behind; {MTU}"),
+        None => format!(
+            ". It has {} entries, more than the leader: if the others were restarted with empty \
+             disks, keep its directory and see quorate recover",
+            own.last_index
+        ),
+    }
+}
+
+fn of_quorum(survey: &Survey) -> Option<String> {
+    let health = &survey.health;
+    let needed = quorum(health.voters);
+    let is_new = survey.reports().map(|it| it.last_index).max().is_some_and(|last| last <= 1);
+    let lost = health
+        .members
+        .iter()
+        .filter(|it| it.votes && it.condition == Condition::DirectoryLost)
+        .count();
+    let too_few =
+        format!("{} of {} voters up, {needed} are needed", health.voters_up, health.voters);
+    match health.verdict {
+        Verdict::Healthy | Verdict::Degraded | Verdict::Split => None,
+        Verdict::Unknown => Some(format!("{}: name it with --endpoints", health.summary())),
+        Verdict::Stalled => Some(format!("writes wait: {too_few}")),
+        // The advice further down is to stop a node, and these have their data only in memory.
+        _ if lost > health.voters.saturating_sub(needed) => Some(format!(
+            "no node leads: {too_few}. If the files do not come back: start all other nodes, run quorate \
+             backup save --stale FILE, and only then stop the nodes and run quorate restore FILE"
+        )),
+        _ if lost > 0 => Some(NO_LEADER.to_owned()),
+        _ if survey.running() > survey.reports().count() => Some(NO_LEADER_SEEN.to_owned()),
+        Verdict::NoLeader | Verdict::NoQuorum if is_new => Some(format!(
+            "{NO_LEADER}. The nodes that answer have no data: their logs say what they wait for. If \
+             their disks were lost, keep the directories of the others and see quorate recover"
+        )),
+        Verdict::NoLeader => Some(NO_LEADER.to_owned()),
+        Verdict::NoQuorum if health.members.is_empty() => Some(format!("{NO_LEADER}. {RECOVER}")),
+        Verdict::NoQuorum => Some(format!("no node leads: {too_few}. {RECOVER}")),
+    }
+}
+
+/// Suggests commands for members whose addresses changed, if the configuration is for this cluster.
+async fn moves(common: &Common, survey: &Survey) -> Vec<String> {
+    let Some(config) = found_config(common) else { return vec![] };
+    if !survey.reports().any(|report| report.cluster == config.cluster.name) {
+        return vec![];
+    }
+    let members: Vec<_> = survey.health.members.iter().map(|it| it.member.clone()).collect();
+    let commands = moved::moved(&config, &members).await;
+    if commands.is_empty() || survey.health.leader.is_some() {
+        return commands;
+    }
+    vec![format!(
+        "the nodes have moved: write their new addresses in the [[node]] list that each of them reads, \
+         and start them again. Once they have found each other, update the member list: {}",
+        commands.join("; ")
+    )]
+}
+
+fn different_states(survey: &Survey, scrapes: &Scrapes) -> Vec<String> {
+    let mut found = Vec::new();
+    for (place, one) in survey.reports().enumerate() {
+        let index = one.state_hash.index;
+        for other in survey.reports().skip(place + 1) {
+            if other.state_hash.index == index && other.state_hash != one.state_hash {
+                found.push(([one.node, other.node], index.to_string()));
+            }
+        }
+    }
+    // Busy nodes rarely report the same index, but their metrics have earlier hashes.
+    if found.is_empty() {
+        found.extend(scrapes.different_states());
+    }
+    let describe = |([one, other], index): ([u64; 2], String)| {
+        format!(
+            "n{one} and n{other} have different states at index {index}: stop both, keep their \
+             directories, and report it"
+        )
+    };
+    found.into_iter().map(describe).collect()
+}

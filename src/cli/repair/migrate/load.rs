@@ -1,0 +1,88 @@
+//! Starts a copy from a snapshot of etcd: its keys at the last compaction, and all changes since.
+
+use quorate_core::kv::copy::{Begin, CopyOp, CopyStep};
+use quorate_etcd::file::EtcdFile;
+use quorate_etcd::messages::CopyReport;
+
+use super::batches::{Batches, room, size_of};
+use super::{Halt, Migration, unreadable};
+use crate::cli::repair::backup::etcd::{Input, Snapshot, bytes_bar};
+use crate::cli::shared::output::{Failed, exit, warn};
+
+impl Migration<'_> {
+    /// Makes a new attempt, which `replaces` another, and whose history starts at `earliest` or later.
+    pub(super) async fn load(&self, replaces: u64, earliest: u64) -> Result<(), Halt> {
+        let file = self.source.snapshot(self.common).await?;
+        let (snapshot, outline) = Snapshot::of(self.common, file, 0).map_err(unreadable)?;
+        let (limits, _) = self.target.report().await?;
+        snapshot
+            .check_fits(&outline, [limits.key_bytes, limits.value_bytes, limits.quota_bytes])?;
+        if outline.access().users().is_enabled && limits.is_open {
+            let text = "etcd asks for a login, but anybody can read this copy until --finish brings \
+                        the users. To prevent that: quorate auth enable";
+            warn(self.common.json(), text);
+        }
+        let newest = outline.summary().revision;
+        let file = snapshot.into_file();
+        let revision = file.compacted.saturating_sub(1).max(limits.revision).max(earliest);
+        if revision > newest {
+            return Err(super::ahead_of_source(revision, newest).into());
+        }
+        let attempt = getrandom::u64().map_err(|error| {
+            Failed::new(exit::INTERNAL, "internal", format!("cannot get a random number: {error}"))
+        })?;
+        self.attempt.set(Some(attempt));
+        let source = self.source.cluster();
+        let begin = Begin { source, attempt, replaces, revision, compacted: file.compacted };
+        self.target.send(&CopyOp::Begin(begin)).await?;
+        self.report_progress(attempt, newest).await?;
+        self.target.set_leases(attempt, &file.leases, &[].into()).await?;
+        self.leases.replace(file.leases.clone());
+        self.send_keys(&file, &limits, begin).await?;
+        self.send_changes(&file, &limits, begin, newest).await?;
+        let keys = outline.summary().keys;
+        Ok(self.tell("copied", newest, &format!("copied {keys} keys up to revision {newest}"))?)
+    }
+
+    async fn send_keys(
+        &self,
+        file: &EtcdFile<Input>,
+        limits: &CopyReport,
+        Begin { attempt, revision, .. }: Begin,
+    ) -> Result<(), Halt> {
+        let scan = file.scan(revision, 0, |_| ()).map_err(unreadable)?;
+        let bar = bytes_bar(self.common, "copying", file.size());
+        let mut keys = Vec::new();
+        let mut bytes = 0;
+        for key in file.keys(&scan) {
+            let key = key.map_err(unreadable)?;
+            if bytes + size_of(&key) > room(limits).0 && !keys.is_empty() {
+                self.target.step(attempt, CopyStep::Keys(std::mem::take(&mut keys))).await?;
+                bar.inc(std::mem::take(&mut bytes));
+            }
+            bytes += size_of(&key);
+            keys.push(key);
+        }
+        self.target.step(attempt, CopyStep::Keys(keys)).await
+    }
+
+    async fn send_changes(
+        &self,
+        file: &EtcdFile<Input>,
+        limits: &CopyReport,
+        Begin { attempt, revision, .. }: Begin,
+        newest: u64,
+    ) -> Result<(), Halt> {
+        let bar = bytes_bar(self.common, "history", file.size());
+        let mut batches = Batches::new(&self.target, limits, attempt, revision);
+        for change in file.changes_after(revision) {
+            let change = change.map_err(unreadable)?;
+            bar.inc(size_of(&change));
+            batches.add(change).await?;
+            if self.is_report_due() {
+                self.report_progress(attempt, newest).await?;
+            }
+        }
+        batches.flush(newest).await
+    }
+}

@@ -1,0 +1,192 @@
+//! `migrate`: copies a running etcd into an empty cluster, with its revisions.
+//!
+//! The command keeps no state of its own. The cluster knows how far the copy has got, and refuses a
+//! step that does not fit ([`quorate_core::kv::copy`]). So it can be killed at any time.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use quorate_core::kv::copy::{CopyState, Stage};
+use quorate_etcd::messages::CopyReport;
+use serde_json::json;
+
+use crate::cli::args::{Common, MigrateArgs};
+use crate::cli::shared::output::{Failed, exit, print_line, warn};
+use source::Source;
+pub(crate) use target::Target;
+
+mod batches;
+mod compare;
+mod events;
+mod finish;
+mod follow;
+mod load;
+mod source;
+mod target;
+mod users;
+
+/// Why an attempt cannot go on.
+enum Halt {
+    /// etcd has compacted changes that the copy lacks.
+    Compacted,
+    /// This revision does not fit in a request.
+    TooLarge(u64),
+    /// The cluster has refused a step.
+    Refused(String),
+    Failed(Failed),
+}
+
+impl From<Failed> for Halt {
+    fn from(failed: Failed) -> Self {
+        Self::Failed(failed)
+    }
+}
+
+impl Halt {
+    fn failed(self) -> Failed {
+        let text = match self {
+            Self::Failed(failed) => return failed,
+            Self::Compacted => "etcd has compacted changes that were not copied yet".to_owned(),
+            Self::TooLarge(revision) => format!("revision {revision} exceeds limits.request_bytes"),
+            Self::Refused(why) => why,
+        };
+        Failed::new(exit::NO, "refused", text)
+    }
+}
+
+struct Migration<'a> {
+    common: &'a Common,
+    source: Source,
+    target: Target,
+    /// The attempt that this command has last begun or followed.
+    attempt: Cell<Option<u64>>,
+    /// The leases that this command has sent, with their times to live.
+    leases: RefCell<BTreeMap<u64, u64>>,
+    reported: Cell<Option<Instant>>,
+}
+
+/// Runs `quorate migrate`.
+///
+/// # Errors
+/// If either side refuses, the data does not fit, or `--finish` finds that etcd is written or differs.
+pub async fn migrate(common: &Common, args: &MigrateArgs) -> Result<(), Failed> {
+    let migration = Migration {
+        common,
+        source: Source::new(common, args)?,
+        target: Target::new(common)?,
+        attempt: Cell::new(None),
+        leases: RefCell::default(),
+        reported: Cell::new(None),
+    };
+    migration.source.revision().await?;
+    if args.finish {
+        return migration.finish(args.freeze).await;
+    }
+    migration.report().await?;
+    let copy = tokio::select! {
+        advanced = migration.advance(None) => advanced?.1,
+        // etcd is stopped right after the switch, and the copying would wait for it.
+        copy = Target::new(common)?.finished() => copy,
+    };
+    let revision = copy.source_revision;
+    migration.tell("finished", revision, &format!("the copy was finished at revision {revision}"))
+}
+
+impl Migration<'_> {
+    /// Copies until the target has revision `until`, or else until the copy is finished. Returns the
+    /// target's report at that point.
+    async fn advance(&self, until: Option<u64>) -> Result<(CopyReport, CopyState), Failed> {
+        let mut halt: Option<Halt> = None;
+        loop {
+            let (report, copy) = self.report().await?;
+            let has_arrived = |copy: &CopyState| {
+                let is_far_enough = until.is_some_and(|until| report.revision >= until);
+                copy.stage == Stage::Done || (copy.stage == Stage::Changes && is_far_enough)
+            };
+            if let Some(copy) = copy.filter(has_arrived) {
+                return Ok((report, copy));
+            }
+            let attempt = copy.map_or(0, |copy| copy.attempt);
+            let has_keys = copy.is_some_and(|copy| copy.stage == Stage::Changes);
+            let is_replaced =
+                self.attempt.get().is_some_and(|own| copy.is_some() && own != attempt);
+            let outcome = match halt.take() {
+                Some(Halt::Failed(failed)) => return Err(failed),
+                Some(_) if is_replaced => {
+                    return Err(Failed::new(
+                        exit::NO,
+                        "replaced",
+                        "another `migrate` has taken over",
+                    ));
+                }
+                Some(halt @ Halt::Refused(_)) => return Err(halt.failed()),
+                Some(halt) => self.load_again(attempt, halt).await,
+                None if has_keys => {
+                    self.attempt.set(Some(attempt));
+                    self.wait_for_ever(until);
+                    self.follow(attempt, &report, until).await
+                }
+                None => {
+                    self.wait_for_ever(until);
+                    self.load(attempt, 0).await
+                }
+            };
+            halt = outcome.err();
+        }
+    }
+
+    async fn load_again(&self, replaces: u64, halt: Halt) -> Result<(), Halt> {
+        let earliest = if let Halt::TooLarge(revision) = halt { revision } else { 0 };
+        let why = halt.failed().message;
+        warn(self.common.json(), &format!("{why}: copying all keys again, with less history"));
+        self.load(replaces, earliest).await
+    }
+
+    /// The target's report, if it can take this source.
+    async fn report(&self) -> Result<(CopyReport, Option<CopyState>), Failed> {
+        let (report, copy) = self.target.report().await?;
+        let why = match copy {
+            _ if report.cluster_id == self.source.cluster() => "--from names this cluster itself",
+            Some(copy) if copy.source != self.source.cluster() => "it has a copy of another etcd",
+            None if !report.is_empty => "it has keys, leases or users, and must be empty",
+            Some(_) | None => return Ok((report, copy)),
+        };
+        Err(Failed::new(
+            exit::NO,
+            "refused",
+            format!("nothing was copied to {:?}: {why}", report.cluster),
+        ))
+    }
+
+    /// Once both sides have answered, a command that only follows outlasts any outage.
+    fn wait_for_ever(&self, until: Option<u64>) {
+        if until.is_none() {
+            self.set_patience(Duration::MAX);
+        }
+    }
+
+    fn set_patience(&self, patience: Duration) {
+        self.source.remote.patience.set(patience);
+        self.target.remote.patience.set(patience);
+    }
+
+    fn tell(&self, stage: &str, revision: u64, text: &str) -> Result<(), Failed> {
+        if self.common.json() {
+            return print_line(json!({"stage": stage, "revision": revision}));
+        }
+        if self.common.quiet { Ok(()) } else { print_line(text) }
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+fn unreadable(what: String) -> Failed {
+    Failed::new(exit::DAMAGED, "damaged", format!("etcd's snapshot cannot be read: {what}"))
+}
+
+fn ahead_of_source(own: u64, source: u64) -> Failed {
+    let text = format!(
+        "this cluster is at revision {own}, but etcd only at {source}: copy it into empty data directories"
+    );
+    Failed::new(exit::NO, "refused", text)
+}

@@ -1,0 +1,236 @@
+//! The etcd that is copied.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+use prost::Message;
+use quorate_client::Security;
+use quorate_etcd::file::{EtcdFile, ttl_ms};
+use quorate_etcd::messages::{
+    AlarmAction, AlarmRequest, AlarmResponse, AlarmType, AuthenticateRequest, Empty,
+    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest,
+    RangeResponse, ResponseHeader, SnapshotResponse,
+};
+use quorate_net::tls::Pair;
+use tokio::time::timeout;
+
+use crate::cli::args::{Common, MigrateArgs};
+use crate::cli::repair::backup::etcd::{Input, bytes_bar};
+use crate::cli::repair::backup::spool::Spool;
+use crate::cli::shared::access::of_files;
+use crate::cli::shared::connect::read_bounded;
+use crate::cli::shared::grpc::{Login, Refused, Remote, silent};
+use crate::cli::shared::output::{Failed, exit};
+use crate::cli::shared::records::start::is_utf16;
+use crate::config::address_of;
+
+pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
+pub(super) const LEASES: &str = "/etcdserverpb.Lease/LeaseLeases";
+const ALARM: &str = "/etcdserverpb.Maintenance/Alarm";
+const DOWNLOAD_SILENCE: Duration = Duration::from_secs(15);
+const DOWNLOADS: usize = 5;
+
+pub(super) struct Source {
+    pub(super) remote: Remote,
+    /// The cluster's id, from its first answer.
+    cluster: Cell<Option<u64>>,
+}
+
+impl Source {
+    pub(super) fn new(common: &Common, args: &MigrateArgs) -> Result<Self, Failed> {
+        let remote = Remote::new("etcd", (endpoints(args)?, security(args)?), login(args)?, common);
+        Ok(Self { remote, cluster: Cell::new(None) })
+    }
+
+    pub(super) fn cluster(&self) -> u64 {
+        self.cluster.get().unwrap_or(0)
+    }
+
+    pub(super) fn failed(&self, refused: &Refused) -> Failed {
+        let mut failed = self.remote.failed(refused);
+        if failed.exit == exit::NOT_PERMITTED {
+            failed.message += ". --from-user or --from-cert must name a user with the role root";
+        }
+        failed
+    }
+
+    pub(super) async fn call<T: Message + Default>(
+        &self,
+        path: &str,
+        of: &impl Message,
+    ) -> Result<T, Failed> {
+        self.remote.call(path, of).await.map_err(|refused| self.failed(&refused))
+    }
+
+    /// Checks that an answer is from the same cluster as the first one.
+    pub(super) fn check(&self, header: Option<ResponseHeader>) -> Result<ResponseHeader, Failed> {
+        let header = header.unwrap_or_default();
+        if self.cluster.replace(Some(header.cluster_id)).is_some_and(|id| id != header.cluster_id) {
+            return Err(Failed::usage("the addresses of --from belong to different clusters"));
+        }
+        Ok(header)
+    }
+
+    /// The revision with every write that etcd has acknowledged.
+    pub(super) async fn revision(&self) -> Result<u64, Failed> {
+        Ok(self.header().await?.revision.cast_unsigned())
+    }
+
+    async fn header(&self) -> Result<ResponseHeader, Failed> {
+        let request = RangeRequest { key: "\0".into(), count_only: true, ..Default::default() };
+        self.check(self.call::<RangeResponse>(RANGE, &request).await?.header)
+    }
+
+    /// Whether `revision` can no longer be read.
+    pub(super) async fn has_compacted(&self, revision: u64) -> Result<bool, Failed> {
+        let revision = revision.cast_signed();
+        let request = RangeRequest { key: "\0".into(), revision, ..Default::default() };
+        match self.remote.call::<RangeResponse>(RANGE, &request).await {
+            Err(refused) if refused.message.contains("has been compacted") => Ok(true),
+            read => read.map(|_| false).map_err(|refused| self.failed(&refused)),
+        }
+    }
+
+    /// A member lists its leases without asking the leader, so it must have caught up just before.
+    async fn lease_ids(&self) -> Result<impl Iterator<Item = i64> + use<>, Failed> {
+        loop {
+            let member = self.header().await?.member_id;
+            let listed: LeaseLeasesResponse = self.call(LEASES, &Empty {}).await?;
+            if self.check(listed.header)?.member_id == member {
+                return Ok(listed.leases.into_iter().map(|lease| lease.id));
+            }
+        }
+    }
+
+    /// All leases with their times to live. Those in `known` are not asked for again.
+    pub(super) async fn leases(
+        &self,
+        known: &BTreeMap<u64, u64>,
+    ) -> Result<BTreeMap<u64, u64>, Failed> {
+        let mut all = BTreeMap::new();
+        for id in self.lease_ids().await? {
+            let lease = id.cast_unsigned();
+            let time = match known.get(&lease) {
+                Some(time) => Some(*time),
+                None => self.time_to_live(id).await?,
+            };
+            all.extend(time.map(|time| (lease, time)));
+        }
+        Ok(all)
+    }
+
+    async fn time_to_live(&self, id: i64) -> Result<Option<u64>, Failed> {
+        let request = LeaseTimeToLiveRequest { id, keys: false };
+        let path = "/etcdserverpb.Lease/LeaseTimeToLive";
+        let found: LeaseTimeToLiveResponse = self.call(path, &request).await?;
+        Ok((found.granted_ttl > 0).then(|| ttl_ms(found.granted_ttl)))
+    }
+
+    /// The alarm that [`Self::change`] must raise to freeze etcd; `None` if it is frozen already. With
+    /// it, etcd applies no write and revokes no lease (`etcd:server/etcdserver/apply/corrupt.go`).
+    pub(super) async fn missing_alarm(&self) -> Result<Option<AlarmRequest>, Failed> {
+        let alarm = AlarmType::Corrupt as i32;
+        let raised: AlarmResponse = self.call(ALARM, &AlarmRequest::default()).await?;
+        if raised.alarms.iter().any(|raised| raised.alarm == alarm) {
+            return Ok(None);
+        }
+        Ok(Some(AlarmRequest { action: 0, member_id: self.header().await?.member_id, alarm }))
+    }
+
+    pub(super) async fn change(
+        &self,
+        alarm: &AlarmRequest,
+        action: AlarmAction,
+    ) -> Result<(), Failed> {
+        let request = AlarmRequest { action: action as i32, ..alarm.clone() };
+        self.call::<AlarmResponse>(ALARM, &request).await.map(drop)
+    }
+
+    /// Downloads a snapshot with every write that etcd has acknowledged, to a temporary file.
+    pub(super) async fn snapshot(&self, common: &Common) -> Result<EtcdFile<Input>, Failed> {
+        let mut last = silent();
+        for _ in 0..DOWNLOADS {
+            // This read makes the member catch up, and the download uses the same connection.
+            self.revision().await?;
+            let opened = self.download(common).await.and_then(|spool| {
+                EtcdFile::open(Input::Spool(spool), |_| ())
+                    .map_err(|what| Refused::broken(format!("its snapshot is damaged: {what}")))
+            });
+            match opened {
+                Ok(file) => return Ok(file),
+                Err(refused) if refused.may_pass() => last = refused,
+                Err(refused) => return Err(self.failed(&refused)),
+            }
+            self.remote.leave();
+        }
+        Err(self.failed(&last))
+    }
+
+    async fn download(&self, common: &Common) -> Result<Spool, Refused> {
+        let path = "/etcdserverpb.Maintenance/Snapshot";
+        let mut responses = self.remote.open(path, &Empty {}, true).await?;
+        let mut spool = Spool::new(&std::env::temp_dir());
+        let bar = bytes_bar(common, "downloading", 0);
+        while let Some(SnapshotResponse { blob, remaining_bytes, .. }) =
+            timeout(DOWNLOAD_SILENCE, responses.next()).await.map_err(|_| silent())??
+        {
+            spool.write_all(&blob).map_err(Refused::broken)?;
+            bar.inc(blob.len() as u64);
+            bar.set_length(bar.position().saturating_add(remaining_bytes));
+        }
+        Ok(spool)
+    }
+}
+
+fn endpoints(args: &MigrateArgs) -> Result<Vec<String>, Failed> {
+    if args.from.iter().any(|written| written.contains('@')) {
+        return Err(Failed::usage("--from holds a user or a password: use --from-user"));
+    }
+    let written = args.from.iter().flat_map(|written| written.split_whitespace());
+    let bare = written.map(|written| {
+        let (scheme, address) = written.split_once("://").unwrap_or(("", written));
+        let address = address.trim_end_matches('/');
+        let why = match (scheme, args.from_ca.is_some(), address_of(address)) {
+            (_, _, Err(why)) => format!("{why}: write HOST:PORT"),
+            ("https", false, _) => "needs the CA of its certificate: --from-ca FILE".to_owned(),
+            ("http", true, _) => "asks for plaintext, but --from-ca requires TLS".to_owned(),
+            ("" | "http" | "https", _, _) => return Ok(address.to_owned()),
+            _ => "is neither http:// nor https://".to_owned(),
+        };
+        Err(Failed::usage(format!("--from: \"{written}\" {why}")))
+    });
+    let all = bare.collect::<Result<Vec<_>, _>>()?;
+    if all.is_empty() { Err(Failed::usage("--from names no address")) } else { Ok(all) }
+}
+
+fn security(args: &MigrateArgs) -> Result<Security, Failed> {
+    let own = args.from_cert.clone().map(|certificate| {
+        let key = args.from_key.clone().unwrap_or_else(|| certificate.with_extension("key"));
+        Pair { certificate, key }
+    });
+    args.from_ca.clone().map_or(Ok(Security::Clear), |ca| of_files(ca, own, false))
+}
+
+fn login(args: &MigrateArgs) -> Result<Login, Failed> {
+    let Some(user) = &args.from_user else { return Ok(Login::Token(None)) };
+    let (name, password) = match (&args.from_password_file, user.split_once(':')) {
+        (Some(file), _) => (user.as_str(), password_in(file)?),
+        (None, Some((name, password))) => (name, password.to_owned()),
+        (None, None) => return Err(Failed::usage("--from-user needs --from-password-file FILE")),
+    };
+    Ok(Login::Password(AuthenticateRequest { name: name.to_owned(), password }))
+}
+
+/// Drops what an editor adds: a byte order mark, and line ends after the password.
+fn password_in(file: &Path) -> Result<String, Failed> {
+    let name = file.to_string_lossy();
+    let read = std::fs::File::open(file).and_then(|file| read_bounded(file, 64 << 10));
+    let bytes = read.map_err(|error| Failed::file(&name, &error))?;
+    let text = str::from_utf8(&bytes).ok().filter(|_| !is_utf16(&bytes));
+    let password = text.map(|it| it.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']));
+    let password = password.filter(|it| !it.is_empty() && !it.contains('\n')).map(str::to_owned);
+    password.ok_or_else(|| Failed::usage(format!("{name} must be one line of UTF-8: the password")))
+}

@@ -1,0 +1,125 @@
+//! The cluster that gets the copy.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use prost::Message;
+use quorate_core::kv::copy::{CopyOp, CopyState, CopyStep, Stage};
+use quorate_etcd::Code;
+use quorate_etcd::messages::{
+    COPY_REPORT, COPY_STEP, CopyReport, CopyRequest, Empty, LeaseLeasesResponse,
+};
+
+use super::Halt;
+use super::source::LEASES;
+use crate::cli::args::Common;
+use crate::cli::shared::access;
+use crate::cli::shared::connect;
+use crate::cli::shared::grpc::{Login, Refused, Remote};
+use crate::cli::shared::output::{Failed, exit};
+
+const LEASES_AT_ONCE: usize = 2_000;
+
+pub(crate) struct Target {
+    pub(crate) remote: Remote,
+    /// The name that the cluster must have.
+    name: Option<String>,
+}
+
+impl Target {
+    pub(crate) fn new(common: &Common) -> Result<Self, Failed> {
+        let (endpoints, name) = connect::target(common)?;
+        let login = Login::Token(access::token().map(str::to_owned));
+        Ok(Self {
+            remote: Remote::new("Quorate", (endpoints, access::security()), login, common),
+            name,
+        })
+    }
+
+    pub(super) async fn call<T>(&self, path: &str, request: &impl Message) -> Result<T, Failed>
+    where
+        T: Message + Default,
+    {
+        self.remote.call(path, request).await.map_err(|refused| self.failed(&refused))
+    }
+
+    pub(crate) fn failed(&self, refused: &Refused) -> Failed {
+        let mut failed = self.remote.failed(refused);
+        if refused.is(Code::Unimplemented) {
+            failed.message += ". All nodes need version 0.4.0 or later, with etcd.enabled";
+        } else if failed.exit == exit::NOT_PERMITTED {
+            failed.message += ". --token-file must hold an admin's token for all keys";
+        }
+        failed
+    }
+
+    /// The cluster's limits, and its latest copy.
+    pub(crate) async fn report(&self) -> Result<(CopyReport, Option<CopyState>), Failed> {
+        let report: CopyReport = self.call(COPY_REPORT, &Empty {}).await?;
+        if let Some(name) = self.name.as_ref().filter(|name| **name != report.cluster) {
+            let text = format!("the cluster is named {:?}, and not {name:?}", report.cluster);
+            return Err(Failed::new(exit::CONFIG, "wrong_cluster", text));
+        }
+        let copy = rmp_serde::from_slice(&report.copy).map_err(|error| {
+            Failed::new(
+                exit::INTERNAL,
+                "internal",
+                format!("the node's report is unreadable: {error}"),
+            )
+        })?;
+        Ok((report, copy))
+    }
+
+    /// Waits until the copy is finished.
+    pub(super) async fn finished(self) -> CopyState {
+        loop {
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            if let Ok((_, Some(copy @ CopyState { stage: Stage::Done, .. }))) = self.report().await
+            {
+                return copy;
+            }
+        }
+    }
+
+    pub(crate) async fn execute(&self, op: &CopyOp) -> Result<(), Refused> {
+        let op = rmp_serde::to_vec(op).expect("writes into memory cannot fail").into();
+        self.remote.call::<Empty>(COPY_STEP, &CopyRequest { op }).await.map(drop)
+    }
+
+    pub(super) async fn send(&self, op: &CopyOp) -> Result<(), Halt> {
+        self.execute(op).await.map_err(|refused| match refused.is(Code::Aborted) {
+            true => Halt::Refused(refused.message),
+            false => Halt::Failed(self.failed(&refused)),
+        })
+    }
+
+    pub(super) async fn step(&self, attempt: u64, step: CopyStep) -> Result<(), Halt> {
+        self.send(&CopyOp::Step(attempt, step)).await
+    }
+
+    /// Gives the copy exactly the `wanted` leases. Those in `sent` have their right time already.
+    pub(super) async fn set_leases(
+        &self,
+        attempt: u64,
+        wanted: &BTreeMap<u64, u64>,
+        sent: &BTreeMap<u64, u64>,
+    ) -> Result<(), Halt> {
+        let listed: LeaseLeasesResponse = self.call(LEASES, &Empty {}).await?;
+        let mut there: Vec<u64> = listed.leases.iter().map(|it| it.id.cast_unsigned()).collect();
+        there.sort_unstable();
+        let is_missing = |(lease, ttl_ms): &(u64, u64)| {
+            sent.get(lease) != Some(ttl_ms) || there.binary_search(lease).is_err()
+        };
+        let all = wanted.iter().map(|(lease, ttl_ms)| (*lease, *ttl_ms));
+        for granted in all.filter(is_missing).collect::<Vec<_>>().chunks(LEASES_AT_ONCE) {
+            self.step(attempt, CopyStep::Leases { granted: granted.to_vec(), ended: Vec::new() })
+                .await?;
+        }
+        there.retain(|lease| !wanted.contains_key(lease));
+        for ended in there.chunks(LEASES_AT_ONCE) {
+            self.step(attempt, CopyStep::Leases { granted: Vec::new(), ended: ended.to_vec() })
+                .await?;
+        }
+        Ok(())
+    }
+}

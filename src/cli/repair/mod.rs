@@ -1,0 +1,11 @@
+//! The commands that examine, back up, move and repair a store.
+
+pub mod backup;
+pub mod bench;
+pub mod doctor;
+pub mod du;
+pub mod fsync;
+pub mod migrate;
+pub mod recover;
+pub mod restore;
+pub mod rollback;

@@ -1,0 +1,240 @@
+//! `restore`: creates the data directories of a new cluster from a backup, or from one of etcd's files.
+
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use quorate_core::kv::backup::Head;
+use quorate_core::kv::{Jump, Outline, Record, first_revision, longest_jump};
+use quorate_core::levels::V0_4;
+use quorate_core::store::StoreError;
+use quorate_core::types::{ClusterId, HardState, NodeId};
+use quorate_core::wal::Keep;
+use quorate_node::founding::lock_if_unused;
+use quorate_node::settings::{cluster_id, membership, quota_bytes};
+
+use crate::cli::args::{Common, RestoreArgs};
+use crate::cli::repair::backup::etcd::Snapshot;
+use crate::cli::repair::backup::verified::Verified;
+use crate::cli::shared::config_file::load;
+use crate::cli::shared::output::{Failed, exit, print_line, warn};
+use crate::config::{Config, Node};
+use crate::store::checkpoint::SledCheckpoints;
+use crate::store::data_dir::{DataDir, DataDirError, Wanted};
+use crate::store::logs;
+use crate::store::restoring::{self, Restoring};
+
+/// The size of sled's cache. A restore never reads what it has written.
+const CACHE_BYTES: u64 = 8 << 20;
+
+/// Runs `quorate restore`.
+///
+/// # Errors
+/// If the backup is damaged, a data directory is not empty, or a write fails.
+pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
+    let config = load(common)?;
+    let mut nodes = targets(&config, args.id)?;
+    let again = nodes.iter().any(|node| restoring::is_marked(&node.data_dir));
+    if !again {
+        nodes.iter().try_for_each(|node| must_be_free(node))?;
+    }
+    let first_dir = nodes.first().map_or(Path::new("."), |node| &node.data_dir);
+    let asked = if args.planned_move { Some(0) } else { args.revision_jump };
+    let history_bytes = if asked == Some(0) { config.storage.history_bytes } else { 0 };
+    let (backup, state) = Verified::read(common, &args.file, first_dir, history_bytes)?;
+    let jump = jump(asked, state.summary().revision)?;
+    if let Some(snapshot) = backup.of_etcd() {
+        check_etcds(common, args, &config, snapshot, &state)?;
+    }
+    let state = match jump {
+        Jump::By(0) => state.continued(membership(&config)),
+        Jump::By(_) | Jump::ToClock => state.restored(membership(&config), jump),
+    };
+    let state = if args.without_tokens { state.without_tokens() } else { state };
+    let keys = state.summary().keys;
+    let revision = state.summary().revision;
+    let history = (backup.has_history() && jump == Jump::By(0)).then_some(history_bytes);
+    let cluster = new_cluster_id(&config, &backup.head, &state, history);
+    let all_nodes = nodes.clone();
+    if again {
+        // Skip directories that the interrupted restore finished: a node may be using them by now.
+        nodes.retain(|node| {
+            let is_free = restoring::is_free(&node.data_dir).unwrap_or(false);
+            is_free || !DataDir::is_of(&node.data_dir, &wanted(&config, node, cluster))
+        });
+        nodes.iter().try_for_each(|node| must_be_free(node))?;
+    }
+    if !nodes.is_empty() {
+        fill_all(&config, &nodes, cluster, backup, &state)?;
+    }
+    for node in all_nodes {
+        let dir = node.data_dir.display();
+        print_line(format_args!("n{}: {keys} keys in {dir}, revision {revision}", node.id))?;
+    }
+    if history.is_some() {
+        print_line(format_args!("the history begins at revision {}", state.oldest_revision()))?;
+    }
+    if jump == Jump::ToClock {
+        print_line("their first leader raises the revision to the Unix time in microseconds")?;
+        warn_of_wrong_clock(common, revision);
+    }
+    print_line("start the nodes: they are a new cluster, and the old one's sessions are gone")
+}
+
+/// Checks that one of etcd's files fits, and that the operator has chosen what becomes of its revision.
+fn check_etcds(
+    common: &Common,
+    args: &RestoreArgs,
+    config: &Config,
+    snapshot: &Snapshot,
+    state: &Outline,
+) -> Result<(), Failed> {
+    let limits = [config.limits.key_bytes, config.limits.value_bytes, quota_bytes(config)];
+    snapshot.check_fits(state, limits)?;
+    if !args.planned_move && !args.after_loss && args.revision_jump.is_none() {
+        return Err(Failed::usage(format!(
+            "this file comes from etcd, at revision {}. If etcd took no write after that, add \
+             --planned-move: clients then continue where they were. If it did, or you are not \
+             sure, add --after-loss: the revision rises, and clients read everything again. \
+             Nothing was written",
+            state.summary().revision
+        )));
+    }
+    if args.planned_move && !snapshot.file.has_checksum {
+        let text = "a member's db lacks the last writes if the member was killed or lagged: check that \
+                    the revision below is etcd's last one before you start the nodes";
+        warn(common.json(), text);
+    }
+    Ok(())
+}
+
+/// The jump that `--revision-jump` asks for, from the backup's revision.
+fn jump(asked: Option<u64>, revision: u64) -> Result<Jump, Failed> {
+    let longest = longest_jump(revision);
+    match asked {
+        None => Ok(Jump::ToClock),
+        Some(jump) if jump <= longest => Ok(Jump::By(jump)),
+        Some(jump) => Err(Failed::usage(format!(
+            "--revision-jump is {jump}, and must be at most {longest} for this backup: some \
+             clients cannot hold a higher revision exactly"
+        ))),
+    }
+}
+
+/// Warns while the operator can still correct the clock: any node may be the first leader.
+fn warn_of_wrong_clock(common: &Common, revision: u64) {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now_us = u64::try_from(since.as_micros()).unwrap_or(u64::MAX);
+    if first_revision(revision, now_us) != now_us {
+        let text = "this machine's clock is wrong or behind the backup's revision. Correct it \
+                    before you start the nodes, or restore with --revision-jump";
+        warn(common.json(), text);
+    }
+}
+
+/// The nodes whose directories are on this machine.
+fn targets(config: &Config, id: Option<u64>) -> Result<Vec<&Node>, Failed> {
+    let id = match (id, std::env::var("QUORATE_NODE_ID")) {
+        (Some(id), _) => id,
+        _ if !config.needs_several_machines() => return Ok(config.nodes.iter().collect()),
+        (None, Ok(word)) => crate::cli::args::values::node_id(&word)
+            .map_err(|why| Failed::usage(format!("QUORATE_NODE_ID: {why}")))?,
+        (None, Err(_)) => crate::cli::shared::this_machine::node(config)?.id.0,
+    };
+    let node = config.node(NodeId(id));
+    Ok(vec![node.map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?])
+}
+
+fn must_be_free(node: &Node) -> Result<(), Failed> {
+    let dir = &node.data_dir;
+    match restoring::is_free(dir) {
+        Ok(true) => Ok(()),
+        Ok(false) if lock_if_unused(node).is_some() => Ok(()),
+        Ok(false) => Err(refused(&DataDirError::NotEmpty { path: dir.display().to_string() })),
+        Err(error) => Err(Failed::file(&dir.to_string_lossy(), &error)),
+    }
+}
+
+fn refused(error: &DataDirError) -> Failed {
+    Failed::new(error.exit_code(), "data_directory", error.to_string())
+}
+
+/// Derives an id that differs from the original cluster's, and from that of any restore with a
+/// different state or configuration. The state's hash leaves out a `history` that was kept. Only its
+/// size limit counts here, as in every version, and the nodes compare the rest when they connect.
+fn new_cluster_id(
+    config: &Config,
+    head: &Head,
+    state: &Outline,
+    history: Option<u64>,
+) -> ClusterId {
+    let summary = state.summary();
+    let salt = format!("{} {:x} {:x} {}", head.position, head.hash, summary.hash, summary.revision);
+    let salt = xxhash_rust::xxh3::xxh3_64_with_seed(salt.as_bytes(), history.unwrap_or(0));
+    ClusterId(cluster_id(&config.cluster.name, &membership(config)).0 ^ (salt >> 11))
+}
+
+fn wanted(config: &Config, node: &Node, cluster_id: ClusterId) -> Wanted {
+    let cluster_name = config.cluster.name.clone();
+    Wanted { cluster_name, cluster_id, node: node.id, joins: false }
+}
+
+/// Fills either all of the nodes' directories or none, so that a subset cannot start as a cluster.
+fn fill_all(
+    config: &Config,
+    nodes: &[&Node],
+    cluster: ClusterId,
+    backup: Verified<'_>,
+    state: &Outline,
+) -> Result<(), Failed> {
+    for node in nodes {
+        if let Some(_lock) = lock_if_unused(node) {
+            restoring::mark_as_free(&node.data_dir).map_err(|error| nothing_restored(&error))?;
+        }
+    }
+    let dirs: Vec<&Path> = nodes.iter().map(|node| node.data_dir.as_path()).collect();
+    let restoring = Restoring::begin(&dirs).map_err(|error| refused(&error))?;
+    for node in nodes {
+        let data = DataDir::open_for(&restoring, &node.data_dir, &wanted(config, node, cluster));
+        fill(config, node, data.map_err(|error| refused(&error))?, &backup, state)?;
+    }
+    // Freeing a large spool is slow. Do it first, so that the command exits right after it finishes
+    // the restore and an interruption leaves no doubt.
+    drop(backup);
+    restoring.finish().map_err(|error| nothing_restored(&error))
+}
+
+fn nothing_restored(error: &dyn std::fmt::Display) -> Failed {
+    Failed::new(exit::DISK, "disk", format!("disk error: {error}. Nothing was restored: try again"))
+}
+
+/// Fills a node's directory as if the node had just installed this state as a snapshot.
+fn fill(
+    config: &Config,
+    node: &Node,
+    mut data: DataDir,
+    backup: &Verified<'_>,
+    state: &Outline,
+) -> Result<(), Failed> {
+    let dir = &node.data_dir;
+    let disk = |error: StoreError| nothing_restored(&error);
+    let (checkpoints, _) = SledCheckpoints::open(&dir.join("state"), CACHE_BYTES)
+        .map_err(|error| nothing_restored(&error))?;
+    let state_bytes = state.summary().state_bytes;
+    backup.with_keys(|keys: &mut dyn Iterator<Item = Record>| {
+        checkpoints.fill(state.records(keys), state_bytes).map_err(disk)
+    })?;
+    let options = config.storage.log_options(data.log_owner());
+    let begin = || {
+        let (mut log, _) = logs::open(dir, &config.storage.log, options, Keep::ALL)?;
+        log.reset(state.position())?;
+        log.save_hard_state(HardState { term: state.position().term, vote: None })?;
+        log.sync()
+    };
+    begin().map_err(disk)?;
+    if state.awaits_revision() || backup.of_etcd().is_some() || state.access().users().has_bcrypt()
+    {
+        // An older version would take the checkpoint for damaged.
+        data.require_level(V0_4)().map_err(|error| nothing_restored(&error))?;
+    }
+    data.set_initialized().map_err(|error| refused(&error))
+}

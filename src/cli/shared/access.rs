@@ -1,0 +1,196 @@
+//! The TLS settings and the token that this process uses to connect to nodes. They are read once,
+//! before the first connection, from the command line or else the configuration.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use quorate_client::Security;
+use quorate_core::types::NodeId;
+use quorate_net::tls::pem::{self, Content};
+use quorate_net::tls::{self, Files, Keyring, Pair, Role};
+use ureq::tls::{ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem};
+
+use crate::cli::args::{AuthCommand, Command, Common, Trust};
+use crate::cli::shared::config_file::found_config;
+use crate::cli::shared::output::{Failed, exit};
+use crate::config::Config;
+
+static SECURITY: OnceLock<Security> = OnceLock::new();
+/// An address was given as `https://` or `wss://`.
+static ONLY_TLS: AtomicBool = AtomicBool::new(false);
+static TOKEN: OnceLock<String> = OnceLock::new();
+
+/// The TLS settings for connections to nodes.
+#[must_use]
+pub fn security() -> Security {
+    let mut security = SECURITY.get().cloned().unwrap_or_default();
+    if let Security::Tls { or_clear, .. } = &mut security {
+        *or_clear &= !ONLY_TLS.load(Ordering::Relaxed);
+    }
+    security
+}
+
+/// Disables the plaintext fallback of `tls.mode = "accept"` if any address asks for TLS.
+pub(crate) fn respect_schemes(addresses: &[String]) {
+    if addresses.iter().any(|address| address.contains("https://") || address.contains("wss://")) {
+        ONLY_TLS.store(true, Ordering::Relaxed);
+    }
+}
+
+/// The token to authenticate with, if there is one.
+#[must_use]
+pub fn token() -> Option<&'static str> {
+    TOKEN.get().map(String::as_str)
+}
+
+/// Loads the token from `--token-file`, if given.
+fn prepare_token(trust: &Trust) -> Result<(), Failed> {
+    let Some(file) = &trust.token_file else { return Ok(()) };
+    let _ = TOKEN.set(crate::cli::shared::token_file::read(file)?);
+    Ok(())
+}
+
+/// Whether a command connects to nodes as a client.
+pub(crate) fn is_needed(command: &Command) -> bool {
+    !matches!(
+        command,
+        Command::Node(_)
+            | Command::Playground(_)
+            | Command::Config { .. }
+            | Command::Certs { .. }
+            | Command::Auth { command: AuthCommand::Recover(_) }
+            | Command::Restore(_)
+            | Command::Recover(_)
+            | Command::Fsync(_)
+            | Command::Doctor { directory: Some(_) }
+            | Command::Completions { .. }
+            | Command::Man { .. }
+            | Command::Version
+    )
+}
+
+/// Loads the TLS settings and the token for a client command.
+///
+/// # Errors
+/// If a certificate, key or token file cannot be used.
+pub(crate) fn prepare(common: &Common) -> Result<(), Failed> {
+    respect_schemes(&common.endpoints);
+    prepare_token(&common.trust)?;
+    let own = own(&common.trust)?;
+    let found = match &common.trust.ca {
+        Some(ca) => of_files(ca.clone(), own, false)?,
+        None => match configured(common) {
+            Some(config) => of_config(&config, own)?,
+            None => Security::Clear,
+        },
+    };
+    let _ = SECURITY.set(found);
+    Ok(())
+}
+
+/// Loads the TLS settings and the token for a node, which acts as a client when it joins a cluster.
+///
+/// # Errors
+/// The same as [`prepare`].
+pub(crate) fn prepare_node(config: &Config, trust: &Trust) -> Result<(), Failed> {
+    prepare_token(trust)?;
+    if config.tls.mode != "off" {
+        let _ = SECURITY.set(of_config(config, None)?);
+    }
+    Ok(())
+}
+
+/// Loads `join.token` from the configuration's directory, unless a token was given. A service can
+/// then join a cluster without a change to its command line.
+pub(crate) fn prepare_join(config: &Config, node: NodeId) -> Result<(), Failed> {
+    let file = config.file("join.token", node);
+    if token().is_none() && file.exists() {
+        let _ = TOKEN.set(crate::cli::shared::token_file::read(&file)?);
+    }
+    Ok(())
+}
+
+/// Returns the configuration if it enables TLS and describes the nodes to connect to. `--endpoints`
+/// may point to a different cluster.
+fn configured(common: &Common) -> Option<Config> {
+    let config = found_config(common).filter(|config| config.tls.mode != "off")?;
+    let is_ours = |address: &String| {
+        address.contains("://")
+            || config.nodes.iter().any(|node| node.client_advertise == address.trim())
+    };
+    let ours = common.config.is_some() || common.endpoints.iter().all(is_ours);
+    ours.then_some(config)
+}
+
+fn own(trust: &Trust) -> Result<Option<Pair>, Failed> {
+    match (&trust.cert, &trust.cert_key) {
+        (None, None) => Ok(None),
+        (None, Some(_)) => Err(Failed::usage("--cert-key needs its certificate: add --cert FILE")),
+        (Some(certificate), key) => {
+            let key = key.clone().unwrap_or_else(|| certificate.with_extension("key"));
+            Ok(Some(Pair { certificate: certificate.clone(), key }))
+        }
+    }
+}
+
+fn of_config(config: &Config, own: Option<Pair>) -> Result<Security, Failed> {
+    let ids: Vec<NodeId> = config.nodes.iter().map(|node| node.id).collect();
+    let readable = |path: &PathBuf| std::fs::File::open(path).is_ok();
+    let of = |written: &str| ids.iter().map(|id| config.file(written, *id)).collect::<Vec<_>>();
+    let all = of(&config.tls.ca);
+    let ca = all.iter().find(|file| readable(file)).or(all.first()).cloned().unwrap_or_default();
+    // Using a node's key grants nothing new: a user who can read it can already act as that node.
+    let pairs = of(&config.tls.peer_cert).into_iter().zip(of(&config.tls.peer_key));
+    let mut pairs = pairs.map(|(certificate, key)| Pair { certificate, key });
+    let of_node = || pairs.find(|pair| readable(&pair.certificate) && readable(&pair.key));
+    let own = if config.tls.client_certificates { own.or_else(of_node) } else { own };
+    of_files(ca, own, config.tls.mode == "accept")
+}
+
+pub(crate) fn of_files(ca: PathBuf, own: Option<Pair>, or_clear: bool) -> Result<Security, Failed> {
+    let hint = if ca.exists() { "" } else { ". Specify the file with the nodes' CA certificate" };
+    let keyring = Keyring::open(Files { ca, own }, Role::Client)
+        .map_err(|why| Failed::new(exit::CONFIG, "certificates", why + hint))?;
+    Ok(Security::Tls { keyring: Arc::new(keyring), or_clear })
+}
+
+/// The TLS configuration for HTTP requests.
+pub(crate) fn http_tls() -> TlsConfig {
+    let builder = TlsConfig::builder();
+    let Security::Tls { keyring, .. } = security() else { return builder.build() };
+    // ureq uses the process's default crypto provider (`ureq:tls/rustls.rs`).
+    let _ = (*tls::provider()).clone().install_default();
+    let files = keyring.files();
+    let roots = certificates(&files.ca);
+    let own = files.own.as_ref().and_then(|pair| {
+        let key = PrivateKey::from_pem(pem::read(&pair.key, Content::Key).ok()?.as_bytes()).ok()?;
+        Some(ClientCert::new_with_certs(&certificates(&pair.certificate), key))
+    });
+    builder.root_certs(RootCerts::new_with_certs(&roots)).client_cert(own).build()
+}
+
+fn certificates(file: &Path) -> Vec<ureq::tls::Certificate<'static>> {
+    let pem = pem::read(file, Content::Certificates).unwrap_or_default().into_bytes();
+    let certificate = |item| match item {
+        Ok(PemItem::Certificate(certificate)) => Some(certificate),
+        _ => None,
+    };
+    parse_pem(&pem).filter_map(certificate).collect()
+}
+
+/// Returns `https` or `http`. If both are allowed, probes the node to find out.
+pub(crate) fn scheme(address: &str) -> &'static str {
+    let security = security();
+    let encrypted = match &security {
+        Security::Clear => false,
+        Security::Tls { or_clear: false, .. } => true,
+        Security::Tls { or_clear: true, .. } => {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let dialled = runtime.map(|runtime| runtime.block_on(tls::dial(address, 0, &security)));
+            // Never send the token unencrypted just because a certificate was refused.
+            !matches!(dialled, Ok(Ok(stream)) if !stream.is_encrypted())
+        }
+    };
+    if encrypted { "https" } else { "http" }
+}

@@ -1,0 +1,41 @@
+//! The log of every command except `node`.
+
+use log::{Level, Log, Metadata, Record};
+use quorate_client::OTHER_CLUSTER_LOG;
+
+use crate::cli::args::Common;
+use crate::cli::shared::output;
+use crate::cli::shared::say;
+
+/// Shows the client's warning about another cluster like the command's own warnings.
+struct ClientLog {
+    rest: env_logger::Logger,
+    json: bool,
+}
+
+pub(crate) fn start(common: &Common) {
+    let level = if common.verbose { "debug" } else { "error" };
+    let lines = env_logger::Target::Pipe(Box::new(say::Lines::default()));
+    let mut builder = env_logger::Builder::new();
+    let rest = builder.parse_filters(level).target(lines).write_style(say::style()).build();
+    log::set_max_level(rest.filter().max(Level::Warn.to_level_filter()));
+    let logger = ClientLog { rest, json: common.json() };
+    log::set_logger(Box::leak(Box::new(logger))).expect("a process runs one command");
+}
+
+impl Log for ClientLog {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.target() == OTHER_CLUSTER_LOG || self.rest.enabled(metadata)
+    }
+
+    fn log(&self, record: &Record<'_>) {
+        if record.target() == OTHER_CLUSTER_LOG {
+            return output::warn(self.json, &record.args().to_string());
+        }
+        self.rest.log(record);
+    }
+
+    fn flush(&self) {
+        self.rest.flush();
+    }
+}

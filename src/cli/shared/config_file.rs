@@ -1,0 +1,86 @@
+//! Finds and loads the configuration.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use quorate_core::types::NodeId;
+
+use crate::cli::args::Common;
+use crate::cli::shared::output::{Failed, exit};
+use crate::config::{Config, Warning, shipped};
+
+/// The data directory of the built-in configuration, relative to the current directory.
+pub(crate) const BUILT_IN_DATA: &str = "quorate-data";
+/// The configuration file in the current directory.
+pub(crate) const LOCAL_CONFIG: &str = "config.toml";
+/// The configuration file of an installed node.
+const SYSTEM_CONFIG: &str = "/etc/quorate/config.toml";
+
+impl Common {
+    /// The file given with `--config`, or else the default one, which may not exist. A cluster in
+    /// the current directory comes first, so that commands meant for a demo never reach the
+    /// installed cluster.
+    pub(crate) fn config_file(&self) -> &Path {
+        self.config.as_deref().unwrap_or_else(|| {
+            let local = Path::new(LOCAL_CONFIG);
+            let system = Path::new(SYSTEM_CONFIG);
+            let has_local_cluster = is_there(local) || Path::new(BUILT_IN_DATA).is_dir();
+            if !has_local_cluster && is_there(system) { system } else { local }
+        })
+    }
+}
+
+/// Checks that the file given with `--config` exists. Otherwise a client would fall back to the
+/// default addresses, which may belong to another cluster. With `--endpoints` no file is needed.
+///
+/// # Errors
+/// Exit code 78 if the file is missing.
+pub(crate) fn require_named_config(common: &Common) -> Result<(), Failed> {
+    match &common.config {
+        Some(file) if common.endpoints.is_empty() && !file.exists() => load(common).map(drop),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// The configuration, if it exists and is valid.
+pub(crate) fn found_config(common: &Common) -> Option<Config> {
+    (is_built_in(common) || is_there(common.config_file())).then(|| load(common).ok())?
+}
+
+/// Loads the configuration for a client. Warnings are dropped, since they only concern nodes.
+///
+/// # Errors
+/// If the configuration is invalid. The message lists every problem.
+pub(crate) fn load(common: &Common) -> Result<Config, Failed> {
+    load_for(common, None).map(|(config, _)| config)
+}
+
+/// Loads the configuration and its warnings. `node` is the node this process runs, if any.
+///
+/// # Errors
+/// The same as [`load`].
+pub(crate) fn load_for(
+    common: &Common,
+    node: Option<NodeId>,
+) -> Result<(Config, Vec<Warning>), Failed> {
+    let loaded = crate::config::environment().and_then(|env| {
+        if is_built_in(common) {
+            let name = "the built-in configuration";
+            let text = shipped(BUILT_IN_DATA);
+            return Config::parse(name, &text, Path::new(""), &env, &common.set, node);
+        }
+        Config::load(common.config_file(), &env, &common.set, node)
+    });
+    loaded.map_err(|errors| Failed::new(exit::CONFIG, "config", errors.to_string()))
+}
+
+/// Whether the built-in configuration applies: there is no file, and its data directory exists.
+#[must_use]
+pub(crate) fn is_built_in(common: &Common) -> bool {
+    common.config.is_none() && !is_there(common.config_file()) && Path::new(BUILT_IN_DATA).is_dir()
+}
+
+/// Whether the path exists. Inaccessible paths and dangling links count as existing.
+pub(crate) fn is_there(file: &Path) -> bool {
+    !file.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
+}

@@ -1,0 +1,162 @@
+//! Keeps the commands that address each node separately, or use HTTP, with their cluster. The rules
+//! are those of every client, in [`Home`].
+
+use std::time::Duration;
+
+use quorate_core::client::{Home, Verdict};
+use quorate_core::wire::client::{ErrorCode, Introduction, Status};
+use serde_json::Value;
+
+use super::refusal::{Refusal, plain};
+use super::{http_get, target};
+use crate::cli::args::Common;
+use crate::cli::shared::output::{Failed, warn};
+
+/// The most bytes to read of a node's status.
+const STATUS_BYTES: u64 = 1 << 20;
+
+/// Sorts out the nodes of other clusters, and warns of each once.
+pub(crate) struct ClusterFilter {
+    pub(crate) endpoints: Vec<String>,
+    home: Home,
+    timeout: Duration,
+    json: bool,
+}
+
+/// Whether a node may be used, or else why not.
+pub(crate) type Admitted = Result<(), String>;
+
+impl ClusterFilter {
+    pub(crate) fn new(common: &Common) -> Result<Self, Failed> {
+        let (endpoints, cluster) = target(common)?;
+        let timeout = Duration::from_millis(common.timeout_ms);
+        Ok(Self { home: Home::new(cluster, &endpoints), endpoints, timeout, json: common.json() })
+    }
+
+    /// The cluster's name, if it was given or has been found.
+    pub(crate) fn cluster(&self) -> Option<&str> {
+        self.home.name()
+    }
+
+    /// Records a node's cluster. Do this for all nodes before the first [`Self::admit`].
+    pub(crate) fn hear(&mut self, address: &str, cluster: &str) {
+        self.home.hear(address, &naming(cluster));
+    }
+
+    /// Decides on a node. Fails if no cluster is named and the endpoints disagree.
+    pub(crate) fn admit(&mut self, address: &str, cluster: &str) -> Result<Admitted, Failed> {
+        let verdict = self.home.conclude(address, &naming(cluster), &[]);
+        self.follow(verdict)
+    }
+
+    /// Records the store in a node's status. Do this for all nodes before [`Self::admit_store`].
+    pub(crate) fn hear_status(&mut self, address: &str, status: &Status) {
+        self.home.hear(address, &introduced(status));
+    }
+
+    /// Decides on a member's address that was not listed. A report without a store passes, because
+    /// an operator needs to see a member that has none yet. So does that of a node in conflict with
+    /// its peers, which is the evidence of a split.
+    pub(crate) fn admit_store(
+        &mut self,
+        address: &str,
+        status: &Status,
+    ) -> Result<Admitted, Failed> {
+        if !self.home.has_other_store(address) || !status.conflicts.is_empty() {
+            return Ok(Ok(()));
+        }
+        let verdict = self.home.judge_store(address, &introduced(status));
+        self.follow(verdict)
+    }
+
+    /// Like [`Self::admit`], but asks the other endpoints for their names over HTTP.
+    pub(crate) fn admit_by_http(
+        &mut self,
+        address: &str,
+        cluster: &str,
+    ) -> Result<Admitted, Failed> {
+        self.judge(address, &naming(cluster))
+    }
+
+    /// Like [`Self::admit_by_http`], for a node that has not named its cluster yet. At an address
+    /// that was not listed, it must also have the store of the listed nodes.
+    pub(crate) fn ask_and_admit(&mut self, address: &str) -> Result<Admitted, Failed> {
+        let reply = match ask(address, self.timeout) {
+            Ok(reply) => reply,
+            Err(error) => return Ok(Err(plain(&error))),
+        };
+        // The node that redirected has just been asked, so there are no better witnesses.
+        match self.judge(address, &reply)? {
+            Ok(()) => {
+                let verdict = self.home.judge_store(address, &reply);
+                self.follow(verdict)
+            }
+            refused => Ok(refused),
+        }
+    }
+
+    fn judge(&mut self, address: &str, reply: &Introduction) -> Result<Admitted, Failed> {
+        let mut verdict = self.home.judge(address, reply);
+        if let Verdict::Ask(others) = verdict {
+            let answers = self.ask_all(&others, self.home.patience().min(self.timeout));
+            verdict = self.home.conclude(address, reply, &answers);
+        }
+        self.follow(verdict)
+    }
+
+    fn ask_all(&mut self, addresses: &[String], timeout: Duration) -> Vec<Introduction> {
+        let mut answers = Vec::new();
+        std::thread::scope(|scope| {
+            let asking = addresses.iter().map(|it| (it, scope.spawn(move || ask(it, timeout))));
+            for (address, answer) in asking.collect::<Vec<_>>() {
+                if let Ok(Ok(reply)) = answer.join() {
+                    self.home.hear(address, &reply);
+                    answers.push(reply);
+                }
+            }
+        });
+        answers
+    }
+
+    fn follow(&mut self, verdict: Verdict) -> Result<Admitted, Failed> {
+        for warning in self.home.take_warnings() {
+            warn(self.json, &warning);
+        }
+        match verdict {
+            Verdict::Believe => Ok(Ok(())),
+            Verdict::PassOver(reason) => Ok(Err(reason)),
+            Verdict::Refuse(failure) => Err(quorate_client::Error::from(failure).into()),
+            Verdict::Ask(_) => unreachable!("the questions have been asked"),
+        }
+    }
+}
+
+fn naming(cluster: &str) -> Introduction {
+    Introduction { cluster: Some(cluster.to_owned()), ..Introduction::default() }
+}
+
+fn introduced(status: &Status) -> Introduction {
+    Introduction { store: status.store, ..naming(&status.cluster) }
+}
+
+/// Reads the cluster, its store and its members from a node's status. A refusal names none.
+fn ask(address: &str, timeout: Duration) -> Result<Introduction, ureq::Error> {
+    let request = http_get(address, "/v1/status").config().timeout_global(Some(timeout));
+    let body = match request.build().call() {
+        Ok(mut answer) => answer.body_mut().with_config().limit(STATUS_BYTES).read_to_vec()?,
+        Err(ureq::Error::StatusCode(_)) => Vec::new(),
+        Err(error) if Refusal::of(&error).is_some() => Vec::new(),
+        Err(error) => return Err(error),
+    };
+    let status: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let Some(cluster) = status["cluster"].as_str() else {
+        return Ok(Introduction {
+            refusal: Some(ErrorCode::PermissionDenied),
+            ..Introduction::default()
+        });
+    };
+    let members = status["members"].as_array().into_iter().flatten();
+    let members = members.filter_map(|member| member["client"].as_str()).map(str::to_owned);
+    let store = status["store"].as_u64().unwrap_or(0);
+    Ok(Introduction { members: members.collect(), store, ..naming(cluster) })
+}

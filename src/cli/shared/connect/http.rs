@@ -1,0 +1,130 @@
+//! Asks the cluster for JSON over HTTP.
+
+use std::time::{Duration, Instant};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::de::DeserializeOwned;
+use ureq::Agent;
+use ureq::http::Uri;
+
+use super::cluster_filter::ClusterFilter;
+use super::refusal::{Refusal, plain, refused};
+use super::{http_agent, shows_token};
+use crate::cli::args::Common;
+use crate::cli::shared::access;
+use crate::cli::shared::output::{Failed, exit};
+
+/// The most requests in a chain of redirects, which grows while leaders change.
+const MOST_HOPS: usize = 5;
+
+/// The nodes of the cluster.
+pub(crate) struct Nodes {
+    agent: Agent,
+    filter: ClusterFilter,
+    timeout: Duration,
+}
+
+impl Nodes {
+    pub(crate) fn new(common: &Common) -> Result<Self, Failed> {
+        let timeout = Duration::from_millis(common.timeout_ms);
+        Ok(Self { agent: http_agent(), filter: ClusterFilter::new(common)?, timeout })
+    }
+
+    /// Asks until a node answers or the time is up.
+    pub(crate) fn retry<T: DeserializeOwned>(&mut self, query: &str) -> Result<T, Failed> {
+        let started = Instant::now();
+        loop {
+            match self.try_each(query) {
+                Err(it) if it.exit == exit::UNREACHABLE && started.elapsed() < self.timeout => {
+                    std::thread::sleep(Duration::from_millis(50));
+                }
+                page => return page,
+            }
+        }
+    }
+
+    /// Asks each node once.
+    pub(crate) fn try_each<T: DeserializeOwned>(&mut self, query: &str) -> Result<T, Failed> {
+        let mut last = String::new();
+        let mut refusal = None;
+        let mut is_too_old = true;
+        for endpoint in self.filter.endpoints.clone() {
+            let url = format!("{}://{endpoint}{query}", access::scheme(&endpoint));
+            last = match self.follow(url)?.map(|body| serde_json::from_slice(&body)) {
+                Ok(Ok(page)) => return Ok(page),
+                Ok(Err(error)) => {
+                    is_too_old = false;
+                    format!("{endpoint}: {error}")
+                }
+                Err(error) => {
+                    // Such a node does not name its cluster, so the others are asked too.
+                    refusal = refusal.or_else(|| refused(&error)).or_else(|| wrong_request(&error));
+                    is_too_old &= Refusal::of(&error).is_some_and(|it| it.status == 404);
+                    format!("{endpoint}: {}", plain(&error))
+                }
+            };
+        }
+        if is_too_old && !query.starts_with("/v1/kv") {
+            let text = "the nodes run an older version, which cannot answer this: upgrade them";
+            return Err(Failed::new(exit::USAGE, "unsupported", text));
+        }
+        let text = format!("no node answers: {last}. Nothing more was read");
+        Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
+    }
+
+    /// Follows redirects to the leader, and returns the body. If ureq followed them, it would drop
+    /// the token. The outer error ends the command.
+    fn follow(&mut self, mut url: String) -> Result<Result<Vec<u8>, ureq::Error>, Failed> {
+        let first = url.clone();
+        let mut is_relayed = false;
+        let mut objection = None;
+        for hop in 0..MOST_HOPS {
+            let uri = url.parse::<Uri>().unwrap_or_default();
+            let address = uri.authority().map_or("", |authority| authority.as_str());
+            if let Err(reason) = self.filter.ask_and_admit(address)? {
+                if hop == 0 || is_relayed {
+                    return Ok(Err(ureq::Error::Other(objection.unwrap_or(reason).into())));
+                }
+                // The leader's address is of no use from here, but the first node can reach it.
+                objection = Some(format!("the leader at {address}: {reason}"));
+                is_relayed = true;
+                url.clone_from(&first);
+                continue;
+            }
+            let mut request = shows_token(self.agent.get(&url));
+            if is_relayed {
+                request = request.header("quorate-relay", "always");
+            }
+            let request = request.config().max_redirects(0);
+            let mut answer = match request.timeout_global(Some(self.timeout)).build().call() {
+                Ok(answer) => answer,
+                Err(error) => return Ok(Err(error)),
+            };
+            let leader = answer.headers().get("location").and_then(|url| url.to_str().ok());
+            match leader.filter(|_| answer.status().is_redirection()) {
+                Some(leader) => url = leader.to_owned(),
+                None => return Ok(answer.body_mut().with_config().limit(1 << 30).read_to_vec()),
+            }
+        }
+        Ok(Err(ureq::Error::TooManyRedirects))
+    }
+}
+
+/// An answer that every node would give.
+fn wrong_request(error: &ureq::Error) -> Option<Failed> {
+    let refusal = Refusal::of(error).filter(|refusal| matches!(refusal.status, 400 | 501))?;
+    let code = if refusal.status == 400 { "bad_request" } else { "unsupported" };
+    Some(Failed::new(exit::USAGE, code, refusal.to_string()))
+}
+
+/// Decodes a field `NAME_base64`.
+pub(crate) fn decode(text: &str) -> Result<Vec<u8>, Failed> {
+    let decoded = STANDARD.decode(text);
+    decoded.map_err(|error| Failed::new(exit::INTERNAL, "internal", error.to_string()))
+}
+
+/// Encodes bytes for a query.
+pub(crate) fn percent(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("%{byte:02X}")).collect()
+}

@@ -1,0 +1,267 @@
+//! Turns command-line arguments into endpoints, clients, keys and values.
+
+use std::io::{self, Read};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_client::{Builder, Client, Security};
+use ureq::typestate::WithoutBody;
+use ureq::{Agent, RequestBuilder};
+
+use crate::cli::args::{Common, Escapes};
+use crate::cli::shared::access;
+use crate::cli::shared::config_file::{is_there, load};
+use crate::cli::shared::output::{Failed, exit, unescape};
+use crate::config::address_of;
+
+pub(crate) mod cluster_filter;
+pub(crate) mod http;
+pub(crate) mod refusal;
+pub(crate) mod short;
+
+/// The cluster's name in the built-in configuration.
+const DEFAULT_NAME: &str = "demo";
+
+/// The client addresses of the built-in configuration.
+const DEFAULT_ENDPOINTS: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];
+/// The most that `limits.value_bytes` can be set to.
+const LONGEST_VALUE_BYTES: u64 = 64 << 20;
+
+/// The addresses to try: `--endpoints` (or its variable), else those in the configuration,
+/// else the default.
+///
+/// # Errors
+/// If an address is malformed, or the configuration exists but is invalid.
+pub fn endpoints(common: &Common) -> Result<Vec<String>, Failed> {
+    target(common).map(|(endpoints, _)| endpoints)
+}
+
+/// The [`endpoints`], and the name of their cluster: `--cluster` (or its variable), else the name
+/// in the configuration that lists them.
+pub(crate) fn target(common: &Common) -> Result<(Vec<String>, Option<String>), Failed> {
+    let named = common.named_cluster().map(str::to_owned);
+    if !common.endpoints.is_empty() {
+        let written: Result<Vec<_>, _> =
+            common.endpoints.iter().map(|it| without_http(it)).collect();
+        return Ok((addresses("--endpoints (or QUORATE_ENDPOINTS)", &written?)?, named));
+    }
+    if common.config.is_none() && !is_there(common.config_file()) {
+        return Ok((DEFAULT_ENDPOINTS.map(str::to_owned).to_vec(), named));
+    }
+    let config = load(common)?;
+    let endpoints: Vec<_> = config.nodes.iter().map(|node| node.client_advertise.clone()).collect();
+    // The shipped file stands for no file, so that commands beside it reach the playground too.
+    let is_shipped = endpoints == DEFAULT_ENDPOINTS && config.cluster.name == DEFAULT_NAME;
+    Ok((endpoints, named.or((!is_shipped).then_some(config.cluster.name))))
+}
+
+/// Strips `http://` or `ws://` from an endpoint. Neither of them turns TLS off.
+fn without_http(endpoint: &str) -> Result<String, Failed> {
+    let found = ["http://", "ws://"].iter().find_map(|scheme| endpoint.trim().strip_prefix(scheme));
+    let Some(address) = found else { return Ok(endpoint.to_owned()) };
+    if matches!(access::security(), Security::Tls { or_clear: false, .. }) {
+        return Err(Failed::usage(
+            "an endpoint asks for plaintext, but --ca or the configuration requires TLS: write https://HOST:PORT",
+        ));
+    }
+    Ok(address.trim_end_matches('/').to_owned())
+}
+
+/// Adds a hint if a failure is probably caused by a missing token or missing endpoints.
+#[must_use]
+pub fn explained(common: &Common, failed: Failed) -> Failed {
+    let has_unread_token = access::token().is_none() && std::env::var_os("QUORATE_TOKEN").is_some();
+    if failed.exit == exit::NOT_PERMITTED && has_unread_token {
+        let hint =
+            "QUORATE_TOKEN is not read: write the token to a file, and set QUORATE_TOKEN_FILE";
+        return Failed { message: format!("{}. {hint}", failed.message), ..failed };
+    }
+    let guessed = common.endpoints.is_empty()
+        && common.config.is_none()
+        && !is_there(common.config_file())
+        && failed.exit == exit::UNREACHABLE;
+    if !guessed {
+        return failed;
+    }
+    let message = format!(
+        "{}. There is no config.toml here, so 127.0.0.1:7101 to 7103 were tried: name others with \
+         --endpoints or QUORATE_ENDPOINTS, or begin with `quorate cluster`",
+        failed.message
+    );
+    Failed { message, ..failed }
+}
+
+/// Parses the addresses that the user gave in the option `place`. Extra spaces, empty items and
+/// duplicates are ignored.
+///
+/// # Errors
+/// If an address is not `host:port`, or the list is empty.
+pub fn addresses(place: &str, written: &[String]) -> Result<Vec<String>, Failed> {
+    let all = written.join(",");
+    let secret = quorate_net::secrets::kind_in(&all);
+    if let Some(kind) = secret.or(all.contains('@').then_some("a user or a password")) {
+        return Err(Failed::usage(format!(
+            "{place} holds {kind}: write HOST:PORT and nothing else"
+        )));
+    }
+    access::respect_schemes(written);
+    let mut addresses: Vec<String> = Vec::new();
+    for address in written.iter().flat_map(|text| text.split_whitespace()) {
+        let (encrypted, address) = bare(address);
+        if encrypted && matches!(access::security(), Security::Clear) {
+            let text = format!(
+                "{place}: https://{address} needs the CA of its certificate: --ca FILE or QUORATE_CA"
+            );
+            return Err(Failed::usage(text));
+        }
+        if let Err(why) = address_of(address) {
+            let text = format!("{place}: \"{address}\" {why}: write HOST:PORT and nothing else");
+            return Err(Failed::usage(text));
+        }
+        if !addresses.iter().any(|known| known == address) {
+            addresses.push(address.to_owned());
+        }
+    }
+    if addresses.is_empty() {
+        return Err(Failed::usage(format!("{place} names no address: write HOST:PORT")));
+    }
+    Ok(addresses)
+}
+
+/// Strips `https://` or `wss://` from an address, and returns whether it was present.
+fn bare(address: &str) -> (bool, &str) {
+    let found = ["https://", "wss://"].iter().find_map(|scheme| address.strip_prefix(scheme));
+    (found.is_some(), found.map_or(address, |address| address.trim_end_matches('/')))
+}
+
+/// A client builder with this process's TLS settings and token.
+#[must_use]
+pub fn client() -> Builder {
+    let builder = Client::builder().security(access::security());
+    match access::token() {
+        Some(token) => builder.token(token),
+        None => builder,
+    }
+}
+
+/// A client builder with the endpoints, cluster and timeout from the command line.
+///
+/// # Errors
+/// The same as [`endpoints`].
+pub fn builder(common: &Common) -> Result<Builder, Failed> {
+    let name = concat!("quorate-cli/", env!("CARGO_PKG_VERSION"));
+    let (endpoints, cluster) = target(common)?;
+    let deadline = Duration::from_millis(common.timeout_ms);
+    let builder = client().endpoints(endpoints).name(name).deadline(deadline);
+    Ok(match cluster {
+        Some(cluster) => builder.cluster(cluster),
+        None => builder,
+    })
+}
+
+/// An HTTP client that connects to nodes directly, as the websocket client does. By default ureq
+/// would use the proxy in `http_proxy` or `ALL_PROXY` (`Proxy::try_from_env`). Such a proxy can
+/// rarely reach the nodes, and would see all data if it could.
+#[must_use]
+pub fn http_agent() -> Agent {
+    // A redirect must not downgrade the connection to plain HTTP.
+    let only_tls = matches!(access::security(), Security::Tls { or_clear: false, .. });
+    Agent::config_builder()
+        .https_only(only_tls)
+        .proxy(None)
+        .http_status_as_error(false)
+        .middleware(refusal::keep_reason)
+        .tls_config(access::http_tls())
+        .build()
+        .into()
+}
+
+/// Builds an authenticated GET request to a node.
+pub fn http_get(address: &str, page: &str) -> RequestBuilder<WithoutBody> {
+    let request = http_agent().get(format!("{}://{address}{page}", access::scheme(address)));
+    shows_token(request)
+}
+
+/// Adds this process's token to a request.
+pub fn shows_token<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {
+    match access::token() {
+        Some(token) => request.header("authorization", format!("Bearer {token}")),
+        None => request,
+    }
+}
+
+/// Runs a future to completion on a new single-threaded runtime.
+///
+/// # Errors
+/// If the runtime cannot be created, or `work` fails.
+pub fn run<T>(work: impl Future<Output = Result<T, Failed>>) -> Result<T, Failed> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failed::file("the runtime", &error))?;
+    runtime.block_on(work)
+}
+
+/// Converts a key argument to bytes.
+///
+/// # Errors
+/// If an escape sequence is invalid.
+pub fn key(text: &str, escapes: &Escapes) -> Result<Bytes, Failed> {
+    word(text, escapes)
+}
+
+/// Converts a value argument to bytes. `@FILE` reads a file; `-` or `None` reads standard input.
+///
+/// # Errors
+/// If an escape sequence is invalid, the file cannot be read, or the value is too large.
+pub fn value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
+    let bytes = read_value(text, escapes)?;
+    if bytes.len() as u64 > LONGEST_VALUE_BYTES {
+        let text = format!(
+            "the value has more than {LONGEST_VALUE_BYTES} bytes, the highest limit that \
+             limits.value_bytes allows"
+        );
+        return Err(Failed::new(exit::USAGE, "too_large", text));
+    }
+    Ok(bytes)
+}
+
+/// Reads at most one byte more than `most`: the source may have no end.
+pub(crate) fn read_bounded(source: impl Read, most: u64) -> io::Result<Bytes> {
+    let mut bytes = Vec::new();
+    source.take(most + 1).read_to_end(&mut bytes)?;
+    Ok(bytes.into())
+}
+
+fn read_value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
+    let read_file = |path| read_bounded(std::fs::File::open(path)?, LONGEST_VALUE_BYTES);
+    match text {
+        None | Some("-") => {
+            let bytes = read_bounded(io::stdin().lock(), LONGEST_VALUE_BYTES)
+                .map_err(|error| Failed::file("standard input", &error))?;
+            // Probably an unset shell variable in a job without standard input, not an empty value.
+            if text.is_none() && bytes.is_empty() {
+                let text =
+                    "there is no VALUE, and standard input is empty. Write '' for an empty value";
+                return Err(Failed::usage(text));
+            }
+            Ok(bytes)
+        }
+        Some(text) => match text.strip_prefix('@') {
+            Some(path) => read_file(path).map_err(|error| {
+                let Failed { message, .. } = Failed::file(path, &error);
+                let text = format!(
+                    "{message}. If \"{text}\" is meant as the value itself, write --escaped \
+                     '\\x40{path}'"
+                );
+                Failed::new(exit::DISK, "file", text)
+            }),
+            None => word(text, escapes),
+        },
+    }
+}
+
+fn word(text: &str, escapes: &Escapes) -> Result<Bytes, Failed> {
+    if escapes.escaped {
+        return unescape(text).map(Bytes::from);
+    }
+    Ok(Bytes::copy_from_slice(text.as_bytes()))
+}

@@ -1,0 +1,92 @@
+//! Explains why an HTTP request failed. This preserves the reason that a node gives for a refusal,
+//! because ureq's own error contains only the status code.
+
+use quorate_net::tls;
+use ureq::http::{Request, Response};
+use ureq::middleware::MiddlewareNext;
+use ureq::{Body, Error, SendBody};
+
+use crate::cli::shared::output::{Failed, exit};
+
+/// The most bytes to read from an error response.
+const BODY_BYTES: u64 = 16 << 10;
+
+/// How the plain text of a failed probe begins.
+const NOT_READY: &str = "not ready: ";
+
+/// An HTTP error status with the node's message.
+#[derive(Debug, thiserror::Error)]
+#[error("{message} (HTTP {status})")]
+pub(crate) struct Refusal {
+    pub(crate) status: u16,
+    message: String,
+}
+
+impl Refusal {
+    /// Whether this is the answer of a node's `/readyz`.
+    pub(crate) fn is_not_ready(&self) -> bool {
+        self.message.starts_with(NOT_READY)
+    }
+
+    /// The refusal inside an error, if it is one.
+    pub(crate) fn of(error: &Error) -> Option<&Self> {
+        let Error::Other(inner) = error else { return None };
+        inner.downcast_ref()
+    }
+}
+
+/// Middleware that turns a status of 400 or more into an error with the node's message, if any.
+pub(super) fn keep_reason(
+    request: Request<SendBody<'_>>,
+    next: MiddlewareNext<'_>,
+) -> Result<Response<Body>, Error> {
+    let mut response = next.handle(request)?;
+    let status = response.status().as_u16();
+    if status < 400 {
+        return Ok(response);
+    }
+    Err(of_status(status, message_of(response.body_mut())))
+}
+
+/// The error for a status and the node's message.
+pub(crate) fn of_status(status: u16, message: Option<String>) -> Error {
+    match (status, message) {
+        // For a missing token or CA the command line has advice of its own.
+        (401 | 426, _) | (_, None) => Error::StatusCode(status),
+        (_, Some(message)) => Error::Other(Box::new(Refusal { status, message })),
+    }
+}
+
+fn message_of(body: &mut Body) -> Option<String> {
+    let bytes = body.with_config().limit(BODY_BYTES).read_to_vec().ok()?;
+    if bytes.starts_with(NOT_READY.as_bytes()) {
+        return Some(String::from_utf8_lossy(&bytes).trim_end().to_owned());
+    }
+    let json: serde_json::Value = serde_json::from_slice(&bytes).ok()?;
+    Some(json.get("message")?.as_str()?.to_owned())
+}
+
+/// Converts HTTP 401 and 403 to a failure. Retrying these, even on another node, cannot help.
+pub(crate) fn refused(error: &Error) -> Option<Failed> {
+    let text = match error {
+        Error::StatusCode(401) => {
+            "the cluster asks for a token: --token-file FILE, or QUORATE_TOKEN_FILE"
+        }
+        Error::StatusCode(403) => "refused with HTTP 403 and no reason: is a proxy in the way?",
+        _ => &Refusal::of(error).filter(|refusal| refusal.status == 403)?.to_string(),
+    };
+    Some(Failed::new(exit::NOT_PERMITTED, "permission_denied", text))
+}
+
+/// Why a request over HTTP failed.
+pub(crate) fn plain(error: &Error) -> String {
+    match error {
+        Error::Other(error) => error.to_string(),
+        Error::Io(error) => tls::plain(error),
+        Error::Rustls(error) => tls::plain(&std::io::Error::other(error.clone())),
+        Error::StatusCode(426) => {
+            "it takes encrypted connections only: name its CA with --ca or QUORATE_CA".to_owned()
+        }
+        _ => error.to_string(),
+    }
+}

@@ -1,0 +1,219 @@
+//! A small gRPC client for etcd's API, at etcd or at a node. It moves on to the next endpoint when one
+//! fails, so every request must be safe to repeat.
+
+use std::cell::{Cell, RefCell};
+use std::time::{Duration, Instant};
+
+use bytes::{BufMut, Bytes};
+use h2::client::SendRequest;
+use prost::Message;
+use quorate_client::Security;
+use quorate_etcd::Code;
+use quorate_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use crate::cli::shared::output::{Failed, exit, warn};
+
+mod responses;
+
+pub(crate) use responses::{Refused, Responses};
+
+/// An endpoint that is silent for this long is left.
+const SILENCE: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_millis(100);
+/// How often a cluster that stays unreachable is reported.
+const REMINDER: Duration = Duration::from_secs(10);
+const STREAM_WINDOW: u32 = 8 << 20;
+
+/// How a client proves who it is.
+pub(crate) enum Login {
+    Token(Option<String>),
+    Password(AuthenticateRequest),
+}
+
+/// A cluster that speaks etcd's API.
+pub(crate) struct Remote {
+    /// What messages call it.
+    name: &'static str,
+    endpoints: Vec<String>,
+    security: Security,
+    login: Login,
+    json: bool,
+    /// How long a call is repeated.
+    pub(crate) patience: Cell<Duration>,
+    turn: Cell<usize>,
+    connection: RefCell<Option<Connection>>,
+}
+
+struct Connection {
+    requests: SendRequest<Bytes>,
+    token: Option<String>,
+    task: JoinHandle<()>,
+}
+
+impl Drop for Connection {
+    /// Ends its streams too, so that none of them waits at an endpoint that hangs.
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Remote {
+    pub(crate) fn new(
+        name: &'static str,
+        (endpoints, security): (Vec<String>, Security),
+        login: Login,
+        common: &crate::cli::args::Common,
+    ) -> Self {
+        Self {
+            name,
+            endpoints,
+            security,
+            login,
+            json: common.json(),
+            patience: Duration::from_millis(common.timeout_ms).into(),
+            turn: Cell::new(0),
+            connection: RefCell::new(None),
+        }
+    }
+
+    /// Makes a call with one response, and repeats it while another attempt may succeed.
+    pub(crate) async fn call<T: Message + Default>(
+        &self,
+        path: &str,
+        request: &impl Message,
+    ) -> Result<T, Refused> {
+        let started = Instant::now();
+        let mut reminded = started;
+        let mut failures = 0;
+        loop {
+            let attempt = async { self.open(path, request, true).await?.only().await };
+            // A large request over a slow link gets more time at each attempt.
+            let limit = SILENCE * (1 + failures / 3).min(12);
+            let refused = match timeout(limit, attempt).await.unwrap_or_else(|_| Err(silent())) {
+                Err(refused) if refused.may_pass() => refused,
+                ended => return ended,
+            };
+            let refused = Refused { message: format!("{}: {refused}", self.address()), ..refused };
+            failures += 1;
+            self.leave();
+            if started.elapsed() >= self.patience.get() && failures as usize >= self.endpoints.len()
+            {
+                return Err(refused);
+            }
+            if reminded.elapsed() >= REMINDER {
+                reminded = Instant::now();
+                warn(self.json, &format!("still trying to reach {}: {refused}", self.name));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Starts a call at the current endpoint. Unless the request `is_last`, its side stays open.
+    pub(crate) async fn open(
+        &self,
+        path: &str,
+        request: &impl Message,
+        is_last: bool,
+    ) -> Result<Responses, Refused> {
+        let known = self.connection.borrow().as_ref().map(Connection::parts);
+        let (requests, token) = match known {
+            Some(parts) => parts,
+            None => timeout(SILENCE * 2, self.connect()).await.unwrap_or_else(|_| Err(silent()))?,
+        };
+        self.send(requests, token.as_deref(), path, request, is_last).await
+    }
+
+    /// Closes the connection. The next call goes to the next endpoint, and logs in again.
+    pub(crate) fn leave(&self) {
+        self.connection.take();
+        self.turn.set(self.turn.get() + 1);
+    }
+
+    /// The failure of a command that cannot go on after this refusal.
+    pub(crate) fn failed(&self, refused: &Refused) -> Failed {
+        let text = format!("{}: {refused}", self.name);
+        if refused.is_about_rights() {
+            Failed::new(exit::NOT_PERMITTED, "permission_denied", text)
+        } else if refused.may_pass() {
+            Failed::new(exit::UNREACHABLE, "unreachable", text)
+        } else {
+            Failed::new(exit::NO, "refused", text)
+        }
+    }
+
+    fn address(&self) -> &str {
+        self.endpoints.get(self.turn.get() % self.endpoints.len().max(1)).map_or("", String::as_str)
+    }
+
+    async fn connect(&self) -> Result<(SendRequest<Bytes>, Option<String>), Refused> {
+        let round = self.turn.get() / self.endpoints.len().max(1);
+        let stream = quorate_net::tls::dial_for(self.address(), round, &self.security, Some("h2"));
+        let (requests, driver) = h2::client::Builder::new()
+            .initial_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(4 * STREAM_WINDOW)
+            .handshake(stream.await.map_err(Refused::broken)?)
+            .await
+            .map_err(Refused::broken)?;
+        let task = tokio::spawn(async move { drop(driver.await) });
+        let mut connection = Connection { requests, token: None, task };
+        connection.token = self.log_in(connection.requests.clone()).await?;
+        let parts = connection.parts();
+        self.connection.replace(Some(connection));
+        Ok(parts)
+    }
+
+    async fn log_in(&self, requests: SendRequest<Bytes>) -> Result<Option<String>, Refused> {
+        let request = match &self.login {
+            Login::Token(token) => return Ok(token.clone()),
+            Login::Password(request) => request,
+        };
+        let call = self.send(requests, None, "/etcdserverpb.Auth/Authenticate", request, true);
+        match call.await?.only::<AuthenticateResponse>().await {
+            Ok(response) => Ok(Some(response.token)),
+            // Logins are not enabled.
+            Err(refused) if refused.is(Code::FailedPrecondition) => Ok(None),
+            Err(refused) => Err(refused),
+        }
+    }
+
+    async fn send(
+        &self,
+        requests: SendRequest<Bytes>,
+        token: Option<&str>,
+        path: &str,
+        request: &impl Message,
+        is_last: bool,
+    ) -> Result<Responses, Refused> {
+        let scheme = if matches!(self.security, Security::Clear) { "http" } else { "https" };
+        let mut head = http::Request::post(format!("{scheme}://{}{path}", self.address()))
+            .header("content-type", "application/grpc")
+            .header("te", "trailers")
+            // A member without a leader then refuses at once, and ends its watches.
+            .header("hasleader", "true");
+        if let Some(token) = token {
+            head = head.header("token", token);
+        }
+        let mut body = Vec::with_capacity(5 + request.encoded_len());
+        body.put_u8(0);
+        body.put_uint(request.encoded_len() as u64, 4);
+        request.encode(&mut body).map_err(Refused::broken)?;
+        let head = head.body(()).map_err(Refused::broken)?;
+        let mut ready = requests.ready().await?;
+        let (response, mut sending) = ready.send_request(head, false)?;
+        sending.send_data(body.into(), is_last)?;
+        Ok(Responses::new(response, sending))
+    }
+}
+
+impl Connection {
+    fn parts(&self) -> (SendRequest<Bytes>, Option<String>) {
+        (self.requests.clone(), self.token.clone())
+    }
+}
+
+/// The refusal that stands for an endpoint that does not answer.
+pub(crate) fn silent() -> Refused {
+    Refused::broken("no answer")
+}

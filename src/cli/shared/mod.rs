@@ -1,0 +1,19 @@
+//! What several commands use. Nothing here knows a command.
+
+pub mod access;
+pub(crate) mod client_log;
+pub(crate) mod config_file;
+pub mod confirm;
+pub mod connect;
+pub(crate) mod grpc;
+pub(crate) mod out_file;
+pub mod output;
+pub mod panics;
+pub mod records;
+pub mod say;
+pub(crate) mod signals;
+pub mod suggestions;
+pub(crate) mod this_machine;
+pub(crate) mod times;
+pub(crate) mod token_file;
+pub(crate) mod unfinished;

@@ -1,0 +1,147 @@
+//! Writes a command's output file atomically, if the target allows it.
+//!
+//! ```text
+//! a regular file, or none yet: write a temporary file next to it, sync it, and rename it
+//! a symbolic link:             do the same for the link's target, and keep the link
+//! `-`, a FIFO or a device:     write directly, since these cannot be replaced
+//! ```
+
+use std::fs::{File, Metadata};
+use std::io::{self, ErrorKind, Seek, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use tempfile::{Builder, NamedTempFile};
+
+use crate::cli::shared::unfinished::Unfinished;
+
+/// The most symbolic links that Linux follows in one path (path_resolution(7)).
+const LINKS: usize = 40;
+
+/// An output file. If it is dropped before [`OutFile::finish`], an existing file stays unchanged.
+#[derive(Debug)]
+pub(crate) enum OutFile {
+    /// Standard output, or an existing target that is not a regular file.
+    Direct { file: File, is_stdout: bool },
+    /// A temporary file next to the target. The fields are dropped in this order.
+    Beside { file: NamedTempFile, _unfinished: Unfinished, target: PathBuf },
+}
+
+impl OutFile {
+    /// Opens the output. Opening a FIFO blocks until it has a reader.
+    ///
+    /// # Errors
+    /// If the file cannot be opened or created.
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        if path == Path::new("-") {
+            return Ok(Self::Direct { file: stdout, is_stdout: true });
+        }
+        match std::fs::metadata(path) {
+            // `/dev/stdout` may be redirected to a file, whose earlier content must be kept.
+            Ok(found) if is_same(&found, &stdout.metadata()?) => {
+                Ok(Self::Direct { file: stdout, is_stdout: true })
+            }
+            Ok(found) if !found.is_file() => {
+                let file = File::options().write(true).open(path)?;
+                Ok(Self::Direct { file, is_stdout: false })
+            }
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            Ok(_) | Err(_) => Self::beside(resolve_links(path)?),
+        }
+    }
+
+    fn beside(target: PathBuf) -> io::Result<Self> {
+        // The random name avoids collisions with other runs and with the user's files. The mode is
+        // 600, because the store's data is private.
+        let make =
+            || Builder::new().prefix(".quorate-").suffix(".partial").tempfile_in(dir(&target));
+        let (file, unfinished) = Unfinished::make(make)?;
+        Ok(Self::Beside { file, _unfinished: unfinished, target })
+    }
+
+    /// Whether this is standard output, in which case nothing else may be printed there.
+    pub(crate) fn is_stdout(&self) -> bool {
+        matches!(self, Self::Direct { is_stdout: true, .. })
+    }
+
+    /// Empties the temporary file and returns it; `None` if the output is written directly.
+    ///
+    /// # Errors
+    /// If the file cannot be emptied.
+    pub(crate) fn emptied(&mut self) -> io::Result<Option<&mut File>> {
+        let Self::Beside { file, .. } = self else { return Ok(None) };
+        file.as_file().set_len(0)?;
+        file.rewind()?;
+        Ok(Some(file.as_file_mut()))
+    }
+
+    /// Syncs the file and renames it to its target.
+    ///
+    /// # Errors
+    /// If the sync or the rename fails. The old file is only replaced once the new one is durable.
+    pub(crate) fn finish(self) -> io::Result<()> {
+        let (file, target) = match self {
+            Self::Direct { file, .. } => return sync_if_stored(&file),
+            Self::Beside { file, target, .. } => (file, target),
+        };
+        file.as_file().sync_all()?;
+        match file.persist(&target) {
+            Ok(_) => File::open(dir(&target))?.sync_all(),
+            // A file that is a mount point, as in a container, cannot be replaced (rename(2)).
+            Err(refused) if refused.error.kind() == ErrorKind::ResourceBusy => {
+                write_over(refused.file.reopen()?, &target)
+            }
+            Err(refused) => Err(refused.error),
+        }
+    }
+}
+
+impl Write for OutFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Direct { file, .. } => file.write(bytes),
+            Self::Beside { file, .. } => file.as_file_mut().write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn is_same(one: &Metadata, other: &Metadata) -> bool {
+    (one.dev(), one.ino()) == (other.dev(), other.ino())
+}
+
+fn dir(path: &Path) -> &Path {
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Follows symbolic links to the final path, which need not exist yet.
+fn resolve_links(path: &Path) -> io::Result<PathBuf> {
+    let mut path = path.to_owned();
+    for _ in 0..LINKS {
+        match std::fs::read_link(&path) {
+            Ok(next) => path = dir(&path).join(next),
+            // The path is not a link, or does not exist.
+            Err(_) => return Ok(path),
+        }
+    }
+    Err(io::Error::other("too many symbolic links"))
+}
+
+/// Syncs a file, ignoring the EINVAL that pipes and terminals return (fsync(2)).
+fn sync_if_stored(file: &File) -> io::Result<()> {
+    match file.sync_all() {
+        Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
+        synced => synced,
+    }
+}
+
+fn write_over(mut from: File, target: &Path) -> io::Result<()> {
+    let mut file = File::options().write(true).truncate(true).open(target)?;
+    io::copy(&mut from, &mut file)?;
+    file.sync_all()
+}

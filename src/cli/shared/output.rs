@@ -1,0 +1,411 @@
+//! Output helpers, exit codes and the error type of all commands.
+
+use std::fmt::Write as _;
+use std::io::{self, IsTerminal, Write};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use comfy_table::{Table, presets::NOTHING};
+use quorate_core::wire::client::{ErrorCode, KeyValue, Leader, Success};
+use quorate_net::secrets::redact;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use serde_json::{Map, Value, json};
+
+use crate::cli::args::{Common, Format};
+use crate::cli::shared::say::say;
+
+/// The exit codes of every command.
+pub mod exit {
+    /// Success.
+    pub const OK: i32 = 0;
+    /// Not found, or the condition is false.
+    pub const NO: i32 = 1;
+    /// Wrong usage.
+    pub const USAGE: i32 = 2;
+    /// A write may or may not have been executed.
+    pub const UNKNOWN: i32 = 64;
+    /// The data directory belongs to another node or cluster.
+    pub const WRONG_DATA_DIRECTORY: i32 = 65;
+    /// The node was removed from its cluster.
+    pub const REMOVED: i32 = 66;
+    /// There is no leader, or no node is reachable.
+    pub const UNREACHABLE: i32 = 69;
+    /// An internal error.
+    pub const INTERNAL: i32 = 70;
+    /// The data directory is in use.
+    pub const IN_USE: i32 = 73;
+    /// The disk failed, or a file cannot be read or written.
+    pub const DISK: i32 = 74;
+    /// The cluster is overloaded, or a lock is taken or was lost.
+    pub const OVERLOADED: i32 = 75;
+    /// The data is damaged.
+    pub const DAMAGED: i32 = 76;
+    /// Not permitted.
+    pub const NOT_PERMITTED: i32 = 77;
+    /// The configuration is unusable.
+    pub const CONFIG: i32 = 78;
+}
+
+/// A command's failure: a message and an exit code.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Failed {
+    /// The exit code.
+    pub exit: i32,
+    /// The protocol's error code, or a similar short identifier.
+    pub code: &'static str,
+    /// What happened, what it means for the data, what to do.
+    pub message: String,
+    /// The leader, if the node's reply named one.
+    pub leader: Option<Leader>,
+    /// Print nothing, because the exit code is enough or the result was already printed.
+    pub silent: bool,
+}
+
+impl Failed {
+    /// Creates a failure from an exit code, an error code and a message.
+    pub fn new(exit: i32, code: &'static str, message: impl Into<String>) -> Self {
+        Self { exit, code, message: message.into(), leader: None, silent: false }
+    }
+
+    /// Wrong usage.
+    pub fn usage(message: impl Into<String>) -> Self {
+        Self::new(exit::USAGE, "usage", message)
+    }
+
+    /// A failure to read or write a file.
+    pub fn file(path: &str, error: &io::Error) -> Self {
+        Self::new(exit::DISK, "file", format!("cannot read or write {path}: {error}"))
+    }
+
+    /// A failure that only sets the exit code.
+    #[must_use]
+    pub fn silent(exit: i32) -> Self {
+        Self { silent: true, ..Self::new(exit, "", "") }
+    }
+
+    /// A node's reply does not match the request.
+    #[must_use]
+    pub fn surprised(success: &Success) -> Self {
+        let text = format!("the node sent an unexpected reply: {success:?}");
+        Self::new(exit::INTERNAL, "internal", text)
+    }
+
+    /// Prints the failure to stderr, as JSON if requested.
+    pub fn print(&self, json: bool) {
+        if self.silent {
+            return;
+        }
+        if json {
+            // Redact before encoding, so that the JSON stays valid.
+            let message = redact(&self.message);
+            let error = json!({"code": self.code, "message": message, "leader": self.leader});
+            say(json!({ "error": error }));
+        } else {
+            say(format_args!("quorate: {}", self.message));
+        }
+    }
+}
+
+impl From<quorate_node::Error> for Failed {
+    fn from(error: quorate_node::Error) -> Self {
+        use quorate_node::ErrorKind;
+        let exit = match error.kind() {
+            ErrorKind::Config | ErrorKind::AddressInUse => exit::CONFIG,
+            ErrorKind::DataInUse => exit::IN_USE,
+            ErrorKind::WrongData => exit::WRONG_DATA_DIRECTORY,
+            ErrorKind::Damaged => exit::DAMAGED,
+            ErrorKind::Disk => exit::DISK,
+            ErrorKind::Unreachable => exit::UNREACHABLE,
+            _ => exit::INTERNAL,
+        };
+        Self::new(exit, error.code(), error.to_string())
+    }
+}
+
+impl From<quorate_client::Error> for Failed {
+    fn from(error: quorate_client::Error) -> Self {
+        use quorate_client::Error;
+        match error {
+            Error::NotExecuted { code, message, leader } => {
+                let exit = match code {
+                    ErrorCode::NotLeader | ErrorCode::NoLeader | ErrorCode::Timeout => {
+                        exit::UNREACHABLE
+                    }
+                    ErrorCode::Overloaded => exit::OVERLOADED,
+                    ErrorCode::Unauthenticated | ErrorCode::PermissionDenied => exit::NOT_PERMITTED,
+                    ErrorCode::NotFound => exit::NO,
+                    ErrorCode::UnknownOutcome | ErrorCode::SessionExpired => exit::UNKNOWN,
+                    ErrorCode::BadRequest | ErrorCode::TooLarge | ErrorCode::Unsupported => {
+                        exit::USAGE
+                    }
+                    ErrorCode::StaleRequest | ErrorCode::Compacted | ErrorCode::Internal => {
+                        exit::INTERNAL
+                    }
+                };
+                let leader = leader.clone();
+                Self { leader, ..Self::new(exit, code.as_str(), message) }
+            }
+            Error::Compacted { message, .. } => Self::new(exit::NO, "compacted", message),
+            Error::Unreachable { reason } => {
+                let message = format!("no node answers: {reason}. Nothing was done");
+                Self::new(exit::UNREACHABLE, "unreachable", message)
+            }
+            Error::Unknown { session, id, reason } => {
+                // Without a session the cluster does not record the write's outcome.
+                let ask = match session {
+                    0 => "read the key before you write again".to_owned(),
+                    _ => format!("run `quorate session resolve {session}:{id}` to find out"),
+                };
+                let message = format!(
+                    "outcome unknown: {reason}. The write may or may not have happened: {ask}"
+                );
+                Self::new(exit::UNKNOWN, "unknown_outcome", message)
+            }
+        }
+    }
+}
+
+/// Writes a warning to stderr, as a line of JSON if requested.
+pub fn warn(json: bool, message: &str) {
+    if json {
+        say(json!({"warning": {"message": redact(message)}}));
+    } else {
+        say(format_args!("quorate: {message}"));
+    }
+}
+
+/// Whether a character breaks the line or changes the direction of the text after it.
+fn changes_layout(character: char) -> bool {
+    matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes bytes for a terminal: printable text is kept, and other bytes become `\xNN`.
+#[must_use]
+pub fn escape(bytes: &[u8]) -> String {
+    let mut out = String::new();
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                '\\' => out.push_str("\\\\"),
+                '\n' => out.push_str("\\n"),
+                '\t' => out.push_str("\\t"),
+                control if control.is_control() || changes_layout(control) => {
+                    let mut buffer = [0; 4];
+                    for byte in control.encode_utf8(&mut buffer).bytes() {
+                        let _ = write!(out, "\\x{byte:02x}");
+                    }
+                }
+                plain => out.push(plain),
+            }
+        }
+        for byte in chunk.invalid() {
+            let _ = write!(out, "\\x{byte:02x}");
+        }
+    }
+    out
+}
+
+/// Decodes the escape sequences in `text`.
+///
+/// # Errors
+/// If an escape sequence is invalid.
+pub fn unescape(text: &str) -> Result<Vec<u8>, Failed> {
+    let mut out = Vec::with_capacity(text.len());
+    let mut rest = text;
+    while let Some((plain, after)) = rest.split_once('\\') {
+        out.extend_from_slice(plain.as_bytes());
+        let wrong = || {
+            // The rest of the value may be a secret.
+            let after: String = after.chars().take(3).collect();
+            Failed::usage(format!(
+                "\"\\{after}\" is not a valid escape: use \\xNN, \\n, \\r, \\t or \\\\"
+            ))
+        };
+        let mut characters = after.chars();
+        rest = match characters.next() {
+            Some('n') => {
+                out.push(b'\n');
+                characters.as_str()
+            }
+            Some('t') => {
+                out.push(b'\t');
+                characters.as_str()
+            }
+            Some('r') => {
+                out.push(b'\r');
+                characters.as_str()
+            }
+            Some('\\') => {
+                out.push(b'\\');
+                characters.as_str()
+            }
+            Some('x') => {
+                let digits = after.get(1..3).ok_or_else(wrong)?;
+                out.push(u8::from_str_radix(digits, 16).map_err(|_| wrong())?);
+                after.get(3..).unwrap_or_default()
+            }
+            _ => return Err(wrong()),
+        };
+    }
+    out.extend_from_slice(rest.as_bytes());
+    Ok(out)
+}
+
+/// Writes a value to stdout: unchanged into a pipe, escaped and with a newline on a terminal.
+///
+/// # Errors
+/// If stdout cannot be written.
+pub fn print_bytes(bytes: &[u8], raw: bool) -> Result<(), Failed> {
+    let mut out = io::stdout().lock();
+    let written = if out.is_terminal() && !raw {
+        writeln!(out, "{}", escape(bytes))
+    } else {
+        out.write_all(bytes)
+    };
+    written.and_then(|()| out.flush()).or_else(unread_is_fine)
+}
+
+/// Writes a line to stdout.
+///
+/// # Errors
+/// If stdout cannot be written.
+pub fn print_line(line: impl std::fmt::Display) -> Result<(), Failed> {
+    writeln!(io::stdout().lock(), "{line}").or_else(unread_is_fine)
+}
+
+/// Writes a list: as one JSON value `{"NAME": [..]}`, or each element on a line of its own.
+///
+/// # Errors
+/// The same as [`print_line`].
+pub fn print_list<T>(
+    common: &Common,
+    name: &str,
+    all: &[T],
+    as_json: impl Fn(&T) -> Value,
+    in_words: impl Fn(&T) -> String,
+) -> Result<(), Failed> {
+    if !common.json() && common.output == Format::Table {
+        return print_table(&all.iter().map(as_json).collect::<Vec<_>>());
+    }
+    if !common.json() {
+        return all.iter().try_for_each(|one| print_line(in_words(one)));
+    }
+    let mut all = all.iter().map(as_json);
+    if common.output == Format::Jsonl {
+        return all.try_for_each(print_line);
+    }
+    print_line(json!({ name: all.collect::<Vec<_>>() }))
+}
+
+/// Ignores a broken pipe, as caused by `| head`. The remaining output is dropped, but the command's
+/// effect and exit code do not change. Commands that print forever must check [`is_read`].
+///
+/// # Errors
+/// Any other error.
+#[expect(clippy::needless_pass_by_value, reason = "for or_else")]
+pub fn unread_is_fine(error: io::Error) -> Result<(), Failed> {
+    if error.kind() == io::ErrorKind::BrokenPipe {
+        return Ok(());
+    }
+    Err(Failed::file("standard output", &error))
+}
+
+/// Whether stdout may still have a reader. poll(2) reports `POLLERR` for a pipe without one, so
+/// nothing needs to be written to find out.
+#[must_use]
+pub fn is_read() -> bool {
+    let stdout = io::stdout();
+    let mut asked = [PollFd::new(&stdout, PollFlags::empty())];
+    let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
+    let gone = PollFlags::ERR | PollFlags::HUP;
+    poll(&mut asked, Some(&at_once)).is_err() || !asked[0].revents().intersects(gone)
+}
+
+/// Inserts the bytes as `NAME` if they are valid UTF-8, and as `NAME_base64` otherwise.
+pub fn insert_bytes(map: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => map.insert(name.to_owned(), text.into()),
+        Err(_) => map.insert(format!("{name}_base64"), STANDARD.encode(bytes).into()),
+    };
+}
+
+/// An entry as JSON.
+#[must_use]
+pub fn entry_json(entry: &KeyValue) -> Map<String, Value> {
+    let mut map = Map::new();
+    insert_bytes(&mut map, "key", &entry.key);
+    insert_bytes(&mut map, "value", &entry.value);
+    map.insert("create_revision".into(), entry.create_revision.into());
+    map.insert("mod_revision".into(), entry.mod_revision.into());
+    map.insert("version".into(), entry.version.into());
+    let lease = if entry.lease == 0 { Value::Null } else { entry.lease.into() };
+    map.insert("lease".into(), lease);
+    map
+}
+
+/// The columns of a table that come first, in this order.
+const FIRST_COLUMNS: [&str; 7] =
+    ["step", "name", "kind", "key", "key_base64", "value", "value_base64"];
+
+/// `-o table`: prints a row for each object, under a heading; nothing for an empty list.
+pub(crate) fn print_table(rows: &[Value]) -> Result<(), Failed> {
+    let names = rows.iter().filter_map(Value::as_object).flat_map(|row| row.keys());
+    let mut columns: Vec<&str> = names.map(String::as_str).collect();
+    let rank = |name: &str| {
+        FIRST_COLUMNS.iter().position(|first| *first == name).unwrap_or(FIRST_COLUMNS.len())
+    };
+    columns.sort_by_key(|name| (rank(name), *name));
+    columns.dedup();
+    if columns.is_empty() {
+        return Ok(());
+    }
+    let mut table = Table::new();
+    table.load_preset(NOTHING).set_header(columns.iter().map(|name| name.to_uppercase()));
+    for row in rows {
+        table.add_row(columns.iter().map(|name| cell(&row[*name])));
+    }
+    print_line(table.trim_fmt())
+}
+
+fn cell(value: &Value) -> String {
+    match value {
+        Value::Null => "-".to_owned(),
+        Value::String(text) => escape(text.as_bytes()),
+        Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(" "),
+        Value::Object(fields) if fields.len() == 1 => fields.values().map(cell).collect(),
+        other => escape(other.to_string().as_bytes()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::Error;
+
+    use super::{Failed, escape, unescape};
+
+    #[test]
+    fn escaped_bytes_come_back() {
+        let all: Vec<u8> = (0..=255).collect();
+        for bytes in [&all[..], "grüße\n\\x41\t\u{7f}\u{85}".as_bytes(), b""] {
+            assert_eq!(unescape(&escape(bytes)).unwrap(), bytes);
+        }
+    }
+
+    #[test]
+    fn an_unknown_outcome_says_how_to_find_out() {
+        let said = |session| {
+            let reason = "no answer".to_owned();
+            Failed::from(Error::Unknown { session, id: 17, reason }).message
+        };
+        assert!(said(5).ends_with("`quorate session resolve 5:17` to find out"), "{}", said(5));
+        assert!(said(0).ends_with("read the key before you write again"), "{}", said(0));
+    }
+
+    #[test]
+    fn a_wrong_escape_is_named() {
+        for text in ["\\q", "\\x4", "\\xzz", "end\\"] {
+            assert!(unescape(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,353 @@
+//! Parses the input of `import` and `verify`: JSON objects with `key` and `value` (or `key_base64`
+//! and `value_base64`) as written by `export`, `KEY<tab>VALUE` lines, and etcd or Consul exports.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::Path;
+
+use bytes::Bytes;
+use quorate_client::Limits;
+use quorate_core::gateway::is_line_key;
+
+use crate::cli::shared::output::{Failed, escape, exit};
+use crate::cli::shared::say::say;
+
+mod cells;
+mod json;
+mod objects;
+mod origin;
+pub(crate) mod start;
+
+pub use cells::Cells;
+
+/// The longest line to accept. A value has at most 64 MiB, and escaping can turn one byte into six.
+const LONGEST_BYTES: u64 = 512 << 20;
+
+/// A key and its value, read from the input.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// The key.
+    pub key: Bytes,
+    /// The value.
+    pub value: Bytes,
+}
+
+type Source = Box<dyn BufRead + Send>;
+
+/// The records of a file, or of standard input.
+pub struct Records {
+    name: String,
+    form: Text,
+    cells: Cells,
+    limits: Option<Limits>,
+    /// The line on which the latest record began.
+    line: u64,
+    /// Suppresses warnings, so that reading a file twice does not print them twice.
+    quiet: bool,
+    /// The warnings already printed.
+    remarks: Vec<String>,
+    origin: Origin,
+    /// The next line that is not blank names the columns.
+    skip_header: bool,
+    /// Whether to leave out keys that had a lease.
+    skip_leased: bool,
+    /// Whether the latest record had a lease.
+    had_lease: bool,
+    /// Whether every record so far is from etcd and has no value; `None` before the first one.
+    only_keys: Option<bool>,
+    /// Whether every record so far looks like base64; `None` before the first one.
+    all_encoded: Option<bool>,
+    /// Bytes read so far.
+    pub read: u64,
+    /// The size of the input in bytes, if known.
+    pub total: Option<u64>,
+}
+
+/// The input, split into lines or into JSON objects.
+enum Text {
+    Lines(Source),
+    Objects(Objects),
+}
+
+impl Records {
+    /// Opens a file, or `-` for standard input.
+    ///
+    /// # Errors
+    /// If the file cannot be opened, or has an unsupported format such as gzip or UTF-16.
+    pub fn open(file: &str, cells: Cells) -> Result<Self, Failed> {
+        let file = without_at(file);
+        let (source, total): (Source, _) = if file == "-" {
+            (Box::new(BufReader::new(io::stdin())), None)
+        } else {
+            let opened = File::open(file).map_err(|error| Failed::file(file, &error))?;
+            let total = opened.metadata().ok().map(|metadata| metadata.len());
+            (Box::new(BufReader::with_capacity(1 << 20, opened)), total)
+        };
+        let name = if file == "-" { "standard input" } else { file };
+        Self::of(name, source, total, cells)
+    }
+
+    fn of(
+        name: &str,
+        mut source: Source,
+        total: Option<u64>,
+        cells: Cells,
+    ) -> Result<Self, Failed> {
+        let head = start::head(&mut source).map_err(|error| Failed::file(name, &error))?;
+        let (form, mark) = start::detect_form(&head)
+            .map_err(|what| Failed::new(exit::USAGE, "bad_record", format!("{name} {what}")))?;
+        let text = io::Cursor::new(head.get(mark..).unwrap_or_default().to_vec()).chain(source);
+        let form = match form {
+            Form::Lines => Text::Lines(Box::new(text)),
+            Form::Objects => Text::Objects(Objects::new(Box::new(text))),
+        };
+        let read = mark as u64;
+        let name = name.to_owned();
+        Ok(Self {
+            name,
+            form,
+            cells,
+            limits: None,
+            line: 0,
+            quiet: false,
+            remarks: Vec::new(),
+            origin: Origin::default(),
+            skip_header: false,
+            skip_leased: false,
+            had_lease: false,
+            only_keys: None,
+            all_encoded: None,
+            read,
+            total,
+        })
+    }
+
+    /// Skips the first line of a table, if `header` is set.
+    #[must_use]
+    pub fn with_header(self, header: bool) -> Self {
+        Self { skip_header: header, ..self }
+    }
+
+    /// Skips keys that had a lease, if `skip_leased` is set.
+    #[must_use]
+    pub fn without_leased(self, skip_leased: bool) -> Self {
+        Self { skip_leased, ..self }
+    }
+
+    /// Turns warnings off.
+    #[must_use]
+    pub fn silent(self) -> Self {
+        Self { quiet: true, ..self }
+    }
+
+    /// Rejects records that a node with these limits would refuse.
+    #[must_use]
+    pub fn within(self, limits: Limits) -> Self {
+        Self { limits: Some(limits), ..self }
+    }
+
+    /// The highest revision of etcd that the input has named so far; 0 for none.
+    #[must_use]
+    pub fn etcd_revision(&self) -> u64 {
+        if let Text::Objects(objects) = &self.form { objects.revision() } else { 0 }
+    }
+
+    fn wrong(&self, what: &str) -> Failed {
+        let text = format!("{}:{}: {what}", self.name, self.line);
+        Failed::new(exit::USAGE, "bad_record", text)
+    }
+
+    /// Prints a warning about suspicious input, unless it was printed before.
+    fn remark(&mut self, what: &str) {
+        if !self.quiet && !self.remarks.iter().any(|made| made == what) {
+            self.remarks.push(what.to_owned());
+            say(format_args!("quorate: {}:{}: {what}", self.name, self.line));
+        }
+    }
+
+    fn validate(&mut self, record: Result<Record, String>) -> Result<Record, Failed> {
+        let record = record.map_err(|what| self.wrong(&what))?;
+        self.all_encoded = Some(self.all_encoded != Some(false) && origin::looks_encoded(&record));
+        let only_key = self.origin.in_etcd_answer && record.value.is_empty();
+        self.only_keys = Some(self.only_keys != Some(false) && only_key);
+        let limits = self.limits.filter(|_| !(self.skip_leased && self.had_lease));
+        match limits.and_then(|limits| limit_violation(&record, &limits)) {
+            Some(what) => Err(self.wrong(&what)),
+            None => Ok(record),
+        }
+    }
+
+    fn object(&mut self, text: &[u8]) -> Result<Record, Failed> {
+        let read = json::record(text, &mut self.origin);
+        if matches!(read, Ok((_, Lost::Flags))) {
+            self.remark("Consul's flags are not imported, and this key has some: keys have no such field here");
+        }
+        self.had_lease = matches!(read, Ok((_, Lost::Lease)));
+        if self.had_lease && !self.skip_leased {
+            self.remark(
+                "leases are not imported: such keys never expire, so a lock among them stays \
+                 held. --skip-leased leaves them out",
+            );
+        }
+        self.validate(read.map(|(record, _)| record))
+    }
+
+    /// Reads the next line without its newline. Returns `None` at the end of the input.
+    fn next_line(&mut self) -> Result<Option<Vec<u8>>, Failed> {
+        let Text::Lines(lines) = &mut self.form else { return Ok(None) };
+        let mut line = Vec::new();
+        let read = lines.by_ref().take(LONGEST_BYTES).read_until(b'\n', &mut line);
+        let read = read.map_err(|error| Failed::file(&self.name, &error))?;
+        if read == 0 {
+            return Ok(None);
+        }
+        self.read += read as u64;
+        self.line += 1;
+        if line.len() as u64 == LONGEST_BYTES && line.last() != Some(&b'\n') {
+            return Err(self.wrong("the line is longer than any record"));
+        }
+        if line.last() == Some(&b'\n') {
+            line.pop();
+        }
+        Ok(Some(line))
+    }
+
+    /// Parses the record that begins with this line.
+    fn parse(&mut self, mut line: Vec<u8>) -> Result<Record, Failed> {
+        let text = line.trim_ascii_start();
+        if is_object(&line) {
+            return self.object(text);
+        }
+        let first = self.line;
+        while self.cells == Cells::Quoted && cells::is_open(&line) {
+            // A quoted cell may have several lines.
+            let Some(more) = self.next_line()? else {
+                self.line = first;
+                return Err(self.wrong("a quoted cell has no closing quote"));
+            };
+            line.push(b'\n');
+            line.extend(more);
+        }
+        if line.last() == Some(&b'\r') {
+            line.pop();
+        }
+        let record = cells::record(&line, self.cells);
+        if let Ok(record) = &record
+            && first == 1
+            && cells::looks_like_header(record)
+        {
+            let key = escape(&record.key);
+            self.remark(&format!(
+                "\"{key}\" is treated as an ordinary record: --header skips the line"
+            ));
+        }
+        if let (Ok(record), Cells::Undecided, false) = (&record, self.cells, self.quiet) {
+            cells::doubts(record).into_iter().for_each(|doubt| self.remark(doubt));
+        }
+        self.validate(record)
+    }
+}
+
+/// Strips the `@` that Consul's commands expect before a file name, unless the file really has that
+/// name.
+pub(crate) fn without_at(file: &str) -> &str {
+    let is_there = |name: &str| Path::new(name).exists();
+    file.strip_prefix('@').filter(|name| !is_there(file) && is_there(name)).unwrap_or(file)
+}
+
+fn is_object(line: &[u8]) -> bool {
+    line.starts_with(b"{") || line.trim_ascii_start().starts_with(b"{\"")
+}
+
+/// Whether a line has only spaces, or only tabs, which is how a spreadsheet writes an empty row.
+fn is_blank(line: &[u8]) -> bool {
+    [b' ', b'\t'].iter().any(|blank| line.iter().all(|byte| byte == blank || *byte == b'\r'))
+}
+
+/// Why a node with these limits would refuse a record.
+fn limit_violation(record: &Record, limits: &Limits) -> Option<String> {
+    let longer = |what, bytes: &Bytes, most: u64| {
+        let length = bytes.len() as u64;
+        (length > most).then(|| format!("the {what} has {length} bytes, the limit is {most}"))
+    };
+    if record.key.is_empty() {
+        return Some("the key is empty".to_owned());
+    }
+    longer("key", &record.key, limits.key_bytes)
+        .or_else(|| longer("value", &record.value, limits.value_bytes))
+}
+
+impl Iterator for Records {
+    type Item = Result<Record, Failed>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while let Some(next) = self.next_record() {
+            match next.as_ref().ok().and_then(|record| self.reason_to_skip(record)) {
+                Some(reason) => self.remark(reason),
+                None => return Some(next),
+            }
+        }
+        self.remark_on_whole_input();
+        None
+    }
+}
+
+impl Records {
+    fn reason_to_skip(&self, record: &Record) -> Option<&'static str> {
+        if self.skip_leased && self.had_lease {
+            return Some("keys that had a lease are left out");
+        }
+        is_line_key(&record.key).then_some(
+            "the keys of clients that hold or wait for locks, elections and queues are left out: \
+             without their owners they would block other clients for ever",
+        )
+    }
+
+    /// Warns about input that is valid, but probably not what the user meant to export.
+    fn remark_on_whole_input(&mut self) {
+        if self.all_encoded == Some(true) {
+            self.remark(
+                "all keys and values look like base64, and are taken as text. To decode them, name \
+                 the fields key_base64 and value_base64, or import etcd's whole answer",
+            );
+        }
+        if self.only_keys == Some(true) {
+            self.remark("all values are empty: was the file exported with --keys-only?");
+        }
+        if matches!(&self.form, Text::Objects(objects) if objects.is_partial()) {
+            self.remark("etcd has more keys than this file: export them without --limit");
+        }
+    }
+
+    fn next_record(&mut self) -> Option<Result<Record, Failed>> {
+        self.had_lease = false;
+        if let Text::Objects(objects) = &mut self.form {
+            let found = objects.next();
+            self.origin.in_etcd_answer = objects.in_answer();
+            self.line = objects.line();
+            self.read = objects.read();
+            return match found {
+                Ok(Some(text)) => Some(self.object(&text)),
+                Ok(None) => None,
+                Err(what) => Some(Err(self.wrong(&what))),
+            };
+        }
+        loop {
+            match self.next_line() {
+                Ok(None) => return None,
+                Err(failed) => return Some(Err(failed)),
+                Ok(Some(line)) if is_blank(&line) => {}
+                Ok(Some(line)) if std::mem::take(&mut self.skip_header) && !is_object(&line) => {}
+                Ok(Some(line)) => return Some(self.parse(line)),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
+
+use json::Lost;
+use objects::Objects;
+use origin::Origin;
+use start::Form;

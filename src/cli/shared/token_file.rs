@@ -1,0 +1,102 @@
+//! Reads a token from its file, and writes a new one where only its owner can read it.
+
+use std::fs::{File, Permissions};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use quorate_net::secrets;
+use serde_json::json;
+
+use crate::cli::args::Common;
+use crate::cli::shared::out_file::OutFile;
+use crate::cli::shared::output::{Failed, exit, warn};
+use crate::cli::shared::records::start::is_utf16;
+
+/// The most bytes to read from a token file, far more than any token needs.
+const LONGEST_BYTES: u64 = 64 << 10;
+
+/// Reads the token from a file.
+pub(crate) fn read(file: &Path) -> Result<String, Failed> {
+    let name = file.display().to_string();
+    let failed = |text: String| Failed::new(exit::CONFIG, "token", text);
+    let unusable = |why: &str| {
+        failed(format!("the token's file {name}: {why}. It must hold one token and nothing else"))
+    };
+    let mut bytes = Vec::new();
+    let read = File::open(file).and_then(|file| file.take(LONGEST_BYTES).read_to_end(&mut bytes));
+    if let Err(error) = read {
+        return Err(
+            match secrets::kind_in(&name).or(name.starts_with("qt_").then_some("a token")) {
+                Some(kind) => failed(format!(
+                    "--token-file (or QUORATE_TOKEN_FILE) takes a file name, and that is {kind}: \
+                 write it to a file"
+                )),
+                None => unusable(&error.to_string()),
+            },
+        );
+    }
+    token_in(&bytes).map(str::to_owned).map_err(unusable)
+}
+
+fn token_in(bytes: &[u8]) -> Result<&str, &'static str> {
+    if is_utf16(bytes) {
+        return Err("it is UTF-16: save it as UTF-8");
+    }
+    let text = std::str::from_utf8(bytes).map_err(|_| "it is not text")?;
+    secrets::token_of_file(text)
+}
+
+/// The output for a new token. It is opened before the token is created, because a token that
+/// cannot be written is lost.
+pub(crate) struct Destination {
+    file: OutFile,
+    name: String,
+    json: bool,
+}
+
+impl Destination {
+    /// Opens the `--out` file, or else standard output.
+    pub(crate) fn open(common: &Common, out: Option<&Path>) -> Result<Self, Failed> {
+        let name = out.map_or("standard output".to_owned(), |out| out.display().to_string());
+        let file = OutFile::open(out.unwrap_or(Path::new("-")));
+        let file = file.map_err(|error| Failed::file(&name, &error))?;
+        match &file {
+            OutFile::Beside { target, .. } if target.metadata().is_ok_and(|it| it.len() > 0) => {
+                let text = format!("{name} exists and may hold another token: no token was made");
+                return Err(Failed::new(exit::NO, "exists", text));
+            }
+            OutFile::Beside { .. } => {}
+            OutFile::Direct { file, .. } => {
+                if let Err(error) = make_private(file) {
+                    warn(common.json(), &format!("others can read {name} ({error}): use --out"));
+                }
+            }
+        }
+        Ok(Self { json: common.json() && file.is_stdout(), file, name })
+    }
+
+    /// Writes the token durably.
+    pub(crate) fn write(mut self, name: &str, secret: &str) -> Result<(), Failed> {
+        let line = if self.json {
+            format!("{}\n", json!({"name": name, "token": secret}))
+        } else {
+            format!("{secret}\n")
+        };
+        self.file.write_all(line.as_bytes()).and_then(|()| self.file.finish()).map_err(|error| {
+            let failed = Failed::file(&self.name, &error);
+            let message = format!("{}. Run `quorate token revoke {name}`", failed.message);
+            Failed { message, ..failed }
+        })
+    }
+}
+
+/// Restricts a file to its owner. A shell's `> FILE` usually creates it world-readable.
+fn make_private(file: &File) -> io::Result<()> {
+    let metadata = file.metadata()?;
+    let mode = metadata.permissions().mode();
+    if !metadata.is_file() || mode & 0o077 == 0 {
+        return Ok(());
+    }
+    file.set_permissions(Permissions::from_mode(mode & 0o700))
+}
