@@ -141,7 +141,7 @@ impl ForwardActor {
         if self.local.view.round_trips.is_distant(leader) {
             for (tag, request) in &requests {
                 let Request::Propose(command) = request else { continue };
-                self.local.view.echoes.expect(now, command, &self.connection, *tag);
+                self.local.view.forwarded.expect(now, command, &self.connection, *tag);
             }
         }
         self.links.send(leader, requests);

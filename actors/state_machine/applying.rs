@@ -28,15 +28,15 @@ impl StateMachineActor {
         answers: &mut Answers,
     ) -> (Replaced, Option<StateMachine>) {
         let mut waiting = waiting.into_iter().peekable();
-        let has_echoes = self.view.echoes.are_expected(self.view.clock.now());
+        let has_forwarded = self.view.forwarded.are_expected(self.view.clock.now());
         let mut done = |entry: &Entry, result: Option<OpResult>| {
             trace("applied", entry);
             if let Some((index, reply)) = waiting.next_if(|(index, _)| *index <= entry.index) {
                 assert!(index == entry.index, "a waiter of index {index} was left behind");
                 let result = result.unwrap_or_else(|| without_command(&entry.payload));
                 answers.add(reply, Outcome { index, result });
-            } else if has_echoes && let Some(result) = result {
-                self.view.echoes.applied(entry, result, answers);
+            } else if has_forwarded && let Some(result) = result {
+                self.view.forwarded.applied(entry, result, answers);
             }
         };
         let (applied, replaced) = self

@@ -145,7 +145,7 @@ impl Handler<PassOn> for TunnelActor {
         let tagged = requests.into_iter().filter_map(|(request, reply, share)| {
             let tag = self.tunnels.send(now, tunnel, &request, (reply, share))?;
             if let Request::Ordered { command, .. } = &request {
-                self.local.view.echoes.expect(now, command, &self.connection, tag);
+                self.local.view.forwarded.expect(now, command, &self.connection, tag);
             }
             Some((tag, request))
         });

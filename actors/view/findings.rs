@@ -135,7 +135,7 @@ impl View {
                 "has {names} in its configuration, but the cluster has no such member: run quorate member \
                  add, or remove the [[node]] entry"
             ))),
-            (DUPLICATE_MEMBER, self.twins.find(now).map(|(peer, [first, second])| format!(
+            (DUPLICATE_MEMBER, self.duplicates.find(now).map(|(peer, [first, second])| format!(
                 "has connections from two processes that claim to be n{peer}, at {first} and {second}: stop \
                  the one that runs on a copy of the data directory, and never start it again"
             ))),

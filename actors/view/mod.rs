@@ -21,11 +21,12 @@ use crate::sockets::tls::Tls;
 mod capacity;
 pub mod conflicts;
 pub mod departure;
-mod echoes;
+pub mod duplicates;
 pub mod events;
 pub mod findings;
 pub mod first_start;
 pub mod former;
+mod forwarded;
 pub mod leadership;
 pub mod levels;
 pub mod links;
@@ -38,12 +39,11 @@ pub(crate) mod state;
 mod status;
 pub mod tokens;
 pub mod traffic;
-pub mod twins;
 
 use capacity::Quota;
-use echoes::Echoes;
 use events::EventLog;
 use first_start::Gate;
+use forwarded::Forwarded;
 use levels::Levels;
 use links::{ReturnPaths, RoundTrips};
 pub use members::Standing;
@@ -102,7 +102,7 @@ pub struct View {
     pub traffic: traffic::Traffic,
     /// When the node last ceased to know a leader; 0 if it never did.
     leader_lost: AtomicU64,
-    pub(crate) echoes: Echoes,
+    pub(crate) forwarded: Forwarded,
     /// The way back on each incoming Raft connection.
     pub return_paths: ReturnPaths,
     /// On a leader, the highest index that any node may have applied.
@@ -112,7 +112,7 @@ pub struct View {
     /// What the node's checks of itself have found.
     pub findings: findings::Findings,
     /// The members that are connected twice.
-    pub twins: twins::Twins,
+    pub duplicates: duplicates::Duplicates,
     /// When a backup was last downloaded to its end, in seconds since 1970; 0 if none was.
     pub(crate) backed_up: AtomicU64,
     /// The client addresses of recently removed members.
@@ -151,12 +151,12 @@ impl View {
             events: EventLog::default(),
             pulses: Pulses::default(),
             round_trips: RoundTrips::default(),
-            echoes: Echoes::default(),
+            forwarded: Forwarded::default(),
             return_paths: ReturnPaths::default(),
             read_index: AtomicU64::new(0),
             conflicts: conflicts::Conflicts::default(),
             findings: findings::Findings::default(),
-            twins: twins::Twins::default(),
+            duplicates: duplicates::Duplicates::default(),
             backed_up: AtomicU64::new(0),
             former: former::FormerAddresses::default(),
             cluster: settings.cluster.clone(),

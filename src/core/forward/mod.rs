@@ -34,7 +34,7 @@ use crate::wire::forward::Request;
 
 mod answers;
 mod call;
-mod echoes;
+mod forwarded;
 mod sending;
 mod sessions;
 #[cfg(test)]
@@ -42,7 +42,7 @@ mod tests;
 
 use call::Pending;
 pub use call::{Call, TIMEOUT};
-pub use echoes::Echoes;
+pub use forwarded::Forwarded;
 use sessions::Sessions;
 
 /// How often waiting calls are checked, and the pause after a refusal.

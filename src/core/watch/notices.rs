@@ -188,7 +188,7 @@ impl<'a> EventEncoder<'a> {
     fn encode(&self, selection: &Selection, with_previous: bool) -> Option<Bytes> {
         let encode = || {
             let changes = self.changes_of(selection);
-            let bytes: usize = changes.iter().map(|change| change.told_bytes(with_previous)).sum();
+            let bytes: usize = changes.iter().map(|change| change.event_bytes(with_previous)).sum();
             if bytes > EVENT_BYTES {
                 return None;
             }

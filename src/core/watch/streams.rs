@@ -74,7 +74,7 @@ impl SharedEvents {
             revision: super::revision_of(changes),
             changes: changes.iter().copied().cloned().collect(),
             with_previous,
-            bytes: changes.iter().map(|change| change.told_bytes(with_previous)).sum(),
+            bytes: changes.iter().map(|change| change.event_bytes(with_previous)).sum(),
             json: OnceLock::new(),
             protobuf: OnceLock::new(),
         }

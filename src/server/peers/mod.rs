@@ -138,7 +138,7 @@ async fn serve(
         Lane::Raft => {
             log::info!("peer: node {peer} connected from {address}");
             acceptor.raft.do_send(Introduced { peer, address: hello.address.clone() });
-            acceptor.view.twins.opened(acceptor.view.clock.now(), peer, &address);
+            acceptor.view.duplicates.opened(acceptor.view.clock.now(), peer, &address);
             let returning = acceptor.view.return_paths.serve(peer, session.clone());
             let ended = tokio::select! {
                 biased;
@@ -146,7 +146,7 @@ async fn serve(
                 () = returning => "connection lost".to_owned(),
             };
             acceptor.raft.do_send(Silenced { peer });
-            acceptor.view.twins.closed(peer, &address);
+            acceptor.view.duplicates.closed(peer, &address);
             acceptor.view.quota.forget(peer);
             ended
         }
@@ -225,7 +225,7 @@ impl Acceptor {
                     }
                 }
                 Ok(AggregatedMessage::Ping(bytes)) => {
-                    self.view.twins.pinged(self.view.clock.now(), peer, from);
+                    self.view.duplicates.pinged(self.view.clock.now(), peer, from);
                     drop(session.pong(&answer_ping(&self.view, peer, &bytes)).await);
                 }
                 Ok(AggregatedMessage::Pong(_)) => {}

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::forward::{self, Call, Echoes, Forwarder, Route};
+use quorate_core::forward::{self, Call, Forwarded, Forwarder, Route};
 use quorate_core::gateway::{check_forwarded, check_proposal};
 use quorate_core::kv::{ReadOp, WriteOp, drawn};
 use quorate_core::raft::{self, Input, Refusal, RoleKind};
@@ -73,7 +73,7 @@ pub(super) struct Server {
     /// Inputs for Raft at the next step.
     pub(super) orders: Vec<Input>,
     route: Option<Route>,
-    echoes: Echoes<u64>,
+    forwarded: Forwarded<u64>,
     settings: Settings,
     restarts: u64,
     last_ticket: u64,
@@ -105,7 +105,7 @@ impl Server {
             route_changed: at,
             orders: Vec::new(),
             route: None,
-            echoes: Echoes::default(),
+            forwarded: Forwarded::default(),
             settings,
             restarts: 0,
             last_ticket: 0,
@@ -185,7 +185,7 @@ impl Server {
                 && self.settings.takes_shortcuts
                 && leader != self.id
             {
-                self.echoes.expect(now, command, tag);
+                self.forwarded.expect(now, command, tag);
             }
             let sender = Sender { node: self.id, restarts: self.restarts, tag };
             scene.links.send(now, self.id, leader, Packet::Request(sender, request));
@@ -268,7 +268,7 @@ impl Server {
             self.reads.entry(ticket).and_modify(|(.., allowed)| *allowed = Some(index));
         }
         for (entry, result, ticket) in drained.applied {
-            if let Some(tag) = self.echoes.applied(&entry, &result) {
+            if let Some(tag) = self.forwarded.applied(&entry, &result) {
                 let answer = Answer { tag, index: entry.index, result: result.clone() };
                 self.forwarder.answered(now, answer, None);
             }

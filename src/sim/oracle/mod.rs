@@ -15,6 +15,7 @@ use crate::history::witness::LoggedWrite;
 use crate::tenant::is_leased;
 
 mod etcd;
+mod events;
 mod history;
 mod leases;
 mod multi_key;
@@ -22,13 +23,12 @@ mod retention;
 pub mod rights;
 mod sessions;
 mod tokens;
-mod told;
 
+pub use events::Change;
 use history::Kept;
 use leases::Lease;
 use retention::Retained;
 use sessions::Session;
-pub use told::Change;
 
 /// What an entry did.
 #[derive(Clone, Debug)]

@@ -14,8 +14,8 @@ use quorate_core::wire::client::{
 use super::World;
 use super::ending::PROBE;
 use super::ends::Noticed;
-use super::puzzles::Puzzle;
 use super::queue::Event;
+use super::unknown_outcomes::UnknownOutcome;
 use crate::bank;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
@@ -43,7 +43,7 @@ pub(super) struct Client {
     /// How many messages it has sent.
     messages: u64,
     /// Calls with an unknown outcome that the client will resolve.
-    pub(super) puzzles: Vec<Puzzle>,
+    pub(super) unknown_outcomes: Vec<UnknownOutcome>,
     /// Whether the client has stopped making calls.
     pub(super) done: bool,
     /// The outcome of the latest call, for code that waits for it.
@@ -116,7 +116,7 @@ impl World {
             posted: BTreeMap::new(),
             habits,
             messages: 0,
-            puzzles: Vec::new(),
+            unknown_outcomes: Vec::new(),
             done: false,
             newest: None,
         };
@@ -261,7 +261,7 @@ impl World {
             if !self.calm && chance.percent(self.plan.workload.resolved_percent) {
                 self.observer.tell(now, &Fact::AskedAgain { client: id, call });
                 let client = self.clients.get_mut(&id).expect("it was just found");
-                return client.puzzles.push(Puzzle { call, op, outcome });
+                return client.unknown_outcomes.push(UnknownOutcome { call, op, outcome });
             }
         }
         self.learn(id, call, &op, outcome);

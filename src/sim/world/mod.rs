@@ -11,16 +11,16 @@
 //! | `driver.rs` | carries out the core's effects, with crash points |
 //! | `proposals.rs` | entries that a leader proposes on its own |
 //! | `upkeep.rs`, `checkpoint.rs` | checkpoints, log trimming, installing snapshots |
-//! | `capacities.rs`, `files.rs`, `hoard.rs` | the quota and the retention; values in files; their workload |
-//! | `network.rs`, `handshake.rs`, `snapshots.rs` | links and transfers between nodes |
+//! | `capacities.rs`, `files.rs`, `quota_workload.rs` | the quota and the retention; values in files; their workload |
+//! | `network/`, `handshake.rs`, `snapshots.rs` | links and transfers between nodes |
 //! | `connections.rs`, `requests.rs`, `answers.rs`, `watches.rs` | the node's side of clients |
 //! | `admission.rs`, `order.rs`, `tokens.rs` | what a node checks before it takes a request |
 //! | `tunnels.rs`, `lanes.rs` | followers that serve clients through the leader |
 //! | `ends.rs`, `races.rs` | the client's side of connections |
-//! | `clients.rs`, `workload.rs`, `puzzles.rs`, `deadlines.rs` | clients that make and resolve calls |
+//! | `clients.rs`, `workload.rs`, `unknown_outcomes.rs`, `deadlines.rs` | clients that make and resolve calls |
 //! | `watchers.rs` | clients that watch |
 //! | `faults.rs`, `operator.rs`, `versions.rs` | faults, membership changes, upgrades |
-//! | `ending.rs`, `idle.rs`, `health.rs` | healing and the final checks |
+//! | `ending/`, `idle.rs`, `health.rs` | healing and the final checks |
 //! | `recreate.rs` | recreates or restores the store while clients keep running |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +61,6 @@ mod files;
 mod floor;
 mod handshake;
 mod health;
-mod hoard;
 mod idle;
 mod lanes;
 mod lives;
@@ -71,8 +70,8 @@ mod operator;
 mod order;
 mod process;
 mod proposals;
-mod puzzles;
 mod queue;
+mod quota_workload;
 mod races;
 mod recreate;
 mod requests;
@@ -81,6 +80,7 @@ mod snapshots;
 mod strangers;
 mod tokens;
 mod tunnels;
+mod unknown_outcomes;
 mod upkeep;
 mod versions;
 mod watchers;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::forward::{Echoes, Finished, Route, TIMEOUT};
+use quorate_core::forward::{Finished, Forwarded, Route, TIMEOUT};
 use quorate_core::levels::V0_3;
 use quorate_core::raft::Input;
 use quorate_core::tunnel::{Admission, SignsOfLife, Situation, Tunnels};
@@ -26,7 +26,7 @@ const DISTANCE: Duration = Duration::from_millis(80);
 pub(super) struct Relays {
     /// A waiter is a connection and a request id.
     tunnels: Tunnels<Option<(u64, u64)>>,
-    echoes: Echoes<u64>,
+    forwarded: Forwarded<u64>,
     guests: BTreeMap<u64, Guest>,
     suspended_until: Moment,
     next_signs: Moment,
@@ -44,7 +44,7 @@ struct Guest {
 impl Relays {
     pub(super) fn applied(&mut self, now: Moment, entry: &Entry, result: Option<&OpResult>) {
         if let Some(result) = result
-            && let Some(tag) = self.echoes.applied(entry, result)
+            && let Some(tag) = self.forwarded.applied(entry, result)
         {
             let answer = Answer { tag, index: entry.index, result: result.clone() };
             self.tunnels.answered(now, answer, None);
@@ -211,7 +211,7 @@ impl World {
             return self.answer_relayed(node);
         };
         if let Request::Ordered { command, .. } = &request {
-            relays.echoes.expect(now, command, tag);
+            relays.forwarded.expect(now, command, tag);
         }
         self.send_request(route.connection, conn, tag, request);
     }

@@ -1,8 +1,8 @@
 //! Schedules the clients' calls.
 
 use super::World;
-use super::hoard::JANITOR;
 use super::queue::Event;
+use super::quota_workload::JANITOR;
 
 impl World {
     /// Makes a client's next call.

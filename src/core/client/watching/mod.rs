@@ -26,7 +26,7 @@ use super::route::Route;
 use crate::types::Moment;
 use crate::wire::client::{
     Begin, ErrorCode, Events, Failure, Hello, Op, RawReply, Replies, Success, WatchOp,
-    decode_event, decode_success, encode_request, told_store,
+    decode_event, decode_success, encode_request, store_of_reply,
 };
 use followed::{Followed, Refusals, is_final};
 
@@ -371,7 +371,7 @@ impl Watcher {
             LinkState::Greeting => match result {
                 Ok(ok) if id == 0 => {
                     self.line = LinkState::Open;
-                    if self.meet(told_store(&ok)) {
+                    if self.meet(store_of_reply(&ok)) {
                         self.ask(Asked::Members, &Op::Members);
                     }
                 }
@@ -415,7 +415,7 @@ impl Watcher {
     }
 
     fn receive_events(&mut self, token: u64, event: Result<Bytes, Failure>) {
-        match event.map(|event| (told_store(&event), decode_event(&event))) {
+        match event.map(|event| (store_of_reply(&event), decode_event(&event))) {
             Ok((store, Ok(events))) => {
                 self.learn_number(store);
                 if let Some(followed) = self.watches.get_mut(&token) {
@@ -445,7 +445,7 @@ impl Watcher {
                 let Ok(Success::Watch { revision, .. }) = decode_success(&op, &ok) else {
                     return self.depart();
                 };
-                if !self.compare(told_store(&ok), revision) {
+                if !self.compare(store_of_reply(&ok), revision) {
                     return;
                 }
                 let Some(followed) = self.watches.get_mut(&token) else { return };

@@ -141,7 +141,7 @@ impl KeyChange {
 
     /// The estimated size of the encoded event, in bytes.
     #[must_use]
-    pub fn told_bytes(&self, with_previous: bool) -> usize {
+    pub fn event_bytes(&self, with_previous: bool) -> usize {
         let entry = |item: &Item| self.key.len() + item.value.len() + ENTRY_BYTES;
         let previous = self.before.as_ref().filter(|_| with_previous).map_or(0, entry);
         previous + self.now.as_ref().map_or(self.key.len() + ENTRY_BYTES, |now| entry(now))

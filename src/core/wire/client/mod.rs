@@ -35,7 +35,7 @@ pub use encode::{
 pub use failure::{ErrorCode, Failure, OpResult};
 pub use lease::{Lease, LeaseOp, Resolved};
 pub use range::{DeleteRange, KeyRange, Range};
-pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success, told_store};
+pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success, store_of_reply};
 pub use status::{
     ALARMS, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER, Conflict,
     CopyStatus, DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE, LOW_SPACE, MemberInfo,

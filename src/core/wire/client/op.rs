@@ -7,23 +7,22 @@
 //! `any_success`, `reply_bytes`, `QUICK`, the simulator's workload, or steps 7 and 10.
 //! Paths in steps 1 to 4 are relative to `src/core`.
 //!
-//! 1. **Protocol.** Add variants to `Op` and `Success` in `wire/client.rs`. In `wire/client/`,
-//!    extend this file, `encode.rs`, `decode/arguments.rs` and `replies.rs`. A new result of a
+//! 1. **Protocol.** Add variants to `Op` and `Success` in `wire/client/mod.rs`. In `wire/client/`,
+//!    extend this file, `encode/`, `decode/arguments/` and `replies/`. A new result of a
 //!    write also needs a case in `any_success` (`replies/resolve.rs`), which `resolve` uses.
 //!    To allow the operation in transactions, extend `names.rs` and `decode/multi_key.rs`.
 //! 2. **State machine.** In `kv/`, define a write in `command/`, execute it in `data/`, store its
 //!    reply in `record.rs`, and hash its reply in `digest.rs`. If its reply contains keys or
 //!    values, count them in `reply_bytes` (`sessions/session.rs`). A read goes in `read/` instead.
-//! 3. **Admission.** Extend `wire/client/rights.rs`, and `kv/state/authorize.rs` for leases. Say in
+//! 3. **Admission.** Extend `wire/client/rights/`, and `kv/state/authorize.rs` for leases. Say in
 //!    `gateway/admission.rs` what a write stores, and in `gateway/lines.rs` if it can create a key.
-//! 4. **Upgrades.** A new write raises `LEVEL` in `levels.rs`, and gets that level in
+//! 4. **Upgrades.** A new write raises `LEVEL` in `levels/mod.rs`, and gets that level in
 //!    `levels/needs.rs`. Otherwise older nodes would stop at its log entry.
 //! 5. **Node.** Route the request in `actors/client_session/requests.rs`, and decide in
 //!    `actors/access/audit.rs` whether it belongs in the audit log. Unless it waits by design, add
 //!    it to `QUICK` in `actors/metrics/requests.rs`.
 //! 6. **Rust client and command line.** Extend `src/client/answers.rs`, `src/client/handle.rs`,
-//!    `src/client/store.rs` and `src/client/txn.rs`; then `src/cli/args/mod.rs`, `src/cli/data/keys.rs` and
-//!    `src/cli/data/txn/`.
+//!    `src/client/store.rs` and `src/client/txn.rs`; then `src/cli/args/` and `src/cli/data/`.
 //! 7. **Python and JavaScript clients.** Under `clients/`, extend `quorate/client.py`,
 //!    `quorate/sync/client.py`, `txn.py`, `store.js` and `txn.js`. Add a read to `READS` in
 //!    `calls.py` and `call.js`. Add cases to `clients/scenarios.json` and to
@@ -34,7 +33,7 @@
 //! 10. **Documentation.** Describe the operation in `docs/protocol.md`; a test checks for it.
 //!
 //! An operation on several keys, such as a rename, should follow `delete_range` instead.
-//! [`Op::key`] and `WriteOp::key` return `None` for it. Name all its keys in `rights.rs`, and save
+//! [`Op::key`] and `WriteOp::key` return `None` for it. Name all its keys in `rights/`, and save
 //! them in `write_within` (`kv/data/transaction.rs`), or a failed transaction will not restore
 //! them.
 

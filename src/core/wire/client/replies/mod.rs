@@ -185,7 +185,7 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
 /// Reads the store's number from a reply to `hello` or `watch`, or from a progress report. Returns
 /// [`StoreId::UNKNOWN`] if it is absent.
 #[must_use]
-pub fn told_store(ok: &[u8]) -> StoreId {
+pub fn store_of_reply(ok: &[u8]) -> StoreId {
     StoreId(Map(ok).pick(["store"]).and_then(|[store]| uint_or(store, 0)).unwrap_or(0))
 }
 

@@ -9,13 +9,13 @@ use quorate_core::wire::client::OpResult;
 
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 
-type Expected = forward::Echoes<(Arc<Connection>, u64)>;
+type Expected = forward::Forwarded<(Arc<Connection>, u64)>;
 
-/// Shares a [`forward::Echoes`] between the actors that forward and the state machine.
+/// Shares a [`forward::Forwarded`] between the actors that forward and the state machine.
 #[derive(Default)]
-pub(crate) struct Echoes(Mutex<Expected>);
+pub(crate) struct Forwarded(Mutex<Expected>);
 
-impl Echoes {
+impl Forwarded {
     /// If this node applies the command successfully, `from` may get the result under `tag`. That
     /// can be before or after the leader's answer.
     pub(crate) fn expect(&self, now: Moment, command: &Bytes, from: &Arc<Connection>, tag: u64) {
@@ -41,8 +41,8 @@ impl Echoes {
     }
 }
 
-impl std::fmt::Debug for Echoes {
+impl std::fmt::Debug for Forwarded {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Echoes").finish_non_exhaustive()
+        f.debug_struct("Forwarded").finish_non_exhaustive()
     }
 }

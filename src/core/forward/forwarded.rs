@@ -18,19 +18,19 @@ const MOST_BYTES: usize = 16 << 20;
 
 /// The commands that this node expects in the log. `W` identifies what waits for one.
 #[derive(Debug)]
-pub struct Echoes<W> {
+pub struct Forwarded<W> {
     expected: BTreeMap<Bytes, (Moment, W)>,
     bytes: usize,
     next_expiry: Moment,
 }
 
-impl<W> Default for Echoes<W> {
+impl<W> Default for Forwarded<W> {
     fn default() -> Self {
         Self { expected: BTreeMap::new(), bytes: 0, next_expiry: Moment(0) }
     }
 }
 
-impl<W> Echoes<W> {
+impl<W> Forwarded<W> {
     /// Remembers an encoded command that is about to be sent, if it may be answered early.
     pub fn expect(&mut self, now: Moment, command: &Bytes, waiter: W) {
         self.expire(now);
@@ -86,12 +86,12 @@ mod tests {
 
     fn is_answered(session: u64, op: WriteOp, result: &OpResult, at: Moment) -> bool {
         let command = Command::Write { session, id: 1, acked: 0, value_bytes: 9, op }.encode();
-        let mut echoes = Echoes::default();
-        echoes.expect(Moment(0), &command, ());
-        echoes.expire(at);
+        let mut forwarded = Forwarded::default();
+        forwarded.expect(Moment(0), &command, ());
+        forwarded.expire(at);
         let entry = Entry { term: Term(1), index: Index(1), payload: Payload::Command(command) };
-        let waiter = echoes.applied(&entry, result);
-        assert_eq!(echoes.bytes, 0);
+        let waiter = forwarded.applied(&entry, result);
+        assert_eq!(forwarded.bytes, 0);
         waiter.is_some()
     }
 

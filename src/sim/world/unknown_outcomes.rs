@@ -9,7 +9,7 @@ use crate::chance::Chance;
 use crate::coverage::Sometimes;
 
 /// A write with an unknown outcome.
-pub(super) struct Puzzle {
+pub(super) struct UnknownOutcome {
     /// The call's number.
     pub(super) call: u64,
     /// The requested operation.
@@ -23,16 +23,16 @@ impl World {
     pub(super) fn ask_again(&mut self, id: u64) {
         let deadline = Moment(self.now + self.plan.workload.deadline_ms * 1_000);
         let Some(client) = self.clients.get_mut(&id) else { return };
-        for puzzle in std::mem::take(&mut client.puzzles) {
-            let Outcome::Unknown { session, id: request, .. } = puzzle.outcome else { continue };
+        for unknown in std::mem::take(&mut client.unknown_outcomes) {
+            let Outcome::Unknown { session, id: request, .. } = unknown.outcome else { continue };
             let Some(client) = self.clients.get_mut(&id) else { return };
             match client.session.resolve(Moment(self.now), session, request, deadline) {
                 Some(token) => {
-                    client.open.insert(token, (puzzle.call, puzzle.op));
+                    client.open.insert(token, (unknown.call, unknown.op));
                     client.deadlines.insert(token, deadline);
                     self.observer.sometimes(Sometimes::UnknownResolved);
                 }
-                None => self.learn(id, puzzle.call, &puzzle.op, puzzle.outcome),
+                None => self.learn(id, unknown.call, &unknown.op, unknown.outcome),
             }
         }
         self.pump(id);
@@ -63,7 +63,7 @@ impl World {
     /// Gives up resolving a client's writes and records their outcome as unknown.
     pub(super) fn let_be(&mut self, id: u64) {
         let Some(client) = self.clients.get_mut(&id) else { return };
-        for Puzzle { call, op, outcome } in std::mem::take(&mut client.puzzles) {
+        for UnknownOutcome { call, op, outcome } in std::mem::take(&mut client.unknown_outcomes) {
             self.learn(id, call, &op, outcome);
         }
     }

@@ -18,7 +18,7 @@ const SILENCE: Duration = Duration::from_secs(10);
 
 /// The incoming Raft connections, by peer and in the order of their opening.
 #[derive(Debug, Default)]
-pub struct Twins(Mutex<BTreeMap<NodeId, Vec<Connection>>>);
+pub struct Duplicates(Mutex<BTreeMap<NodeId, Vec<Connection>>>);
 
 #[derive(Debug)]
 struct Connection {
@@ -28,7 +28,7 @@ struct Connection {
     pinged: Moment,
 }
 
-impl Twins {
+impl Duplicates {
     /// Notes a connection from this socket address.
     pub fn opened(&self, now: Moment, peer: NodeId, from: &str) {
         let connection = Connection { from: from.to_owned(), pings: 0, pinged: now };
@@ -76,15 +76,15 @@ mod tests {
 
     #[test]
     fn late_pings_of_a_replaced_connection_are_not_a_second_process() {
-        let twins = Twins::default();
+        let duplicates = Duplicates::default();
         let peer = NodeId(2);
         let at = |seconds: u64| Moment(seconds * 1_000_000);
-        ["old", "new"].iter().for_each(|from| twins.opened(at(0), peer, from));
-        [2, 2, 2, 4].iter().for_each(|seconds| twins.pinged(at(*seconds), peer, "old"));
-        assert_eq!(twins.find(at(4)), None);
-        twins.pinged(at(6), peer, "old");
-        assert_eq!(twins.find(at(6)), Some((peer, ["old", "new"].map(String::from))));
-        twins.closed(peer, "new");
-        assert_eq!(twins.find(at(6)), None);
+        ["old", "new"].iter().for_each(|from| duplicates.opened(at(0), peer, from));
+        [2, 2, 2, 4].iter().for_each(|seconds| duplicates.pinged(at(*seconds), peer, "old"));
+        assert_eq!(duplicates.find(at(4)), None);
+        duplicates.pinged(at(6), peer, "old");
+        assert_eq!(duplicates.find(at(6)), Some((peer, ["old", "new"].map(String::from))));
+        duplicates.closed(peer, "new");
+        assert_eq!(duplicates.find(at(6)), None);
     }
 }
