@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ledger {
-    /// Campaigns of the simulator, the newest last.
+    /// Campaigns of the simulator, the newest last. The first one sums all that are not listed.
     pub campaigns: Vec<Campaign>,
     /// The coverage counts of the newest campaign.
     pub seen: Vec<Seen>,
@@ -20,6 +20,20 @@ pub struct Ledger {
     /// Runs of real processes under faults, the newest last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tortures: Vec<Torture>,
+}
+
+/// How many campaigns stay apart, besides all those of the newest commit.
+const LISTED: usize = 3;
+
+impl Ledger {
+    /// Records a campaign, and adds old ones to the sum.
+    pub fn add_campaign(&mut self, new: Campaign) {
+        let others = self.campaigns.iter().rposition(|old| old.commit != new.commit);
+        let summed = others.map_or(0, |last| (last + 1).saturating_sub(LISTED));
+        let sum = self.campaigns.drain(..summed).reduce(Campaign::plus);
+        self.campaigns.splice(..0, sum);
+        self.campaigns.push(new);
+    }
 }
 
 /// One campaign.
@@ -59,6 +73,33 @@ pub struct Campaign {
     pub violations: u64,
     /// Faults by kind.
     pub faults: BTreeMap<String, u64>,
+}
+
+impl Campaign {
+    fn plus(mut self, later: Self) -> Self {
+        for (kind, count) in later.faults {
+            *self.faults.entry(kind).or_default() += count;
+        }
+        Self {
+            commit: format!("all up to {}", later.commit),
+            unix_time: later.unix_time,
+            first_seed: self.first_seed,
+            runs: self.runs + later.runs,
+            twice: self.twice + later.twice,
+            virtual_ms: self.virtual_ms + later.virtual_ms,
+            cpu_ms: self.cpu_ms + later.cpu_ms,
+            calls: self.calls + later.calls,
+            entries: self.entries + later.entries,
+            messages: self.messages + later.messages,
+            messages_lost: self.messages_lost + later.messages_lost,
+            messages_doubled: self.messages_doubled + later.messages_doubled,
+            messages_replayed: self.messages_replayed + later.messages_replayed,
+            starts: self.starts + later.starts,
+            facts: self.facts + later.facts,
+            violations: self.violations + later.violations,
+            faults: self.faults,
+        }
+    }
 }
 
 /// The count of one coverage situation.
@@ -131,4 +172,21 @@ pub struct Torture {
     pub longest_outage_ms: u64,
     /// The state's hash, equal on all nodes, and its index.
     pub state: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_campaigns_become_one_sum_and_those_of_the_newest_commit_stay() {
+        let mut ledger = Ledger::default();
+        for commit in "a b c d e f g g g g g".split(' ').map(str::to_owned) {
+            let faults = [("crash".to_owned(), 2)].into();
+            ledger.add_campaign(Campaign { commit, violations: 1, faults, ..Campaign::default() });
+        }
+        let commits: Vec<&str> = ledger.campaigns.iter().map(|it| &*it.commit).collect();
+        assert_eq!(commits, ["all up to c", "d", "e", "f", "g", "g", "g", "g", "g"]);
+        assert_eq!((ledger.campaigns[0].violations, ledger.campaigns[0].faults["crash"]), (3, 6));
+    }
 }

@@ -229,7 +229,7 @@ fn append(args: &Args, findings: &Findings, cpu_us: u64, commit: String) {
     }
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let mut ledger = ledger::read();
-    ledger.campaigns.push(Campaign {
+    ledger.add_campaign(Campaign {
         commit,
         unix_time: since.map_or(0, |since| since.as_secs()),
         first_seed: args.from,
