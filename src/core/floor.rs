@@ -18,6 +18,9 @@ use crate::wire::client::{ErrorCode, Failure};
 /// How often the record is synced.
 pub const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How long a request waits for the floor before its client is sent elsewhere.
+pub const PATIENCE: Duration = Duration::from_secs(2);
+
 /// Stores the last applied entry of a node.
 pub trait FloorStore: Send + Sync {
     /// The entry that was stored when the node started, if the record could be read.

@@ -1,9 +1,10 @@
 //! Internal to Quorate: its deterministic core, which makes all decisions and performs no I/O.
 //!
-//! **Call [`step`](raft::Node::step) with any number of inputs, then call
-//! [`drain`](raft::Node::drain) and perform all the effects that it returns, in order.**
+//! **Call [`step`](replica::Replica::step) with any number of inputs, then call
+//! [`drain`](replica::Replica::drain) and perform all the effects that it returns, in order.**
 //!
-//! * [`raft`]: consensus, driven by `step` and `drain`.
+//! * [`replica`]: a node's decisions between a request and its reply.
+//! * [`raft`]: consensus, which the replica drives in the same way.
 //! * [`founding`]: when a node without data may found a cluster.
 //! * [`kv`]: the state machine, with its keys, revisions and sessions.
 //! * [`floor`]: keeps a restarted node from answering from an older state.
@@ -39,6 +40,7 @@ pub mod levels;
 pub mod membership;
 pub mod order;
 pub mod raft;
+pub mod replica;
 pub mod store;
 pub mod tunnel;
 pub mod types;

@@ -147,6 +147,8 @@ sometimes! {
     SnapshotRestarted,
     /// a snapshot was too old for a node that had lost its checkpoint
     SnapshotTooOld,
+    /// a node lost its data directory for a while
+    DirectoryLost,
     /// a follower answered a read
     FollowerRead,
     /// a read was answered under a read lease

@@ -62,6 +62,7 @@ pub mod facts;
 pub mod forwarding;
 pub mod habits;
 pub mod history;
+mod host;
 pub mod invariants;
 pub mod known;
 pub mod ledger;

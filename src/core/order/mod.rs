@@ -11,8 +11,8 @@
 //!                          ▲ refused       ▲ refused again, because 6 is awaited
 //! ```
 //!
-//! RaftActor and the simulator's nodes call [`Order::admits`] before they propose a write. They
-//! report each refusal to [`Order::refused`] before they propose anything else. A connection has an
+//! The [replica](crate::replica) calls [`Order::admits`] before it proposes a write. It reports
+//! each refusal to [`Order::refused`] before it proposes anything else. A connection has an
 //! `Order` only after a refusal, so the normal case costs nothing.
 //!
 //! A client may give up on an awaited write, and reports that through `acked`. If it does not, the

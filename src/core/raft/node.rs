@@ -267,6 +267,12 @@ impl Node {
         Status::of(self)
     }
 
+    /// Whether this node leads.
+    #[must_use]
+    pub fn leads(&self) -> bool {
+        matches!(self.role, Role::Leader(_))
+    }
+
     // ---- helpers for the other files of this module ----
 
     pub(super) fn term(&self) -> Term {

@@ -11,7 +11,7 @@ use quorate_core::types::{Index, Moment, NodeId};
 use quorate_core::wire::client::{Consistency, ErrorCode, Get, OpResult, Success};
 
 use super::faults::Faults;
-use super::replica::Replica;
+use super::process::Process;
 use super::{Checked, Scene, violated};
 use crate::coverage::Sometimes;
 
@@ -50,14 +50,14 @@ fn executions(state: &StateMachine, call: u64) -> u64 {
 /// `spared_since` is when its leader last changed.
 pub(super) fn answered(
     scene: &mut Scene,
-    replica: &Replica,
+    process: &Process,
     spared_since: Option<Moment>,
     call: u64,
     result: &OpResult,
 ) -> Checked {
     let Scene { now, checks, coverage, .. } = scene;
     let wrong = |claim, what: &str| {
-        violated(claim, format!("call {call} on node {} {what}: {result:?}", replica.status.id))
+        violated(claim, format!("call {call} on node {} {what}: {result:?}", process.status.id))
     };
     let Some((_, start)) = checks.waiting.remove(&call) else {
         return wrong("F1", "is answered twice");
@@ -67,18 +67,18 @@ pub(super) fn answered(
     }
     let is_in_time = now.since(start) < TIMEOUT;
     match result.as_ref().map_err(|failure| failure.code) {
-        Ok(_) if executions(&replica.state, call) == 0 => {
+        Ok(_) if executions(&process.state, call) == 0 => {
             return wrong("F1", "is answered before that node has applied it");
         }
         Ok(Success::Increment { number: 1, .. }) => {
             checks.promised.insert(call, 1);
             coverage.hit(Sometimes::ForwardExecuted);
-            if replica.status.membership.is_joint() {
+            if process.status.membership.is_joint() {
                 coverage.hit(Sometimes::ForwardMetAChange);
             }
         }
         Err(_) if spared_since.is_some() => return wrong("F1", "fails although a quorum works"),
-        Err(ErrorCode::NoLeader) if replica.status.inability.is_some() => {
+        Err(ErrorCode::NoLeader) if process.status.inability.is_some() => {
             checks.promised.insert(call, 0);
         }
         Err(ErrorCode::Timeout | ErrorCode::NoLeader) if is_in_time => {
@@ -97,20 +97,21 @@ pub(super) fn answered(
 }
 
 /// F2: asks where a read with a maximum age would be answered now.
-pub(super) fn age_is_true(scene: &mut Scene, replica: &Replica) -> Checked {
+pub(super) fn age_is_true(scene: &mut Scene, process: &Process) -> Checked {
     let Scene { now, checks, coverage, .. } = scene;
-    let applied = replica.state.applied();
+    let applied = process.state.applied();
     checks.applied.entry(applied).or_insert(*now);
-    let node = replica.freshness(*now);
-    if Way::Native.read_route(false, Consistency::Stale, Some(MAX_AGE_MS), &node) != ReadRoute::Here
-    {
+    let route = process.shared.freshness(*now, false, |node| {
+        Way::Native.read_route(false, Consistency::Stale, Some(MAX_AGE_MS), node)
+    });
+    if route != ReadRoute::Here {
         return Ok(());
     }
     coverage.hit(Sometimes::RecentReadWasLocal);
     let mut missing = checks.applied.range(applied.next()..);
     match missing.find(|(_, at)| now.since(**at) > Duration::from_millis(MAX_AGE_MS)) {
         Some((index, _)) => {
-            violated("F2", format!("node {} would read without index {index}", replica.status.id))
+            violated("F2", format!("node {} would read without index {index}", process.status.id))
         }
         None => Ok(()),
     }

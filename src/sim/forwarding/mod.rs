@@ -1,13 +1,14 @@
 //! Simulates a cluster in which every member serves clients: it forwards their writes
 //! ([`quorate_core::forward`]) and speaks etcd's API ([`quorate_etcd`]).
 //!
-//! Raft, the state machine, the forwarder, the watches and the translation of etcd's API are real.
+//! The replica, the state machine, the forwarder, the watches and the translation of etcd's API
+//! are real.
 //! Time passes in steps, and all clocks are exact, so bounds in time can be checked closely. Faults
 //! of files and clocks are left to [`world`](crate::world).
 //!
 //! | File | Job |
 //! |---|---|
-//! | `server.rs`, `replica.rs` | a node: its forwarder; its Raft core and state |
+//! | `server.rs`, `process.rs` | a node: its forwarder; its replica and state |
 //! | `disk.rs`, `links.rs`, `faults.rs`, `saboteur.rs` | the surroundings, and what goes wrong in them |
 //! | `checks.rs` | F1, F2 |
 //! | `etcd/` | the clients of etcd's API, E1 and E2 |
@@ -33,7 +34,7 @@ mod disk;
 mod etcd;
 mod faults;
 mod links;
-mod replica;
+mod process;
 mod saboteur;
 mod server;
 mod timers;
@@ -101,13 +102,13 @@ pub fn run(seed: u64, coverage: &mut Coverage) -> Result<(), Violation> {
             Violation { invariant, what }
         })?;
     }
-    let states = servers.iter().map(|server| &server.replica.state);
+    let states = servers.iter().map(|server| &server.process.state);
     let state = states.max_by_key(|state| state.applied()).expect("there are nodes");
     let busy = servers.iter().filter(|server| server.forwarder.pause().is_some());
     let busy: Vec<NodeId> = busy.map(|server| server.id).collect();
     scene.checks.at_end(state, &busy, faults)?;
     scene.timeline.at_end()?;
-    servers.iter().try_for_each(|server| server.etcd.at_end(&server.replica, &scene.timeline))
+    servers.iter().try_for_each(|server| server.etcd.at_end(&server.process, &scene.timeline))
 }
 
 /// The client that waits for the forwarder, by the number of its call.
@@ -144,7 +145,7 @@ impl Scene<'_> {
     /// I5, for the entries that were just applied for the first time.
     fn check_commits(&mut self, servers: &[Server]) -> Checked {
         for position in self.timeline.take_newly_applied() {
-            let holders = servers.iter().filter(|server| server.replica.disk.holds(position));
+            let holders = servers.iter().filter(|server| server.process.disk.holds(position));
             let holders: Vec<NodeId> = holders.map(|server| server.id).collect();
             let holds = |id| holders.contains(&id);
             if !self.memberships.iter().any(|members| is_quorum(members, holds)) {

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use quorate_core::kv::Command;
-use quorate_core::raft::Input;
-use quorate_core::types::{Change, Member, MemberRole, Moment, NodeId, Ticket};
+use quorate_core::raft;
+use quorate_core::replica::{Input, Operation, Proposal};
+use quorate_core::types::{Change, Member, MemberRole, Moment, NodeId};
 use quorate_core::wire::client::AccessOp;
 
 use super::disk::{TOKENS, access, token_name};
@@ -13,9 +14,6 @@ use super::links::Packet;
 use super::server::{SESSION_TTL_MS, Server};
 use super::{CALLS_END, Scene};
 use crate::chance::Chance;
-
-/// The ticket of the requests for whose answer nobody waits.
-const NOBODY: Ticket = Ticket(0);
 
 /// Injects the faults.
 pub(super) struct Saboteur {
@@ -99,9 +97,9 @@ impl Saboteur {
                 let expire = Command::Clock { advance_ms: SESSION_TTL_MS, renewed: Vec::new() };
                 propose(server, &expire, 1);
             }
-            9 => server.replica.disk.stalled_until = until,
+            9 => server.process.disk.stalled_until = until,
             10 | 11 => scene.links.lose_appends(server.id, other, until),
-            12 => server.orders.push(Input::TransferLeadership { ticket: NOBODY, to: Some(other) }),
+            12 => order_transfer(server, other),
             _ => self.overwrite(place, servers, scene),
         }
     }
@@ -119,25 +117,26 @@ impl Saboteur {
         self.comeback = Some((id, cut.end));
         scene.links.cut(id, cut);
         propose(&mut servers[leader], &Command::CloseSession { session: 1 }, 120);
-        servers[leader].orders.push(Input::Expedite);
+        servers[leader].orders.push(Input::Raft(raft::Input::Expedite));
     }
 
     fn bring_back(&mut self, servers: &mut [Server], now: Moment) {
         let Some((to, _)) = self.comeback.filter(|(_, from)| now >= *from) else { return };
         if let Some(leader) = servers.iter_mut().find(|it| it.leads(now) && it.id != to) {
-            leader.orders.push(Input::TransferLeadership { ticket: NOBODY, to: Some(to) });
+            order_transfer(leader, to);
             self.comeback = None;
         }
     }
 }
 
 fn propose(server: &mut Server, command: &Command, times: usize) {
-    server.orders.push(Input::Propose(vec![(NOBODY, command.encode()); times]));
+    let proposal = |_| Proposal { command: command.encode(), reply: None, place: None };
+    server.orders.push(Input::Propose((0..times).map(proposal).collect()));
 }
 
 /// A node that was removed stays out: it would need a new disk, which the handshake enforces.
 fn change_member(id: NodeId, leader: &mut Server, chance: &mut Chance) {
-    let members = &leader.replica.status.membership;
+    let members = &leader.process.status.membership;
     let change = match members.member(id).map(|member| member.role) {
         None if !members.removed.contains(&id) => add(id),
         Some(MemberRole::Standby) => Change::Promote(id),
@@ -159,9 +158,10 @@ fn add(id: NodeId) -> Change {
 }
 
 fn order_change(leader: &mut Server, change: Change) {
-    leader.orders.push(Input::ChangeMembers {
-        ticket: NOBODY,
-        changes: vec![change],
-        force: false,
-    });
+    let operation = Operation::ChangeMembers { changes: vec![change], force: false };
+    leader.orders.push(Input::Operate(operation, None));
+}
+
+fn order_transfer(leader: &mut Server, to: NodeId) {
+    leader.orders.push(Input::Operate(Operation::TransferLeadership { to: Some(to) }, None));
 }

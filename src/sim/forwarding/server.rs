@@ -1,22 +1,22 @@
-//! One node: its replica, its forwarder and its clients, connected as the actors connect them.
+//! One node: its process, its forwarder and its clients, connected as the actors connect them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_core::forward::{self, Call, Forwarded, Forwarder, Route};
-use quorate_core::gateway::{check_forwarded, check_proposal};
-use quorate_core::kv::{ReadOp, WriteOp, drawn};
-use quorate_core::raft::{self, Input, Refusal, RoleKind};
-use quorate_core::types::{Index, Moment, NodeId, Ticket};
+use quorate_core::gateway::check_forwarded;
+use quorate_core::kv::{WriteOp, drawn};
+use quorate_core::raft::{self, Input, RoleKind};
+use quorate_core::replica::{self, Outcome, Proposal, Yielding};
+use quorate_core::types::{Moment, NodeId};
 use quorate_core::watch::Bounds;
-use quorate_core::wire::client::{ErrorCode, Failure, OpResult};
+use quorate_core::wire::client::{ErrorCode, Failure};
 use quorate_core::wire::forward::{Answer, Request};
 
 use super::disk::{Disk, TOKENS};
 use super::etcd::Api;
 use super::faults::Faults;
 use super::links::{Packet, Sender};
-use super::replica::{Drained, Replica};
+use super::process::{Drained, Host, Process, Question};
 use super::{CALLS_END, Checked, Scene, Waiter, checks, violated};
 use crate::chance::Chance;
 
@@ -60,7 +60,7 @@ impl Settings {
 
 pub(super) struct Server {
     pub(super) id: NodeId,
-    pub(super) replica: Replica,
+    pub(super) process: Process,
     pub(super) forwarder: Forwarder<Waiter>,
     pub(super) etcd: Api,
     /// Whether no fault excuses a failed or slow call on this node.
@@ -70,17 +70,13 @@ pub(super) struct Server {
     pub(super) full_until: Moment,
     pub(super) connection: u64,
     route_changed: Moment,
-    /// Inputs for Raft at the next step.
-    pub(super) orders: Vec<Input>,
+    /// Inputs for the replica at the next step.
+    pub(super) orders: Vec<replica::Input<Host>>,
     route: Option<Route>,
     forwarded: Forwarded<u64>,
     settings: Settings,
     restarts: u64,
-    last_ticket: u64,
-    proposals: BTreeMap<Ticket, Sender>,
-    /// Linearizable reads, each with its tag, its start and, once Raft allows it, its read index.
-    reads: BTreeMap<Ticket, (u64, ReadOp, Moment, Option<Index>)>,
-    answers: Vec<(Sender, Index, OpResult)>,
+    answers: Vec<(Sender, Outcome)>,
 }
 
 impl Server {
@@ -94,7 +90,7 @@ impl Server {
     fn start(settings: Settings, disk: Disk, at: Moment) -> Self {
         Self {
             id: settings.raft.id,
-            replica: Replica::start(settings.raft.clone(), settings.watches, disk, at),
+            process: Process::start(settings.raft.clone(), settings.watches, disk, at),
             forwarder: Forwarder::new(settings.forward),
             etcd: Api::default(),
             is_spared: false,
@@ -108,9 +104,6 @@ impl Server {
             forwarded: Forwarded::default(),
             settings,
             restarts: 0,
-            last_ticket: 0,
-            proposals: BTreeMap::new(),
-            reads: BTreeMap::new(),
             answers: Vec::new(),
         }
     }
@@ -118,41 +111,50 @@ impl Server {
     /// Crashes now, and starts again at the given time.
     pub(super) fn restart(&mut self, at: Moment, chance: &mut Chance) {
         self.settings.raft.seed = chance.draw();
-        let disk = std::mem::take(&mut self.replica.disk);
+        let disk = std::mem::take(&mut self.process.disk);
         *self =
             Self { restarts: self.restarts + 1, ..Self::start(self.settings.clone(), disk, at) };
     }
 
     pub(super) fn leads(&self, now: Moment) -> bool {
-        self.replica.status.role == RoleKind::Leader && now >= self.frozen_until
+        self.process.status.role == RoleKind::Leader && now >= self.frozen_until
     }
 
     pub(super) fn step(&mut self, scene: &mut Scene) -> Checked {
         let now = scene.now;
-        self.replica.feed(now, Input::Shortcuts(self.settings.takes_shortcuts));
+        let host = self.process.replica.host();
+        host.is_disk_full = now < self.full_until;
+        host.conditions.yielding = Yielding::ToPriority;
+        host.conditions.distant = self
+            .process
+            .status
+            .membership
+            .ids()
+            .filter(|_| self.settings.takes_shortcuts)
+            .collect();
+        self.process.replica.step(now, replica::Input::Tick);
         for packet in scene.links.receive(now, self.id) {
             self.receive(now, packet);
         }
         for input in std::mem::take(&mut self.orders) {
-            self.replica.feed(now, input);
+            self.process.replica.step(now, input);
         }
-        let drained = self.replica.drain(scene)?;
+        let drained = self.process.drain(scene)?;
         self.settle(now, drained);
-        self.answer_reads(now);
-        for (to, index, result) in self.answers.drain(..) {
-            let remote = (to.node != self.id).then_some(self.replica.status.term);
+        for (to, Outcome { index, result }) in self.answers.drain(..) {
+            let remote = (to.node != self.id).then_some(self.process.status.term);
             let answer = Box::new(Answer { tag: to.tag, index, result });
             scene.links.send(now, self.id, to.node, Packet::Answer(to, remote, answer));
         }
         self.start_calls(scene);
-        self.etcd.step(&mut self.replica, &mut self.forwarder, scene)?;
+        self.etcd.step(&mut self.process, &mut self.forwarder, scene)?;
         self.forward(scene)?;
-        checks::age_is_true(scene, &self.replica)?;
+        checks::age_is_true(scene, &self.process)?;
         scene.checks.nothing_is_late(now, self.id)
     }
 
     fn start_calls(&mut self, scene: &mut Scene) {
-        if scene.now >= CALLS_END || self.replica.status.added.is_none() {
+        if scene.now >= CALLS_END || self.process.status.added.is_none() {
             return;
         }
         while scene.chance.percent(self.settings.call_percent) {
@@ -168,14 +170,14 @@ impl Server {
 
     fn forward(&mut self, scene: &mut Scene) -> Checked {
         let now = scene.now;
-        let raft::Status { leader, term, .. } = self.replica.status;
+        let raft::Status { leader, term, .. } = self.process.status;
         let route = leader.map(|leader| Route { leader, term, connection: self.connection });
         if std::mem::replace(&mut self.route, route) != route {
             self.route_changed = now;
         }
-        self.forwarder.applied(self.replica.state.applied());
-        self.forwarder.observe(&self.replica.status);
-        scene.checks.note_write_delay(self.replica.status.write_delay);
+        self.forwarder.applied(self.process.state.applied());
+        self.forwarder.observe(&self.process.status);
+        scene.checks.note_write_delay(self.process.status.write_delay);
         let effects = self.forwarder.drain(now, route, || drawn(scene.chance.draw()));
         for (tag, request) in effects.requests {
             let Some(leader) = leader else {
@@ -191,18 +193,19 @@ impl Server {
             scene.links.send(now, self.id, leader, Packet::Request(sender, request));
         }
         for (tag, op) in effects.reads {
-            let ticket = self.next_ticket();
-            self.reads.insert(ticket, (tag, op, now, None));
-            self.replica.feed(now, Input::Read(vec![ticket]));
+            let questions = vec![Question { tag, op, asked: now }];
+            self.process
+                .replica
+                .step(now, replica::Input::Read { questions, may_use_lease: false });
         }
         if let Some(position) = effects.committed {
-            self.replica.feed(now, Input::Committed(position));
+            self.process.feed(now, Input::Committed(position));
         }
         for finished in effects.finished {
             match finished.waiter {
                 Waiter::Counter(call) => {
                     let spared_since = self.is_spared.then_some(self.route_changed);
-                    checks::answered(scene, &self.replica, spared_since, call, &finished.result)?;
+                    checks::answered(scene, &self.process, spared_since, call, &finished.result)?;
                 }
                 Waiter::Etcd(call) => self.etcd.answered(call, finished.result),
             }
@@ -213,27 +216,23 @@ impl Server {
     fn receive(&mut self, now: Moment, packet: Packet) {
         match packet {
             Packet::Raft(from, message) => {
-                self.replica.feed(now, Input::Received { from, message });
+                self.process.feed(now, Input::Received { from, message });
             }
-            Packet::Closed(peer) => self.replica.feed(now, Input::Silenced { peer }),
-            Packet::Snapshot(from, state) => self.replica.snapshot_arrived(now, from, state),
+            Packet::Closed(peer) => self.process.feed(now, Input::Silenced { peer }),
+            Packet::Snapshot(from, state) => self.process.snapshot_arrived(now, from, state),
             Packet::HasSnapshot(peer, index) => {
-                self.replica.feed(now, Input::SnapshotSent { peer, index });
+                self.process.feed(now, Input::SnapshotSent { peer, index });
             }
             Packet::Request(sender, _) if now < self.overloaded_until => {
                 self.refuse(sender, ErrorCode::Overloaded);
             }
             Packet::Request(sender, Request::Propose(command)) => {
-                let shortage = (now < self.full_until).then_some("simulated");
-                let checked =
-                    check_forwarded(&command).and(check_proposal(&command, shortage, None));
-                if let Err(failure) = checked {
-                    return self.answers.push((sender, Index(0), Err(failure)));
+                if let Err(failure) = check_forwarded(&command) {
+                    return self.answers.push((sender, Outcome::failed(failure)));
                 }
-                let ticket = self.next_ticket();
-                self.proposals.insert(ticket, sender);
-                self.replica.feed(now, Input::Propose(vec![(ticket, command)]));
-                self.replica.feed(now, Input::Expedite);
+                let proposal = Proposal { command, reply: Some(sender), place: None };
+                self.process.replica.step(now, replica::Input::Propose(vec![proposal]));
+                self.process.feed(now, Input::Expedite);
             }
             Packet::Request(sender, _) => self.refuse(sender, ErrorCode::Unsupported),
             Packet::Answer(to, remote, answer) if to.restarts == self.restarts => {
@@ -243,51 +242,21 @@ impl Server {
         }
     }
 
-    fn next_ticket(&mut self) -> Ticket {
-        self.last_ticket += 1;
-        Ticket(self.last_ticket)
-    }
-
     fn refuse(&mut self, sender: Sender, code: ErrorCode) {
-        self.answers.push((sender, Index(0), Err(Failure::new(code, "simulated"))));
+        self.answers.push((sender, Outcome::failed(Failure::new(code, "simulated"))));
     }
 
-    /// Passes what Raft has decided on to the requests that wait.
+    /// Passes the results of a drain on to those who wait.
     fn settle(&mut self, now: Moment, drained: Drained) {
-        for (ticket, refusal) in drained.refused {
-            let is_unknown = refusal == Refusal::Unknown;
-            let code = if is_unknown { ErrorCode::UnknownOutcome } else { ErrorCode::NoLeader };
-            if let Some(sender) = self.proposals.remove(&ticket) {
-                self.refuse(sender, code);
-            } else if let Some((tag, ..)) = self.reads.remove(&ticket) {
-                let result = Err(Failure::new(code, "simulated"));
-                self.forwarder.answered(now, Answer { tag, index: Index(0), result }, None);
-            }
-        }
-        for (ticket, index) in drained.reads {
-            self.reads.entry(ticket).and_modify(|(.., allowed)| *allowed = Some(index));
-        }
-        for (entry, result, ticket) in drained.applied {
+        for (entry, result) in drained.applied {
             if let Some(tag) = self.forwarded.applied(&entry, &result) {
-                let answer = Answer { tag, index: entry.index, result: result.clone() };
-                self.forwarder.answered(now, answer, None);
+                self.forwarder.answered(now, Answer { tag, index: entry.index, result }, None);
             }
-            let sender = ticket.and_then(|ticket| self.proposals.remove(&ticket));
-            self.answers.extend(sender.map(|to| (to, entry.index, result)));
         }
-    }
-
-    fn answer_reads(&mut self, now: Moment) {
-        let state = &self.replica.state;
-        let index = state.applied();
-        self.reads.retain(|_, (tag, op, asked, allowed)| {
-            let is_due = allowed.is_some_and(|allowed| allowed <= index);
-            if is_due {
-                self.replica.confirmed = self.replica.confirmed.max(*asked);
-                let answer = Answer { tag: *tag, index, result: state.read(op) };
-                self.forwarder.answered(now, answer, None);
-            }
-            !is_due
-        });
+        let awaited = drained.answers.into_iter().filter_map(|(to, it)| Some((to?, it)));
+        self.answers.extend(awaited);
+        for (tag, Outcome { index, result }) in drained.reads {
+            self.forwarder.answered(now, Answer { tag, index, result }, None);
+        }
     }
 }

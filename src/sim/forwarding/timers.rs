@@ -17,17 +17,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_core::raft::{
-    AppendOutcome, Config, Effects, Message, Note, RoleKind, Status, StepDownReason, TransferCause,
+    AppendOutcome, Config, Message, Note, RoleKind, Status, StepDownReason, TransferCause,
 };
+use quorate_core::replica;
 use quorate_core::types::{Index, MemberRole, Moment, NodeId};
 
 use super::faults::Faults;
+use super::process::Host;
 use super::{Checked, STEP, Scene, violated};
 use crate::known::is_quorum;
 
 /// How long it may take until a wait begins that needs the member's answers.
 const SLACK: Duration = Duration::from_secs(1);
 
+type Effects = replica::Effects<Host>;
 type Judged = Result<(), &'static str>;
 
 /// The timers of one process.
@@ -250,7 +253,7 @@ impl Timers {
         let Config { election_timeout: timeout, heartbeat, .. } = self.config;
         let Some(leading) = &mut self.leading else { return Ok(()) };
         let beats = |(_, message): &(NodeId, Message)| matches!(message, Message::Heartbeat { .. });
-        let deferred = effects.persist.iter().flat_map(|persist| &persist.then);
+        let deferred = effects.persists.iter().flat_map(|persist| &persist.then);
         if effects.messages.iter().chain(deferred).any(beats) {
             leading.last_heartbeat = now;
         }

@@ -50,21 +50,25 @@ impl World {
         let limits = &self.limits();
         // A node does not ask for the level again when it resends a write of etcd's API.
         let is_resent = translated.is_some() && self.versions.was_admitted(request);
-        let upgrade = if is_resent || self.is_old(node) { None } else { self.levels(node) };
+        let skips_levels = is_resent || self.is_old(node);
         let rights = own.as_ref().unwrap_or(all);
-        let admission =
-            Admission { way, name: "client", rights, limits, upgrade, has_space_alarm: false };
         let is_translated = translated.is_some();
         let write = translated.or_else(|| WriteOp::from_op(op));
-        let checked = match &write {
-            // A translation may widen a comparison beyond the token's keys. That is left to the
-            // state machine here, so that the oracle sees its check at work.
-            Some(write) if is_translated => Admission { upgrade: None, ..admission }
-                .other(op)
-                .and_then(|()| Admission { rights: all, ..admission }.write(write)),
-            Some(write) => admission.write(write),
-            None => admission.other(op),
-        };
+        let shared = self.shared(node).expect("a node that takes a request runs");
+        let checked = shared.with_upgrade(|upgrade| {
+            let upgrade = upgrade.filter(|_| !skips_levels);
+            let admission =
+                Admission { way, name: "client", rights, limits, upgrade, has_space_alarm: false };
+            match &write {
+                // A translation may widen a comparison beyond the token's keys. That is left to the
+                // state machine here, so that the oracle sees its check at work.
+                Some(write) if is_translated => Admission { upgrade: None, ..admission }
+                    .other(op)
+                    .and_then(|()| Admission { rights: all, ..admission }.write(write)),
+                Some(write) => admission.write(write),
+                None => admission.other(op),
+            }
+        });
         self.note_admission(request, op, is_translated, &checked);
         checked.map(|()| write)
     }

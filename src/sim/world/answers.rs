@@ -1,28 +1,35 @@
 //! How a node answers a client's request, once Raft has applied, allowed or refused it.
 
-use quorate_core::raft::Refusal;
-use quorate_core::types::{ChangeRefusal, Index, NodeId, Ticket};
+use quorate_core::replica::Outcome;
+use quorate_core::types::{Index, NodeId};
 use quorate_core::wire::client::{ErrorCode, Failure, Leader, OpResult};
 
 use super::World;
 use super::connections::{CLUSTER, Standing};
-use super::process::{Question, Waiting};
+use super::process::{Question, Reply};
 use super::strangers::reply;
 use crate::coverage::Sometimes;
 
 impl World {
-    /// A read may be answered once that index is applied.
-    pub(super) fn read_at(&mut self, node: NodeId, ticket: Ticket, index: Index) {
-        let Some(process) = &mut self.machine_mut(node).process else { return };
-        let Some(Waiting::Read(question)) = process.tickets.remove(&ticket) else { return };
-        if index <= process.state.answerable() {
+    /// Answers each question once its index is applied.
+    pub(super) fn ask_state(&mut self, node: NodeId, questions: Vec<(Index, Question)>) {
+        let Some((process, now)) = self.wind(node).filter(|_| !questions.is_empty()) else {
+            return;
+        };
+        for question in process.reads.ask(&process.shared, now, questions) {
             self.answer_read(node, &question);
-        } else {
-            process.reads.entry(index).or_default().push(question);
         }
     }
 
-    pub(super) fn answer_read(&mut self, node: NodeId, question: &Question) {
+    /// Answers the questions that have waited for the state as it is now.
+    pub(super) fn answer_reads(&mut self, node: NodeId) {
+        let Some((process, now)) = self.wind(node) else { return };
+        for question in process.reads.ready(&process.shared, now) {
+            self.answer_read(node, &question);
+        }
+    }
+
+    fn answer_read(&mut self, node: NodeId, question: &Question) {
         if self.is_turned_out(question.conn, node) {
             return;
         }
@@ -34,25 +41,25 @@ impl World {
         self.answer_restricted(question.conn, question.id, result);
     }
 
-    pub(super) fn answer_write(
-        &mut self,
-        node: NodeId,
-        ticket: Ticket,
-        index: Index,
-        result: OpResult,
-    ) {
-        let Some(process) = &mut self.machine_mut(node).process else { return };
-        let waiting = process.tickets.remove(&ticket);
-        if matches!(waiting, Some(Waiting::Change)) {
-            return self.observer.sometimes(Sometimes::ChangeDone);
+    pub(super) fn refuse_read(&mut self, node: NodeId, question: &Question, failure: Failure) {
+        if failure.code == ErrorCode::NoLeader && self.machine(node).leads() {
+            self.observer.sometimes(Sometimes::ReadRefusedOnStepDown);
         }
-        if let Some(Waiting::Renewed(questions)) = waiting {
-            process.pacemaker.settled();
-            return questions.iter().for_each(|question| self.answer_read(node, question));
-        }
-        let Some(Waiting::Write { conn, id, .. }) = waiting else { return };
-        if !self.send_back(conn, id, index, &result) {
-            self.answer_entry(node, conn, id, index, result);
+        self.answer(question.conn, question.id, &Err(failure));
+    }
+
+    pub(super) fn answer_write(&mut self, node: NodeId, reply: &Reply, outcome: Outcome) {
+        let Outcome { index, result } = outcome;
+        let is_unknown = result.as_ref().is_err_and(|it| it.code == ErrorCode::UnknownOutcome);
+        match *reply {
+            Reply::Client { conn: (conn, _), id, .. } => {
+                if !self.send_back(conn, id, index, &result) {
+                    self.answer_entry(node, conn, id, index, result);
+                }
+            }
+            Reply::Change if index > Index(0) => self.observer.sometimes(Sometimes::ChangeDone),
+            Reply::Change if is_unknown => self.observer.sometimes(Sometimes::ChangeEndedUnknown),
+            Reply::Change | Reply::Nobody => {}
         }
     }
 
@@ -75,41 +82,6 @@ impl World {
         self.answer(conn, id, &result);
     }
 
-    pub(super) fn refuse(&mut self, node: NodeId, ticket: Ticket, why: Refusal) {
-        let failure = self.failure(node, why);
-        let Some(process) = &mut self.machine_mut(node).process else { return };
-        match process.tickets.remove(&ticket) {
-            Some(Waiting::Write { conn, id, .. }) => {
-                if let Some(known) = self.conns.get_mut(&conn)
-                    && id == 0
-                {
-                    known.standing = Standing::New;
-                }
-                self.answer(conn, id, &Err(failure));
-            }
-            Some(Waiting::Read(Question { conn, id, .. })) => {
-                if why == Refusal::NoLeader && self.machine(node).leads() {
-                    self.observer.sometimes(Sometimes::ReadRefusedOnStepDown);
-                }
-                self.answer(conn, id, &Err(failure));
-            }
-            Some(Waiting::Renewed(questions)) => {
-                process.pacemaker.settled();
-                process.doubts.advance_failed(ticket);
-                for Question { conn, id, .. } in questions {
-                    self.answer(conn, id, &Err(failure.clone()));
-                }
-            }
-            Some(Waiting::Change) if why == Refusal::Unknown => {
-                self.observer.sometimes(Sometimes::ChangeEndedUnknown);
-            }
-            Some(Waiting::Change) if why == Refusal::Change(ChangeRefusal::UnderWay) => {
-                self.observer.sometimes(Sometimes::ChangeUnderWay);
-            }
-            Some(Waiting::Change | Waiting::Nobody) | None => {}
-        }
-    }
-
     /// Whether a node believes that it is still receiving new entries.
     pub(super) fn is_kept_up(&self, node: NodeId) -> bool {
         let machine = self.machine(node);
@@ -122,30 +94,19 @@ impl World {
         Some(Leader { id, address: format!("n{id}") })
     }
 
-    pub(super) fn not_leader(&self, node: NodeId) -> Refusal {
-        self.leader_of(node).map_or(Refusal::NoLeader, |leader| Refusal::NotLeader(leader.id))
-    }
-
-    pub(super) fn failure(&mut self, node: NodeId, refusal: Refusal) -> Failure {
-        let code = match refusal {
-            Refusal::NotLeader(_) => ErrorCode::NotLeader,
-            Refusal::NoLeader | Refusal::Transferring(_) => ErrorCode::NoLeader,
-            Refusal::Overloaded => ErrorCode::Overloaded,
-            Refusal::Unknown => ErrorCode::UnknownOutcome,
-            Refusal::Change(_) | Refusal::NoTarget | Refusal::TransferFailed => {
-                ErrorCode::BadRequest
-            }
-        };
-        if code == ErrorCode::NotLeader {
-            self.observer.sometimes(Sometimes::SentToLeader);
-        }
-        let leader = self.leader_of(node);
-        Failure { code, message: format!("node {node}: {refusal:?}"), leader, revision: None }
+    /// Sends a client to the leader.
+    pub(super) fn redirect(&mut self, node: NodeId, conn: u64, id: u64) {
+        let Some(process) = &self.machine(node).process else { return };
+        let failure = process.shared.not_leader(|| None);
+        self.answer(conn, id, &Err(failure));
     }
 
     pub(super) fn answer(&mut self, conn: u64, id: u64, result: &OpResult) {
         if self.send_back(conn, id, Index(0), result) {
             return;
+        }
+        if result.as_ref().is_err_and(|failure| failure.code == ErrorCode::NotLeader) {
+            self.observer.sometimes(Sometimes::SentToLeader);
         }
         self.count_answer(conn);
         let listed = if id == 0 { self.plan.machines() } else { 0 };

@@ -1,10 +1,9 @@
-//! The quota and the history's retention: members report their capacity, and the leader asks the
-//! product's [`Capacities`] what to record and what to refuse.
+//! The quota and the history's retention: members report their capacity, and the checkers see what
+//! a leader records and refuses.
 
 use bytes::Bytes;
-use quorate_core::capacity::{Capacities, Capacity, Policy, is_due, quota_shortage};
-use quorate_core::gateway::check_proposal;
-use quorate_core::kv::{Command, Retention};
+use quorate_core::capacity::{Capacities, Capacity, Policy};
+use quorate_core::kv::Command;
 use quorate_core::levels::V0_4;
 use quorate_core::types::{Index, NodeId};
 
@@ -37,7 +36,10 @@ impl World {
         };
         let is_able = self.level(node) >= V0_4;
         let Some(process) = &mut self.machine_mut(node).process else { return };
-        process.capacities = is_able.then(|| Capacities::new(node, own, policy));
+        process.has_quota = is_able;
+        if is_able {
+            *process.shared.capacities() = Capacities::new(node, own, policy);
+        }
         let quota_bytes = own.quota_bytes;
         let is_chosen = policy.has_own_quota;
         self.observer.tell(self.now, &Fact::QuotaSet { node, quota_bytes, is_chosen });
@@ -61,61 +63,45 @@ impl World {
     }
 
     pub(super) fn report_capacity(&mut self, from: NodeId, to: NodeId) {
-        let sender = self.machine(from).process.as_ref().and_then(|it| it.capacities.as_ref());
-        let Some(bytes) = sender.map(|capacities| capacities.own().encode()) else { return };
-        let receiver = self.machine_mut(to).process.as_mut();
-        let Some(capacities) = receiver.and_then(|it| it.capacities.as_mut()) else { return };
+        let able = |id| self.machine(id).process.as_ref().filter(|process| process.has_quota);
+        let Some((sender, receiver)) = able(from).zip(able(to)) else { return };
+        let bytes = sender.shared.capacities().own().encode();
         let capacity = Capacity::decode(&bytes).expect("a report arrives as it was sent");
-        capacities.learn(from, capacity);
+        receiver.shared.capacities().learn(from, capacity);
         let quota_bytes = capacity.quota_bytes;
         self.observer.tell(self.now, &Fact::QuotaHeard { node: to, from, quota_bytes });
     }
 
-    /// The limits that a leader wants, and the size of its state.
-    fn wanted(&self, node: NodeId) -> Option<(Retention, u64)> {
-        let machine = self.machine(node);
-        let process = machine.process.as_ref().filter(|_| machine.leads())?;
-        let capacities = process.capacities.as_ref()?;
-        let reach = process.state.history().reach();
-        let wanted = capacities.wanted(&process.status.membership, &reach);
-        Some((wanted, process.state.summary().size_bytes))
-    }
-
-    /// The retention that a leader should propose. It must have applied the earlier terms, or it
-    /// could raise a quota that it does not know yet.
-    pub(super) fn due_retention(&self, node: NodeId) -> Option<Command> {
-        let (wanted, size) = self.wanted(node)?;
-        let process = self.machine(node).process.as_ref()?;
-        let is_current = process.node.has_applied_earlier_terms();
-        let reach = process.state.history().reach();
-        (is_current && is_due(&wanted, size, &reach)).then_some(Command::Retain(wanted))
-    }
-
-    /// Why a leader has no room for more data.
-    pub(super) fn shortage(&self, node: NodeId) -> Option<String> {
-        self.wanted(node).and_then(|(wanted, size)| quota_shortage(size, wanted.quota_bytes))
-    }
-
-    /// Whether a leader refuses a command because of the quota. See [`Fact::Weighed`] for `reached`.
-    pub(super) fn exceeds_quota(&mut self, node: NodeId, command: &Bytes, reached: Index) -> bool {
-        let Some((wanted, size)) = self.wanted(node) else { return false };
-        let shortage = quota_shortage(size, wanted.quota_bytes);
-        let is_refused = check_proposal(command, shortage.as_deref(), None).is_err();
-        self.tell_weighed(node, command, is_refused.then_some(reached));
-        if is_refused {
-            self.observer.sometimes(Sometimes::QuotaRefused);
-            self.is_full = true;
-        } else if shortage.is_none() && std::mem::take(&mut self.is_full) && !self.calm {
-            self.observer.sometimes(Sometimes::QuotaHadRoomAgain);
+    /// Reports a leader's proposal, if the quota concerns it.
+    pub(super) fn weigh_proposed(&mut self, node: NodeId, command: &Bytes, is_admitted: bool) {
+        let Some(process) = self.machine(node).process.as_ref().filter(|it| it.has_quota) else {
+            return;
+        };
+        if is_admitted {
+            let has_room = process.state.summary().size_bytes < process.shared.quota_bytes();
+            if has_room && std::mem::take(&mut self.is_full) && !self.calm {
+                self.observer.sometimes(Sometimes::QuotaHadRoomAgain);
+            }
+        } else if !matches!(Command::decode(command), Ok(Command::Retain(_))) {
+            return;
+        } else if !self.plan.upgrade_ms.is_empty() {
+            self.observer.sometimes(Sometimes::RetainedAfterUpgrade);
         }
-        is_refused
+        self.tell_weighed(node, command, None);
     }
 
-    pub(super) fn tell_weighed(&mut self, node: NodeId, command: &Bytes, refused: Option<Index>) {
+    /// Reports a refusal for lack of space. See [`Fact::Weighed`] for `reached`.
+    pub(super) fn weigh_refused(&mut self, node: NodeId, command: &Bytes, reached: Index) {
+        self.tell_weighed(node, command, Some(reached));
+        self.observer.sometimes(Sometimes::QuotaRefused);
+        self.is_full = true;
+    }
+
+    fn tell_weighed(&mut self, node: NodeId, command: &Bytes, refused: Option<Index>) {
         let Some(process) = self.machines.get(&node).and_then(|it| it.process.as_ref()) else {
             return;
         };
-        let status = &process.status;
+        let status = &*process.shared.status();
         let size = process.state.summary().size_bytes;
         let is_refused = refused.is_some();
         let reached = refused.unwrap_or_default();

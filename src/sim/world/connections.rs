@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::kv::{Command, drawn, session_lifetime_ms};
+use quorate_core::replica::Shared;
 use quorate_core::types::{Index, NodeId, StoreId};
 use quorate_core::wire::client::{Hello, Limits, OpResult, Success, Welcome};
 
 use super::World;
 use super::ending::PROBE;
-use super::process::Waiting;
 use super::queue::Event;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
@@ -50,11 +50,6 @@ pub(super) struct Conn {
     pub(super) last_to_client: u64,
 }
 
-/// A request that needs a log entry but is not a client's write.
-pub(super) fn of_connection(conn: u64, id: u64) -> Waiting {
-    Waiting::Write { conn, id, place: None }
-}
-
 impl World {
     pub(super) fn limits(&self) -> Limits {
         let window = self.plan.knobs.window;
@@ -79,7 +74,7 @@ impl World {
         if session.is_some() && self.is_old(node) {
             self.observer.sometimes(Sometimes::ResumedAtAnOldNode);
         }
-        let is_numbered = self.numbers_sessions(node);
+        let is_numbered = self.shared(node).is_some_and(Shared::numbers_sessions);
         let knobs = &self.plan.knobs;
         let interval = Duration::from_millis(knobs.clock_interval_ms);
         let (command, session) = match session {
@@ -101,7 +96,7 @@ impl World {
         if let Some(known) = self.conns.get_mut(&conn) {
             known.standing = Standing::Greeting(session);
         }
-        self.propose(conn, &command, of_connection(conn, 0));
+        self.propose(conn, &command, Some(0), None);
     }
 
     /// Answers a sessionless `hello`. Any node can do this at once.

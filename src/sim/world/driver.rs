@@ -1,42 +1,22 @@
-//! Carries out a core's effects in the required order. This simulates `RaftActor`, `LogStoreActor`
-//! and `StateMachineActor`, and can crash the node between any two steps.
+//! Carries out a replica's effects in the required order, as the actors' threads do. It can crash
+//! the node between any two steps.
 
-use quorate_core::raft::{Apply, Effects, Input, Persist, RoleKind};
+use quorate_core::raft::{self, Persist, Refusal, RoleKind};
+use quorate_core::replica::{Applied, Apply, Effects, Outcome, Proposal, look_up, recall};
 use quorate_core::store::LogStore;
-use quorate_core::types::{Index, Moment, NodeId, Ticket};
-use quorate_core::wire::client::{ErrorCode, Failure, OpResult};
+use quorate_core::types::{ChangeRefusal, Index, Moment, NodeId, Ticket};
+use quorate_core::wire::client::{ErrorCode, Failure};
 
 use super::World;
 use super::machine::fingerprint;
-use super::process::{Process, Waiting, Work};
+use super::process::{Host, Input, Process, Reply, Work};
 use super::queue::Event;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
+use crate::host::{Address, Settled};
 use crate::plan::Point;
 
 impl World {
-    /// Gives an input to a running node and schedules a drain, which later inputs may share.
-    pub(super) fn feed(&mut self, id: NodeId, input: Input) {
-        let expedites = self.should_expedite(id, &input);
-        let now = self.now;
-        let drain_us = self.plan.knobs.drain_us;
-        let window = self.plan.knobs.window;
-        let machine = self.machine_mut(id);
-        let local = machine.clock.at(now);
-        let at = (now + drain_us * machine.slow).max(machine.paused_until);
-        let epoch = machine.epoch;
-        let Some(process) = &mut machine.process else { return };
-        process.node.step(local, input);
-        if expedites {
-            process.node.step(local, Input::Expedite);
-        }
-        process.note_refused(window);
-        if !process.dirty {
-            process.dirty = true;
-            self.queue.push(at, Event::Drain { node: id, epoch });
-        }
-    }
-
     /// Whether the node's process from `epoch` is running. If it is paused, the event is requeued.
     pub(super) fn runs(&mut self, id: NodeId, epoch: u64, again: impl FnOnce() -> Event) -> bool {
         let machine = self.machine(id);
@@ -52,74 +32,39 @@ impl World {
         paused
     }
 
-    pub(super) fn tick(&mut self, id: NodeId, epoch: u64) {
-        if !self.runs(id, epoch, || Event::Tick { node: id, epoch }) {
-            return;
-        }
-        let next = self.now + self.plan.knobs.tick_ms * 1_000;
-        self.queue.push(next, Event::Tick { node: id, epoch });
-        if !self.silent {
-            self.follow_members(id);
-            self.repeat_capacity(id);
-            self.found_store(id);
-            self.propose_clock(id);
-            self.tick_as_leader(id);
-            self.try_shortcuts(id);
-            self.report_surroundings(id);
-        }
-        self.tend_watches(id);
-        self.tend_relays(id);
-        let now = self.now;
-        let machine = self.machine_mut(id);
-        let local = machine.clock.at(now);
-        let Some(process) = &mut machine.process else { return };
-        process.node.step(local, Input::Tick);
-        if !process.dirty {
-            self.act(id, true);
-        }
-    }
-
     pub(super) fn drain(&mut self, id: NodeId, epoch: u64) {
         if self.runs(id, epoch, || Event::Drain { node: id, epoch }) {
-            if self
-                .machine(id)
-                .process
-                .as_ref()
-                .is_some_and(|it| !it.renewals.is_empty() || it.doubts.needs_round())
-            {
-                self.propose_clock(id);
-            }
             self.act(id, false);
         }
     }
 
-    /// Drains the core and carries out its effects. A deadline check without effects is not
+    /// Drains the replica and carries out its effects. A deadline check without effects is not
     /// reported.
-    fn act(&mut self, id: NodeId, only_deadlines: bool) {
+    pub(super) fn act(&mut self, id: NodeId, only_deadlines: bool) {
         let now = self.now;
-        let window = self.plan.knobs.window;
-        let machine = self.machine_mut(id);
-        let local = machine.clock.at(now);
-        let Some(process) = &mut machine.process else { return };
+        let Some((process, local)) = self.wind(id) else { return };
         process.dirty = false;
         let leased = std::mem::take(&mut process.leased);
         let rested = only_deadlines && process.rests_until.is_some_and(|until| local < until);
-        let effects = process.node.drain(local);
+        let effects = process.replica.drain(local);
+        let settled = std::mem::take(&mut process.replica.host().settled);
+        assert!(!(rested && settled.has_effects), "node {id} claimed to be idle, but has effects");
         assert!(
-            !rested || effects.is_empty(),
-            "node {id} claimed to be idle, but has effects: {effects:?}"
+            !process.is_secluded || (effects.messages.is_empty() && effects.persists.is_empty()),
+            "node {id} has lost its directory, but sends or writes"
         );
-        process.rests_until = process.node.rests_until(local);
-        process.note_drained(&effects.refused, window);
-        if only_deadlines && effects.is_empty() {
+        process.rests_until = process.replica.rests_until(local);
+        let has_answers = !effects.answers.is_empty() || !effects.refused.is_empty();
+        if only_deadlines && !settled.has_effects && !has_answers && effects.persists.is_empty() {
             return;
         }
-        self.cover_leases(id, &leased, &effects.reads);
-        if self.ends_at(id, Point::Drained) || !self.carry_out(id, effects) {
+        self.tell_seen(id, false);
+        self.cover_leases(id, &leased, &settled.reads);
+        if self.ends_at(id, Point::Drained) || !self.carry_out(id, effects, settled) {
             return;
         }
         let Some(process) = &mut self.machine_mut(id).process else { return };
-        process.status = process.node.status();
+        process.status = process.replica.node().status();
         let status = process.status.clone();
         self.observer.tell(now, &Fact::Drained { node: id, now: local, status: &status });
     }
@@ -138,9 +83,9 @@ impl World {
     }
 
     /// Carries out the effects. Returns whether the node is still running.
-    fn carry_out(&mut self, id: NodeId, effects: Effects) -> bool {
-        let Effects { messages, persist, apply, reads, refused, notes, .. } = effects;
-        let Effects { done, capture, trim, snapshots, install, membership, fetches, .. } = effects;
+    fn carry_out(&mut self, id: NodeId, effects: Effects<Host>, mut settled: Settled) -> bool {
+        let Effects { membership, notes, messages, persists, apply, repeats, reads, .. } = effects;
+        let Effects { capture, trim, snapshots, install, fetches, renewed, look_up, .. } = effects;
         if let Some(membership) = &membership {
             self.observer.tell(self.now, &Fact::Members { node: id, membership });
             self.upgrade_removed(membership);
@@ -155,8 +100,8 @@ impl World {
             }
             self.send(id, to, message);
         }
-        if let Some(persist) = persist {
-            self.observer.tell(self.now, &Fact::Staged { node: id, persist: &persist });
+        for persist in persists {
+            self.tell_staged(id, &persist);
             if let Some(process) = &mut self.machine_mut(id).process {
                 process.handed.push_back(persist);
             }
@@ -165,31 +110,20 @@ impl World {
             }
             self.begin_sync(id);
         }
-        if let Some(apply) = apply {
-            let doubted = self.covered_doubts(id, &apply);
-            self.hand_to_state(id, Work::Apply(apply));
-            doubted.into_iter().for_each(|count| self.hand_to_state(id, Work::LookUp(count)));
+        let apply = apply.map(|apply| Work::Apply(apply, std::mem::take(&mut settled.committed)));
+        let repeats = (!repeats.is_empty()).then_some(Work::Recall(repeats));
+        let capture = capture.then_some(Work::Capture);
+        for work in [apply, look_up.map(Work::LookUp), capture, repeats].into_iter().flatten() {
+            self.hand_to_state(id, work);
         }
-        if !effects.repeats.is_empty() {
-            self.hand_to_state(id, Work::Recall(effects.repeats));
+        self.tell_settled(id, settled);
+        self.ask_state(id, renewed);
+        self.ask_state(id, reads);
+        for (reply, outcome) in effects.answers {
+            self.answer_write(id, &reply, outcome);
         }
-        for (ticket, index) in reads {
-            self.observer.tell(self.now, &Fact::Released { node: id, ticket, index });
-            self.read_at(id, ticket, index);
-        }
-        for (ticket, why) in refused {
-            self.observer.tell(self.now, &Fact::Refused { node: id, ticket, why });
-            self.refuse(id, ticket, why);
-        }
-        self.answer_held_up(id);
-        for ticket in done {
-            self.observer.tell(self.now, &Fact::Done { node: id, ticket });
-            if let Some(process) = &mut self.machine_mut(id).process {
-                process.tickets.remove(&ticket);
-            }
-        }
-        if capture {
-            self.hand_to_state(id, Work::Capture);
+        for (question, failure) in effects.refused {
+            self.refuse_read(id, &question, failure);
         }
         if trim.is_some_and(|to| !self.trim(id, to)) {
             return false;
@@ -205,7 +139,34 @@ impl World {
         true
     }
 
+    fn tell_settled(&mut self, node: NodeId, settled: Settled) {
+        for ticket in settled.repeats {
+            self.observer.tell(self.now, &Fact::Recalled { node, ticket });
+        }
+        for (ticket, index) in settled.reads {
+            self.observer.tell(self.now, &Fact::Released { node, ticket, index });
+        }
+        for (ticket, why) in settled.refused {
+            self.observer.tell(self.now, &Fact::Refused { node, ticket, why });
+            if why == Refusal::Change(ChangeRefusal::UnderWay) {
+                self.observer.sometimes(Sometimes::ChangeUnderWay);
+            }
+        }
+        for ticket in settled.done {
+            self.observer.tell(self.now, &Fact::Done { node, ticket });
+        }
+    }
+
     // ---- the log ----
+
+    /// Reports a write when Raft asks for it, even if it reaches the log later.
+    pub(super) fn tell_staged(&mut self, node: NodeId, persist: &Persist) {
+        let Some(process) = &mut self.machine_mut(node).process else { return };
+        if persist.seq > process.staged {
+            process.staged = persist.seq;
+            self.observer.tell(self.now, &Fact::Staged { node, persist });
+        }
+    }
 
     fn begin_sync(&mut self, id: NodeId) {
         let now = self.now;
@@ -266,7 +227,7 @@ impl World {
         if self.ends_at(id, Point::Promised) {
             return;
         }
-        self.feed(id, Input::Persisted { seq });
+        self.feed(id, raft::Input::Persisted { seq });
         self.begin_sync(id);
         self.vouch(id);
     }
@@ -311,26 +272,39 @@ impl World {
             self.queue.push(at, Event::Apply { node: id, epoch });
         }
         match work {
-            Some(Work::Apply(apply)) => self.apply(id, apply),
-            Some(Work::Recall(repeats)) => {
-                for (ticket, command) in repeats {
-                    self.recall(id, ticket, command);
-                }
+            Some(Work::Apply(apply, tickets)) => self.apply(id, apply, tickets),
+            Some(Work::Recall(repeats)) => self.recall(id, repeats),
+            Some(Work::LookUp(commands)) => {
+                let process = self.machine(id).process.as_ref();
+                let outcomes = process.map(|process| look_up(&process.state, &commands));
+                self.step(id, Input::LookedUp(outcomes.unwrap_or_default()));
             }
-            Some(Work::LookUp(count)) => self.look_up(id, count),
             Some(Work::Capture) => self.capture(id),
             Some(Work::Install(state)) => self.install(id, *state),
             None => {}
         }
     }
 
-    fn apply(&mut self, id: NodeId, apply: Apply) {
+    fn recall(&mut self, id: NodeId, repeats: Vec<Proposal<Reply>>) {
+        let Some(process) = &self.machine(id).process else { return };
+        let mut answers = Vec::new();
+        let unanswered = recall(&process.state, repeats, |reply, it| answers.push((reply, it)));
+        for (reply, outcome) in answers {
+            self.answer_write(id, &reply, outcome);
+        }
+        if !unanswered.is_empty() {
+            self.step(id, Input::ProposeAgain(unanswered));
+        }
+    }
+
+    fn apply(&mut self, id: NodeId, apply: Apply<Reply>, tickets: Vec<(Index, Ticket)>) {
         let Apply { entries, waiting } = apply;
         let now = Moment(self.now);
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let clock = process.state.summary().clock_ms;
         let mut waiting = waiting.into_iter().peekable();
-        let mut answers: Vec<(Ticket, Index, OpResult)> = Vec::new();
+        let mut tickets = tickets.into_iter().peekable();
+        let mut answers = Vec::new();
         let half = entries.len() / 2;
         for (place, entry) in entries.iter().enumerate() {
             if place == half && place > 0 && self.ends_at(id, Point::BetweenApplies) {
@@ -341,7 +315,11 @@ impl World {
             process.relays.applied(now, entry, result.as_ref());
             let hash = fingerprint(&process.state);
             let waiter = waiting.next_if(|(index, _)| *index <= entry.index);
-            let ticket = waiter.map(|(_, ticket)| ticket);
+            let ticket = tickets.next_if(|(index, _)| *index <= entry.index).map(|(_, it)| it);
+            let conn = waiter.as_ref().and_then(|(_, reply)| reply.connection());
+            if conn.is_some_and(|(conn, _)| process.held_up.remove(conn)) {
+                self.observer.sometimes(Sometimes::CameAgain);
+            }
             let result_ref = result.as_ref();
             let fact = Fact::Applied { node: id, entry, waiter: ticket, result: result_ref, hash };
             self.observer.tell(self.now, &fact);
@@ -349,10 +327,10 @@ impl World {
                 self.executed_at.push(self.now);
                 self.tell_history(id);
             }
-            if let Some((index, ticket)) = waiter {
+            if let Some((index, reply)) = waiter {
                 assert!(index == entry.index, "a waiter of index {index} was skipped");
                 let none = || Err(Failure::new(ErrorCode::Internal, "no command"));
-                answers.push((ticket, index, result.unwrap_or_else(none)));
+                answers.push((reply, Outcome { index, result: result.unwrap_or_else(none) }));
             }
         }
         if self.ends_at(id, Point::Applied) {
@@ -361,45 +339,22 @@ impl World {
         self.applied(id, clock, answers);
     }
 
-    fn applied(&mut self, id: NodeId, clock: u64, answers: Vec<(Ticket, Index, OpResult)>) {
-        self.raise_floor(id);
-        for (ticket, index, result) in answers {
-            self.answer_write(id, ticket, index, result);
+    fn applied(&mut self, id: NodeId, clock_ms: u64, answers: Vec<(Reply, Outcome)>) {
+        self.show_state(id);
+        for (reply, outcome) in answers {
+            self.answer_write(id, &reply, outcome);
         }
-        let now = self.now;
-        let machine = self.machine_mut(id);
-        let local = machine.clock.at(now);
-        let Some(process) = &mut machine.process else { return };
-        if process.state.summary().clock_ms != clock {
-            process.pacemaker.applied_clock(local, process.state.position().term);
-        }
-        let index = process.state.applied();
+        let Some(process) = &self.machine(id).process else { return };
+        let applied = Applied::of(&process.state, clock_ms);
         self.answer_relayed(id);
         self.answer_reads(id);
         self.publish(id);
         self.spill(id);
-        self.feed(id, Input::Applied { index });
-    }
-
-    /// Answers the reads whose index has now been applied.
-    pub(super) fn answer_reads(&mut self, id: NodeId) {
-        let Some(process) = &mut self.machine_mut(id).process else { return };
-        let later = process.reads.split_off(&process.state.answerable().next());
-        let ready = std::mem::replace(&mut process.reads, later);
-        for question in ready.into_values().flatten() {
-            self.answer_read(id, &question);
-        }
+        self.step(id, Input::Applied(applied));
     }
 }
 
 impl Process {
-    pub(super) fn ticket(&mut self, waiting: Waiting) -> Ticket {
-        self.next_ticket += 1;
-        let ticket = Ticket(self.next_ticket);
-        self.tickets.insert(ticket, waiting);
-        ticket
-    }
-
     /// Writes and syncs the current batch.
     pub(super) fn write(&mut self) -> Result<(), quorate_core::store::StoreError> {
         for persist in &self.syncing {

@@ -3,14 +3,15 @@
 use quorate_core::fs::Fs;
 use quorate_core::fs::memory::Faults;
 use quorate_core::raft::Input;
+use quorate_core::replica::{self, Operation};
 use quorate_core::types::NodeId;
 
 use super::World;
 use super::machine::Armed;
-use super::process::Waiting;
+use super::process::Reply;
 use super::queue::{Event, Lift};
 use crate::chance::Chance;
-use crate::facts::Fact;
+use crate::coverage::Sometimes;
 use crate::plan::{Fault, Power, Shape, Target};
 
 impl World {
@@ -167,7 +168,7 @@ impl World {
             }
             Fault::Checkpoint { node } => {
                 let node = self.resolve(node);
-                self.feed(node, Input::Checkpoint);
+                self.step(node, replica::Input::Operate(Operation::Checkpoint, Reply::Nobody));
             }
             Fault::Transfer { to } => self.transfer(to),
             Fault::StepDown { node } => {
@@ -180,14 +181,10 @@ impl World {
 
     /// Asks the leader to transfer leadership.
     fn transfer(&mut self, to: Target) {
-        let now = self.now;
         let to = self.resolve(to);
         let Some(id) = self.leader() else { return };
-        let Some(process) = &mut self.machine_mut(id).process else { return };
-        let ticket = process.ticket(Waiting::Nobody);
-        self.observer.tell(now, &Fact::Ordered { node: id, ticket, changes: false });
-        let to = (to != id).then_some(to);
-        self.feed(id, Input::TransferLeadership { ticket, to });
+        let transfer = Operation::TransferLeadership { to: (to != id).then_some(to) };
+        self.step(id, replica::Input::Operate(transfer, Reply::Nobody));
     }
 
     fn strike_network(&mut self, fault: &Fault) {
@@ -274,7 +271,13 @@ impl World {
         match *fault {
             Fault::Stall { node, ms } => {
                 let node = self.resolve(node);
-                self.machine_mut(node).stalled_until = now + ms * 1_000;
+                let until = now + ms * 1_000;
+                if chance.percent(25) {
+                    self.machine_mut(node).directory_lost_until = until;
+                    self.observer.sometimes(Sometimes::DirectoryLost);
+                } else {
+                    self.machine_mut(node).stalled_until = until;
+                }
             }
             Fault::SyncError { node, down_ms, power } => {
                 let node = self.resolve(node);
@@ -296,7 +299,6 @@ impl World {
                 machine.full = true;
                 let space_left = Some(bytes);
                 machine.set_disk_faults(&knobs, Faults { space_left, ..Faults::default() });
-                self.feed(node, Input::ShortOfSpace(true));
                 self.queue.push(now + ms * 1_000, Event::Lift(Lift::Full(node)));
             }
             Fault::Rot { node } => {
@@ -376,7 +378,6 @@ impl World {
         let machine = self.machine_mut(id);
         if std::mem::take(&mut machine.full) {
             machine.set_disk_faults(&knobs, Faults::default());
-            self.feed(id, Input::ShortOfSpace(false));
         }
     }
 }

@@ -1,8 +1,9 @@
 //! The record of a node's last applied entry, and the floor that it gives the next start. This
-//! simulates the file `applied` and the gate in `StateMachineActor`.
+//! simulates the file `applied`.
 
-use quorate_core::floor::SYNC_INTERVAL;
+use quorate_core::floor::{Floor, SYNC_INTERVAL};
 use quorate_core::levels::V0_4;
+use quorate_core::replica::{Mark, Shared};
 use quorate_core::types::{NodeId, Position};
 
 use super::World;
@@ -31,28 +32,28 @@ impl FloorFile {
 impl World {
     /// Whether a node answers from its own state. If so, a stale read could see that state now.
     pub(super) fn serves(&mut self, node: NodeId) -> bool {
-        let Some(process) = &self.machine(node).process else { return false };
-        let position = process.state.position();
-        if !process.floor.is_reached_by(position) && self.level(node) >= V0_4 {
-            return false;
-        }
-        self.observer.tell(self.now, &Fact::Served { node, index: position.index });
+        let mark = self.shared(node).map(Shared::mark).filter(|mark| mark.is_above_floor);
+        let Some(index) = mark.map(|mark| mark.summary.applied) else { return false };
+        self.observer.tell(self.now, &Fact::Served { node, index });
         true
     }
 
-    /// Records a new state before anything is answered from it. Older versions have no record.
-    pub(super) fn raise_floor(&mut self, node: NodeId) {
-        let now = self.now;
+    /// Publishes and records a new state, before anything is answered from it.
+    pub(super) fn show_state(&mut self, node: NodeId) {
+        let Some(process) = &self.machine(node).process else { return };
+        process.shared.set_mark(Mark::of(&process.state, process.floor));
+        let record = (self.now, process.state.position());
         if self.serves(node) && self.level(node) >= V0_4 {
-            let machine = self.machine_mut(node);
-            let position = machine.process.as_ref().map(|process| process.state.position());
-            machine.floor_file.0.extend(position.map(|position| (now, position)));
+            self.machine_mut(node).floor_file.0.push(record);
         }
     }
 
-    /// Has a node that starts apply its log up to its floor.
+    /// Has a node that starts apply its log up to its floor. Older versions have none.
     pub(super) fn replay_to_floor(&mut self, node: NodeId) {
-        self.raise_floor(node);
+        if self.level(node) < V0_4 {
+            self.machine_mut(node).process.iter_mut().for_each(|it| it.floor = Floor::default());
+        }
+        self.show_state(node);
         let Some(process) = &self.machine(node).process else { return };
         let floor = process.floor;
         if floor.is_reached_by(process.state.position()) {

@@ -9,7 +9,7 @@ use quorate_core::wire::client::OpResult;
 use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request};
 
 use super::World;
-use super::process::{Question, Waiting};
+use super::process::Question;
 use super::queue::{Event, Hop};
 
 /// The leader's numbers for relayed connections start here, above those of clients.
@@ -136,7 +136,7 @@ impl World {
     fn execute_relayed(&mut self, node: NodeId, conn: u64, id: u64, request: Request) {
         match request {
             Request::Ordered { place, command, .. } => {
-                self.propose_encoded(node, command, Waiting::Write { conn, id, place });
+                self.propose_encoded(node, command, Some((conn, id)), place);
             }
             Request::Renew(lease) => {
                 self.renew(node, lease, Question { conn, id, op: ReadOp::Lease(lease, false) });

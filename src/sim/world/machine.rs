@@ -1,14 +1,15 @@
 //! One node: its disk and clock, which outlive its process, and how it boots.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::floor::Floor;
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
-use quorate_core::gateway::Doubts;
-use quorate_core::kv::{Pacemaker, Spill, StateMachine};
+use quorate_core::kv::{Spill, StateMachine};
+use quorate_core::levels::Levels;
 use quorate_core::raft::{Boot, Config, Node, RoleKind, Status};
+use quorate_core::replica::{self, Reads, Replica, Shared};
 use quorate_core::store::{LogStore, StoreError};
 use quorate_core::types::{
     ClusterId, HardState, Index, Member, Membership, Moment, NodeId, Position, Term,
@@ -19,9 +20,10 @@ use quorate_core::watch::{Bounds, Publisher};
 use super::checkpoint::Checkpoint;
 use super::files::Files;
 use super::floor::FloorFile;
-use super::process::{Awaited, Process};
+use super::process::{Host, Process};
 use super::tunnels::Relays;
 use crate::chance::Chance;
+use crate::host::unlimited;
 use crate::plan::{Knobs, Plan, Point, Power};
 
 /// A clock that runs at its own rate.
@@ -88,7 +90,10 @@ pub(super) struct Machine {
     pub(super) paused_until: u64,
     pub(super) slow: u64,
     pub(super) stalled_until: u64,
+    pub(super) directory_lost_until: u64,
     pub(super) full: bool,
+    /// The members' common level, as the disk remembers it.
+    pub(super) common_level: u64,
     pub(super) armed: Option<Armed>,
     /// A power failure that happens before the next start.
     pub(super) power_goes: Option<Power>,
@@ -136,6 +141,8 @@ impl Machine {
             paused_until: 0,
             slow: 1,
             stalled_until: 0,
+            directory_lost_until: 0,
+            common_level: 0,
             full: false,
             armed: None,
             power_goes: None,
@@ -150,6 +157,7 @@ impl Machine {
         self.incarnation += 1;
         self.fs = new_disk();
         self.met.clear();
+        self.common_level = 0;
         self.joins = true;
         self.fresh = true;
         self.gone = false;
@@ -288,22 +296,24 @@ impl Machine {
         let started = Started { recovered: all, state: state.position(), raised, reset };
         self.trimmed = boot.base.index.0 > boot.settled.entries;
         let floor = Floor::at_start(self.floor_file.found(), &boot);
-        let node = Node::new(self.config(plan), boot, self.clock.at(now));
+        let (replica, shared) = self.replica(plan, boot, now);
         let spill_bytes = plan.storage.map_or(0, |storage| storage.spill_bytes);
         let publisher = Publisher::of(&mut state, bounds(plan), plan.upkeep.history_bytes);
         let process = Process {
-            status: node.status(),
-            node,
+            status: replica.node().status(),
+            replica,
+            reads: Reads::default(),
+            shared,
             since: self.clock.at(now),
             wal,
             state,
             floor,
             publisher,
             spill: Spill::new(self.files.clone(), spill_bytes),
-            capacities: None,
+            has_quota: false,
             catches_up: false,
-            time_ms: None,
-            pacemaker: Pacemaker::new(Duration::from_millis(knobs.clock_interval_ms)),
+            is_secluded: false,
+            staged: 0,
             dirty: false,
             handed: VecDeque::new(),
             syncing: Vec::new(),
@@ -317,18 +327,28 @@ impl Machine {
             incoming: None,
             received: None,
             installs: false,
-            tickets: BTreeMap::new(),
-            // Keeps tickets unique across restarts.
-            next_ticket: self.epoch << 40,
-            awaited: Awaited::default(),
-            doubts: Doubts::new(knobs.uncommitted_bytes),
+            held_up: BTreeSet::new(),
             relays: Relays::default(),
             leased: Vec::new(),
             rests_until: None,
-            reads: BTreeMap::new(),
-            renewals: Vec::new(),
         };
         Ok((process, started))
+    }
+
+    fn replica(&self, plan: &Plan, boot: Boot, now: u64) -> (Replica<Host>, Arc<Shared>) {
+        let node = Node::new(self.config(plan), boot, self.clock.at(now));
+        let shared = Arc::new(Shared::new(node.status(), Levels::default(), unlimited(self.id)));
+        let config = replica::Config {
+            history_bytes: plan.upkeep.history_bytes as u64,
+            starts_times: plan.storage.is_some_and(|storage| storage.has_times),
+            retains: plan.storage.is_some(),
+            clock_interval: Duration::from_millis(plan.knobs.clock_interval_ms),
+            held_bytes: plan.knobs.uncommitted_bytes,
+            // Keeps tickets unique across restarts.
+            tickets_after: self.epoch << 40,
+        };
+        let host = Host::new(Chance::stream(plan.seed, "store", self.id.0, self.epoch));
+        (Replica::new(node, config, Arc::clone(&shared), host), shared)
     }
 
     fn load_state(&self) -> StateMachine {

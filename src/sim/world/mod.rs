@@ -1,20 +1,19 @@
 //! The simulated world: nodes, links, disks, clocks and clients in one thread, in virtual time.
 //!
-//! [`run`] processes a plan's events in time order and reports facts to the observer. The Raft
-//! core, state machine, write-ahead log, client session and both codecs are real. The world
-//! simulates the actors, sockets, disks and clocks.
+//! [`run`] processes a plan's events in time order and reports facts to the observer. The
+//! replica with Raft, the state machine, the write-ahead log, the client's session and both codecs
+//! are real. The world simulates mailboxes, sockets, disks and clocks.
 //!
 //! | File | Job |
 //! |---|---|
 //! | `queue.rs` | the event queue |
 //! | `machine.rs`, `process.rs`, `lives.rs` | a node's disk, clock and process; starts and crashes |
-//! | `driver.rs` | carries out the core's effects, with crash points |
-//! | `proposals.rs` | entries that a leader proposes on its own |
+//! | `inputs.rs`, `driver.rs` | feed the replica, and carry out its effects, with crash points |
 //! | `upkeep.rs`, `checkpoint.rs` | checkpoints, log trimming, installing snapshots |
 //! | `capacities.rs`, `files.rs`, `quota_workload.rs` | the quota and the retention; values in files; their workload |
 //! | `network/`, `handshake.rs`, `snapshots.rs` | links and transfers between nodes |
 //! | `connections.rs`, `requests.rs`, `answers.rs`, `watches.rs` | the node's side of clients |
-//! | `admission.rs`, `order.rs`, `tokens.rs` | what a node checks before it takes a request |
+//! | `admission.rs`, `tokens.rs` | what a node checks before it takes a request |
 //! | `tunnels.rs`, `lanes.rs` | followers that serve clients through the leader |
 //! | `ends.rs`, `races.rs` | the client's side of connections |
 //! | `clients.rs`, `workload.rs`, `unknown_outcomes.rs`, `deadlines.rs` | clients that make and resolve calls |
@@ -26,6 +25,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use quorate_core::replica::Shared;
 use quorate_core::types::NodeId;
 
 use crate::facts::Fact;
@@ -52,7 +52,6 @@ mod checkpoint;
 mod clients;
 mod connections;
 mod deadlines;
-mod doubts;
 mod driver;
 mod ending;
 mod ends;
@@ -62,20 +61,18 @@ mod floor;
 mod handshake;
 mod health;
 mod idle;
+mod inputs;
 mod lanes;
 mod lives;
 mod machine;
 mod network;
 mod operator;
-mod order;
 mod process;
-mod proposals;
 mod queue;
 mod quota_workload;
 mod races;
 mod recreate;
 mod requests;
-mod shortcuts;
 mod snapshots;
 mod strangers;
 mod tokens;
@@ -260,6 +257,11 @@ impl World {
 
     fn machine(&self, id: NodeId) -> &Machine {
         self.machines.get(&id).expect("only nodes that are there are named")
+    }
+
+    /// What a running node has published.
+    fn shared(&self, id: NodeId) -> Option<&Shared> {
+        self.machine(id).process.as_ref().map(|process| &*process.shared)
     }
 
     fn machine_mut(&mut self, id: NodeId) -> &mut Machine {

@@ -3,11 +3,12 @@
 
 use std::collections::VecDeque;
 
-use quorate_core::raft::{Input, Status};
+use quorate_core::raft::Status;
+use quorate_core::replica::Operation;
 use quorate_core::types::{Change, Index, Member, MemberRole, Membership, NodeId};
 
 use super::World;
-use super::process::Waiting;
+use super::process::{Input, Reply};
 use super::queue::Event;
 use crate::chance::Chance;
 use crate::facts::Fact;
@@ -171,7 +172,7 @@ impl World {
             return;
         }
         while let Some(step) = errand.steps.front().cloned() {
-            if !self.step(&mut errand, &step) {
+            if !self.take_step(&mut errand, &step) {
                 break;
             }
             errand.steps.pop_front();
@@ -184,7 +185,7 @@ impl World {
     }
 
     /// Attempts a step. Returns whether it is complete.
-    fn step(&mut self, errand: &mut Errand, step: &Step) -> bool {
+    fn take_step(&mut self, errand: &mut Errand, step: &Step) -> bool {
         let node = errand.node;
         match step {
             Step::Change { wish, force } => self.wish(node, *wish, *force),
@@ -221,11 +222,10 @@ impl World {
         if changes.is_empty() || fatal {
             return false;
         }
-        let now = self.now;
-        let Some(process) = &mut self.machine_mut(leader).process else { return false };
-        let ticket = process.ticket(Waiting::Change);
-        self.observer.tell(now, &Fact::Ordered { node: leader, ticket, changes: true });
-        self.feed(leader, Input::ChangeMembers { ticket, changes, force });
+        self.step(
+            leader,
+            Input::Operate(Operation::ChangeMembers { changes, force }, Reply::Change),
+        );
         false
     }
 
@@ -236,7 +236,8 @@ impl World {
         let logs = live.flat_map(|(_, image)| [&image.log, &image.durable_log]);
         let newest = logs.chain([&known.committed]).filter_map(|log| log.membership().cloned());
         let processes = self.machines.values().filter_map(|machine| machine.process.as_ref());
-        let newest = newest.chain(processes.map(|process| process.node.status().membership));
+        let newest =
+            newest.chain(processes.map(|process| process.replica.node().status().membership));
         let mut all: Vec<Membership> = Vec::new();
         for membership in newest {
             let done = membership.completed();

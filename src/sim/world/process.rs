@@ -1,36 +1,42 @@
 //! What a running node holds in memory, and loses when it crashes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
-use quorate_core::capacity::Capacities;
+use bytes::Bytes;
 use quorate_core::floor::Floor;
-use quorate_core::gateway::Doubts;
-use quorate_core::kv::{Changes, Pacemaker, ReadOp, Spill, StateMachine};
-use quorate_core::order::{Order, Place};
-use quorate_core::raft::{Apply, Node, Persist, Refusal, Status};
+use quorate_core::kv::{Changes, ReadOp, Spill, StateMachine};
+use quorate_core::raft::{Persist, Status};
+use quorate_core::replica::{self, Apply, Asked, Proposal, Reads, Replica, Shared};
 use quorate_core::types::{Index, Moment, NodeId, Ticket};
 use quorate_core::wal::Wal;
 use quorate_core::watch::Publisher;
 
-use super::doubts::Proposal;
 use super::snapshots::{Incoming, Sending};
 use super::tunnels::Relays;
+use crate::host::{self, Address};
+
+pub(super) type Host = host::Host<Reply, Question>;
+pub(super) type Input = replica::Input<Host>;
 
 /// A running node.
 pub(super) struct Process {
-    pub(super) node: Node,
+    pub(super) replica: Replica<Host>,
+    pub(super) reads: Reads<Question>,
+    pub(super) shared: Arc<Shared>,
     pub(super) wal: Wal,
     pub(super) state: StateMachine,
     pub(super) floor: Floor,
     pub(super) publisher: Publisher,
     pub(super) spill: Spill,
-    /// `None` in a run without small limits, and on a node of an older version.
-    pub(super) capacities: Option<Capacities>,
+    /// False in a run without small limits, and on a node of an older version.
+    pub(super) has_quota: bool,
     /// Whether watches are catching up from the history, one part at a time.
     pub(super) catches_up: bool,
-    pub(super) pacemaker: Pacemaker,
-    /// The wall clock that it has last proposed.
-    pub(super) time_ms: Option<u64>,
+    /// Whether the data directory was lost at the last tick.
+    pub(super) is_secluded: bool,
+    /// The last write that the checkers know.
+    pub(super) staged: u64,
     /// The status that the core last reported.
     pub(super) status: Status,
     /// When the process started, by the node's clock.
@@ -61,28 +67,23 @@ pub(super) struct Process {
     pub(super) received: Option<StateMachine>,
     /// Whether an accepted snapshot is waiting to be installed.
     pub(super) installs: bool,
-    pub(super) tickets: BTreeMap<Ticket, Waiting>,
-    pub(super) next_ticket: u64,
-    pub(super) awaited: Awaited,
-    pub(super) doubts: Doubts<Proposal>,
+    /// The connections with a write that was refused because of an earlier one.
+    pub(super) held_up: BTreeSet<u64>,
     pub(super) relays: Relays,
     /// Reads that arrived since the last drain and may use the read lease.
     pub(super) leased: Vec<Ticket>,
     /// The time until which the core is idle, according to its last drain.
     pub(super) rests_until: Option<Moment>,
-    /// Reads whose index is not applied yet.
-    pub(super) reads: BTreeMap<Index, Vec<Question>>,
-    /// Leases renewed since the last clock advance, each with the request that awaits the answer.
-    pub(super) renewals: Vec<(u64, Question)>,
 }
 
 /// A piece of work for the state machine.
 pub(super) enum Work {
-    Apply(Apply),
+    /// Entries with their requests, and the ticket of each entry that this node has proposed.
+    Apply(Apply<Reply>, Vec<(Index, Ticket)>),
     /// Answer these repeated writes.
-    Recall(Vec<(Ticket, bytes::Bytes)>),
-    /// Find the first replies of the oldest held writes, of which there are this many.
-    LookUp(usize),
+    Recall(Vec<Proposal<Reply>>),
+    /// Find the first replies of these writes.
+    LookUp(Vec<Bytes>),
     /// Make a checkpoint of the state as it is then.
     Capture,
     /// Replace the state with a snapshot.
@@ -96,19 +97,25 @@ pub(super) struct Storing {
     pub(super) changes: Option<Changes>,
 }
 
-/// The request that a ticket belongs to.
+/// Who waits for the answer to a command.
 #[derive(Clone, Debug)]
-pub(super) enum Waiting {
-    /// A connection's request that needs a log entry. `place` is set for a client's write.
-    Write { conn: u64, id: u64, place: Option<Place> },
-    /// A read.
-    Read(Question),
-    /// The renewal requests that this entry answers.
-    Renewed(Vec<Question>),
+pub(super) enum Reply {
+    /// A request of the connection with this number and window. See
+    /// [`Fact::Weighed`](crate::facts::Fact::Weighed) for `reached`.
+    Client {
+        conn: (u64, u64),
+        id: u64,
+        reached: Index,
+    },
     /// An operator's membership change.
     Change,
-    /// No answer is needed.
     Nobody,
+}
+
+impl Address for Reply {
+    fn connection(&self) -> Option<&(u64, u64)> {
+        if let Self::Client { conn, .. } = self { Some(conn) } else { None }
+    }
 }
 
 /// A read of a connection.
@@ -119,43 +126,8 @@ pub(super) struct Question {
     pub(super) op: ReadOp,
 }
 
-/// The refused writes whose retries a process is waiting for.
-#[derive(Default)]
-pub(super) struct Awaited {
-    /// By the connection's number.
-    pub(super) orders: BTreeMap<u64, Order>,
-    /// How many of the core's refusals since its last drain are recorded in `orders`.
-    noted: usize,
-    /// The connection and id of each later write that will be refused at the next drain.
-    pub(super) refused: Vec<(u64, u64)>,
-}
-
-impl Awaited {
-    fn note(
-        &mut self,
-        refused: &[(Ticket, Refusal)],
-        tickets: &BTreeMap<Ticket, Waiting>,
-        window: u64,
-    ) {
-        for (ticket, why) in refused.iter().skip(self.noted) {
-            if let Some(Waiting::Write { conn, place: Some(place), .. }) = tickets.get(ticket) {
-                let order = self.orders.entry(*conn).or_insert_with(|| Order::new(window));
-                order.refused(*place, *why);
-            }
-        }
-        self.noted = refused.len();
-    }
-}
-
-impl Process {
-    /// Records the core's refusals. Call this before proposing anything else.
-    pub(super) fn note_refused(&mut self, window: u64) {
-        self.awaited.note(self.node.refused(), &self.tickets, window);
-    }
-
-    /// Records the refusals in a drain's output, which empties the core's list.
-    pub(super) fn note_drained(&mut self, refused: &[(Ticket, Refusal)], window: u64) {
-        self.awaited.note(refused, &self.tickets, window);
-        self.awaited.noted = 0;
+impl Asked for Question {
+    fn read(&self) -> Option<&ReadOp> {
+        Some(&self.op)
     }
 }

@@ -4,8 +4,7 @@
 //!
 //! Some runs then restore one backup twice, in the same way. I45 checks the revisions.
 
-use quorate_core::kv::{Command, Jump, StateMachine, first_revision};
-use quorate_core::types::{NodeId, StoreId};
+use quorate_core::kv::{Jump, StateMachine};
 
 use super::World;
 use super::checkpoint::Checkpoint;
@@ -20,8 +19,6 @@ use crate::plan::Power;
 const HEARD_US: u64 = 3_000_000;
 /// How long clients call the new store.
 const CALLS_US: u64 = 2_000_000;
-/// The Unix time at which a run begins, in microseconds.
-const EPOCH_US: u64 = 1_800_000_000_000_000;
 
 impl World {
     /// Waits until all watches know the store's id. Real stores are not recreated right after
@@ -64,19 +61,13 @@ impl World {
         self.until(self.now + self.patience(), |world| world.leader().is_some());
         self.until(self.now + chance.below(10_000), |_| false);
         if let Some(leader) = self.leader().filter(|_| chance.percent(60)) {
-            if self.holds_watches(leader) {
+            if self.shared(leader).is_some_and(|shared| shared.mark().awaits_revision) {
                 self.observer.sometimes(Sometimes::RestoreLostItsLeader);
             }
             self.crash(leader, chance.pick(&[Power::Process, Power::Synced]), 300_000);
         }
         self.until(self.now + CALLS_US, |_| false);
         self.end();
-    }
-
-    /// Whether a node's state is not fit for a watch yet, because its revision is about to jump.
-    pub(super) fn holds_watches(&self, node: NodeId) -> bool {
-        let process = self.machine(node).process.as_ref();
-        process.is_some_and(|process| process.state.answerable() < process.state.applied())
     }
 
     /// Restarts all nodes with new disks, which hold the restored state or nothing.
@@ -126,20 +117,4 @@ impl World {
         self.lose_all();
         self.observer.sometimes(Sometimes::StoreRecreated);
     }
-}
-
-/// The commands that a store still needs. For a restored one, the leader reads the time of day.
-pub(super) fn founding(
-    state: &StateMachine,
-    number: StoreId,
-    history_bytes: u64,
-    now: u64,
-) -> Vec<Command> {
-    let mut commands = state.lacks(number, history_bytes);
-    if let Some(Command::NameStore { revision, .. }) = commands.first_mut()
-        && state.awaits_revision()
-    {
-        *revision = first_revision(state.revision(), EPOCH_US + now);
-    }
-    commands
 }

@@ -1,24 +1,20 @@
 //! How a node takes a client's request: it proposes a write, or asks Raft to allow a read.
 
-use std::time::Duration;
-
 use bytes::{Bytes, BytesMut};
 use quorate_core::kv::{Command, Page, ReadOp, WriteOp, drawn};
 use quorate_core::order::Place;
-use quorate_core::raft::{Input, RoleKind};
-use quorate_core::types::NodeId;
+use quorate_core::replica::Proposal;
+use quorate_core::types::{Index, NodeId};
 use quorate_core::wire::client::{
     DISK_HANGS, Decoded, ErrorCode, Failure, LeaseOp, Op, Request, Requests, Status, Success,
 };
 use quorate_core::wire::forward;
 
 use super::World;
-use super::connections::{Conn, Standing, of_connection};
-use super::doubts::Proposal;
-use super::process::{Question, Waiting};
+use super::connections::{Conn, Standing};
+use super::process::{Input, Question, Reply};
 use super::queue::Event;
 use crate::chance::Chance;
-use crate::facts::{Fact, Lease};
 
 /// How much of a range is read at a time.
 const PAGE: Page = Page { entries: 1_000, bytes: 1 << 20 };
@@ -70,8 +66,7 @@ impl World {
             let value_bytes = self.plan.knobs.value_bytes;
             let command = Command::Write { session, id, acked, value_bytes, op };
             let place = Place { id, acked, in_session: session != 0 };
-            let waiting = Waiting::Write { conn, id, place: Some(place) };
-            return self.propose(conn, &command, waiting);
+            return self.propose(conn, &command, Some(id), Some(place));
         }
         self.take_other(conn, node, session, Request { id, op, acked });
     }
@@ -82,18 +77,15 @@ impl World {
         let is_relayed = self.is_relayed(conn);
         match op {
             Op::Ping => match self.keep_alive(conn, session) {
-                Some(command) => self.propose(conn, &command, of_connection(conn, id)),
+                Some(command) => self.propose(conn, &command, Some(id), None),
                 None if is_relayed || self.machine(node).leads() => {
                     self.answer(conn, id, &Ok(Success::Empty));
                 }
-                None => {
-                    let failure = self.failure(node, self.not_leader(node));
-                    self.answer(conn, id, &Err(failure));
-                }
+                None => self.redirect(node, conn, id),
             },
             Op::Bye => {
                 let command = Command::CloseSession { session };
-                self.propose(conn, &command, of_connection(conn, id));
+                self.propose(conn, &command, Some(id), None);
             }
             Op::Get(get) => self.query(node, session, Question { conn, id, op: ReadOp::Get(get) }),
             Op::Range(range) => {
@@ -109,7 +101,7 @@ impl World {
             }
             Op::Resolve { session, id: of } => {
                 let command = Command::Resolve { session, id: of };
-                self.propose(conn, &command, of_connection(conn, id));
+                self.propose(conn, &command, Some(id), None);
             }
             Op::Watch(op) => self.watch_asked(conn, node, id, &op),
             Op::Status => {
@@ -138,54 +130,53 @@ impl World {
         }
     }
 
-    /// Proposes a command on behalf of a client's connection.
-    pub(super) fn propose(&mut self, conn: u64, command: &Command, waiting: Waiting) {
+    /// Proposes a command on behalf of a client's connection. Without an id, it is not answered.
+    pub(super) fn propose(
+        &mut self,
+        conn: u64,
+        command: &Command,
+        id: Option<u64>,
+        place: Option<Place>,
+    ) {
         let Some(&Conn { node, token, .. }) = self.conns.get(&conn) else { return };
         let mut bytes = BytesMut::new();
         command.encode_by(token, &mut bytes);
         let command = bytes.freeze();
         if !self.is_relayed(conn) {
-            return self.propose_encoded(node, command, waiting);
+            return self.propose_encoded(node, command, id.map(|id| (conn, id)), place);
         }
-        let request = |place| forward::Request::Ordered { connection: conn, place, command };
-        if let Waiting::Write { id, place, .. } = waiting {
-            return self.pass_on(node, conn, Some(id), request(place));
-        }
-        self.pass_on(node, conn, None, request(None));
+        self.pass_on(
+            node,
+            conn,
+            id,
+            forward::Request::Ordered { connection: conn, place, command },
+        );
     }
 
-    /// Proposes a command of a direct or a relayed connection.
-    pub(super) fn propose_encoded(&mut self, node: NodeId, command: Bytes, waiting: Waiting) {
-        let reached = self.reached(node);
-        self.hold_or_propose(node, Proposal { command, waiting, reached });
+    /// Proposes a command for the request with this connection and id.
+    pub(super) fn propose_encoded(
+        &mut self,
+        node: NodeId,
+        command: Bytes,
+        request: Option<(u64, u64)>,
+        place: Option<Place>,
+    ) {
+        let Some(process) = &self.machine(node).process else { return };
+        let executed = Index(self.executed_at.len() as u64);
+        let reached = process.replica.node().status().last_index.max(executed);
+        let window = self.plan.knobs.window;
+        let client = |(conn, id)| Reply::Client { conn: (conn, window), id, reached };
+        let reply = request.map_or(Reply::Nobody, client);
+        self.step(node, Input::Propose(vec![Proposal { command, reply, place }]));
     }
 
-    /// Proposes a command, or refuses it.
-    pub(super) fn propose_or_refuse(&mut self, node: NodeId, proposal: Proposal) {
-        let Proposal { command: bytes, waiting, reached } = proposal;
-        if let Waiting::Write { conn, id, place: Some(place) } = waiting
-            && self.holds_up(node, conn, id, place)
-        {
-            return;
+    /// Renews a lease, through the leader if the connection is relayed.
+    pub(super) fn renew(&mut self, node: NodeId, lease: u64, question: Question) {
+        if self.is_relayed(question.conn) {
+            let request = forward::Request::Renew(lease);
+            return self.pass_on(node, question.conn, Some(question.id), request);
         }
-        self.found_store(node);
-        self.propose_time(node);
-        self.advance_before_commands(node);
-        let now = self.now;
-        // As in `RaftActor`, the role is the core's own, which may have changed since the drain.
-        let process = self.machine(node).process.as_ref();
-        if process.is_some_and(|it| it.node.status().role == RoleKind::Leader)
-            && (self.postponed(node, &bytes).is_some() || self.exceeds_quota(node, &bytes, reached))
-        {
-            return self.postpone(node, &waiting);
-        }
-        let Some(process) = &mut self.machine_mut(node).process else { return };
-        let ticket = process.ticket(waiting);
-        let command = Some(&bytes);
-        let lease = None;
-        self.observer.tell(now, &Fact::Asked { node, ticket, command, lease });
-        let write = Command::write_id(&bytes);
-        self.feed(node, Input::ProposeOnce(vec![(ticket, bytes, write)]));
+        self.step(node, Input::Renew(vec![(lease, question)]));
     }
 
     /// A client reads, which keeps its session alive.
@@ -193,27 +184,14 @@ impl World {
         if session != 0
             && let Some(command) = self.keep_alive(question.conn, session)
         {
-            self.propose(question.conn, &command, Waiting::Nobody);
+            self.propose(question.conn, &command, None, None);
         }
         self.read(node, question);
     }
 
     pub(super) fn read(&mut self, node: NodeId, question: Question) {
-        let now = self.now;
-        let knobs = &self.plan.knobs;
-        // The read lease is a fifth shorter than the minimum election timeout.
-        let length = Duration::from_millis(knobs.election_timeout_ms) * 4 / 5;
-        let leased = knobs.lease_reads;
-        let machine = self.machine_mut(node);
-        let lease = leased.then_some(Lease { now: machine.clock.at(now), length });
-        let Some(process) = &mut machine.process else { return };
-        let ticket = process.ticket(Waiting::Read(question));
-        if leased {
-            process.leased.push(ticket);
-        }
-        self.observer.tell(now, &Fact::Asked { node, ticket, command: None, lease });
-        let input = if leased { Input::LeaseRead } else { Input::Read };
-        self.feed(node, input(vec![ticket]));
+        let may_use_lease = self.plan.knobs.lease_reads;
+        self.step(node, Input::Read { questions: vec![question], may_use_lease });
     }
 }
 

@@ -46,7 +46,7 @@ impl World {
             let number = process.pieces;
             let sending = Sending { state, after: Bytes::new(), number, answered: number };
             process.sending.insert(peer, sending);
-            let status = process.node.status();
+            let status = process.replica.node().status();
             let holds = |it: &Follower| {
                 it.id == peer
                     && it.state == ProgressState::Snapshot
@@ -171,7 +171,7 @@ impl World {
         if process.received.is_some() || process.installs {
             return None;
         }
-        let status = process.node.status();
+        let status = process.replica.node().status();
         if position.index < status.snapshot_floor {
             let holds = !status.lacks_state;
             return Some(if holds { Piece::Holds { number } } else { Piece::TooOld { number } });

@@ -193,10 +193,7 @@ impl World {
                 self.send_down(conn, Bytes::new());
                 self.enter(conn, node, session);
             }
-            Admission::Redirect => {
-                let failure = self.failure(node, self.not_leader(node));
-                self.answer(conn, 0, &Err(failure));
-            }
+            Admission::Redirect => self.redirect(node, conn, 0),
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_core::kv::{Changes, StateMachine};
 use quorate_core::raft::{Fetch, Input, Install};
+use quorate_core::replica;
 use quorate_core::store::LogStore;
 use quorate_core::types::{Index, NodeId};
 
@@ -185,14 +186,13 @@ impl World {
         let position = state.position();
         let hash = fingerprint(&state);
         let machine = self.machine_mut(id);
-        let local = machine.clock.at(now);
         let joins = machine.joins;
         let Some(process) = &mut machine.process else { return };
         let first = joins && process.state.applied().0 == 0;
         process.publisher.replaced(&mut state);
         process.state = state;
         process.state.current_values().load().expect("a snapshot's values are where they went");
-        process.pacemaker.applied_clock(local, position.term);
+        let timed = process.state.timed();
         process.installs = false;
         self.observer.tell(now, &Fact::Installed { node: id, position, hash });
         if first {
@@ -201,11 +201,11 @@ impl World {
         if self.ends_at(id, Point::Replaced) {
             return;
         }
-        self.raise_floor(id);
+        self.show_state(id);
         self.answer_reads(id);
         self.publish(id);
         let rest = self.rest();
-        self.feed(id, Input::Installed { position, rest });
+        self.step(id, replica::Input::Installed { position, timed, rest });
     }
 
     /// The pause after a checkpoint of typical duration. It is half as long as on a real node,

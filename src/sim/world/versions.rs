@@ -1,12 +1,10 @@
 //! Clusters of mixed versions. A new node asks the product's [`Levels`] what it may propose. An old
 //! node runs the same core but accepts only commands that [`crate::old_reader`] can decode.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use bytes::Bytes;
-use quorate_core::gateway::{Upgrade, check_proposal};
 use quorate_core::kv::{Command, WriteOp};
-use quorate_core::levels::{LEVEL, Levels, V0_1, V0_2, V0_3, V0_4, of_command};
+use quorate_core::levels::{LEVEL, Levels, V0_1, V0_3, V0_4};
 use quorate_core::types::{Index, Membership, NodeId};
 use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Op};
 
@@ -25,8 +23,6 @@ const RESTART_US: u64 = 50_000;
 pub(super) struct Versions {
     /// The nodes that are not upgraded yet.
     old: BTreeSet<NodeId>,
-    /// What each node knows about the members' levels.
-    levels: BTreeMap<NodeId, Levels>,
     /// The writes of etcd's API that have passed the check of levels, by session and id.
     admitted: BTreeSet<(u64, u64)>,
 }
@@ -77,46 +73,32 @@ impl World {
         }
     }
 
-    /// A process that starts knows only what its disk remembers.
+    /// A process that starts knows only what its disk remembers. In a run without an upgrade, that
+    /// is the newest level.
     pub(super) fn start_levels(&mut self, node: NodeId) {
         let machine = self.machine(node);
-        if !self.plan.upgrade_ms.is_empty()
-            && let Some(status) = machine.status()
-        {
-            let has_met = |other| machine.met.contains_key(&(other, Index(0)));
-            let mut levels = Levels::at_start(node, &status.membership, has_met);
-            let saved = self.versions.levels.get(&node).filter(|_| !machine.met.is_empty());
-            levels.restore_common(saved.map_or(V0_1, Levels::common));
-            levels.learn(node, self.level(node));
-            self.versions.levels.insert(node, levels);
-        }
+        let Some(process) = &machine.process else { return };
+        let has_met = |other| machine.met.contains_key(&(other, Index(0)));
+        let mut levels = Levels::at_start(node, &process.status.membership, has_met);
+        let is_upgraded = self.plan.upgrade_ms.is_empty();
+        levels.restore_common(if is_upgraded { LEVEL } else { machine.common_level });
+        levels.learn(node, self.level(node));
+        process.shared.levels(|known| *known = levels);
     }
 
     /// Both ends of a new connection report their level.
-    pub(super) fn exchange_levels(&mut self, one: NodeId, other: NodeId) {
+    pub(super) fn exchange_levels(&self, one: NodeId, other: NodeId) {
         for (from, to) in [(one, other), (other, one)] {
-            let level = self.level(from);
-            if let Some(levels) = self.versions.levels.get_mut(&to) {
-                levels.learn(from, level);
+            if let Some(shared) = self.shared(to) {
+                shared.levels(|levels| levels.learn(from, self.level(from)));
             }
         }
     }
 
-    /// Updates the members' common level, as a node does at each tick.
-    pub(super) fn follow_members(&mut self, node: NodeId) {
-        if let Some(levels) = self.versions.levels.get_mut(&node)
-            && let Some(process) = self.machines.get(&node).and_then(|it| it.process.as_ref())
-        {
-            levels.follow_members(&process.status);
-        }
-    }
-
-    /// A node's current view of levels and members; `None` in runs without an upgrade.
-    pub(super) fn levels(&mut self, node: NodeId) -> Upgrade<'_> {
-        let levels = self.versions.levels.get_mut(&node)?;
-        let process = self.machines.get(&node)?.process.as_ref()?;
-        levels.follow(process.state.store(), process.node.has_applied_earlier_terms());
-        Some((levels, &process.status.membership))
+    pub(super) fn save_common_level(&mut self, node: NodeId) {
+        let machine = self.machine_mut(node);
+        let Some(process) = &machine.process else { return };
+        machine.common_level = process.shared.levels(|levels| levels.common());
     }
 
     /// Why a node refuses a request because of its own version.
@@ -150,54 +132,12 @@ impl World {
                 );
                 self.observer.sometimes(Sometimes::RefusedDuringUpgrade);
             }
-            Ok(()) if is_etcd && !self.versions.levels.is_empty() => {
+            Ok(()) if is_etcd && !self.plan.upgrade_ms.is_empty() => {
                 self.observer.sometimes(Sometimes::EtcdWriteAfterUpgrade);
                 self.versions.admitted.insert(request);
             }
             Ok(()) | Err(_) => {}
         }
-    }
-
-    /// Why a leader holds back a command.
-    pub(super) fn postponed(&mut self, node: NodeId, command: &Bytes) -> Option<Failure> {
-        let failure = check_proposal(command, None, self.levels(node)).err()?;
-        // A resent write of etcd's API waits until this leader, too, has heard from all members.
-        if old_reader::read(V0_2, command).is_err() {
-            return self.machine(node).leads().then_some(failure);
-        }
-        self.postpones(node).then_some(failure)
-    }
-
-    /// Why a leader holds back the renewal of a lease.
-    pub(super) fn renewal_postponed(&mut self, node: NodeId) -> Option<Failure> {
-        let (levels, members) = self.levels(node)?;
-        let failure = levels.renewals_postponed(members)?;
-        self.postpones(node).then_some(failure)
-    }
-
-    /// Only a leader postpones, and only until it has caught up. Otherwise clients would retry for
-    /// ever.
-    fn postpones(&self, node: NodeId) -> bool {
-        let Some(process) = &self.machine(node).process else { return false };
-        let is_current = process.node.has_applied_earlier_terms();
-        assert!(!is_current, "node {node} neither proposes a request nor refuses it for good");
-        process.node.status().role == quorate_core::raft::RoleKind::Leader
-    }
-
-    /// Whether a node gives random numbers to new sessions.
-    pub(super) fn numbers_sessions(&mut self, node: NodeId) -> bool {
-        let leads = self.machine(node).leads();
-        !self.is_old(node)
-            && self
-                .levels(node)
-                .is_none_or(|(levels, members)| levels.numbers_sessions(leads, members))
-    }
-
-    /// Whether a node may propose this command of the store's initialization.
-    pub(super) fn may_found_with(&mut self, node: NodeId, command: &Command) -> bool {
-        let level = of_command(command);
-        !self.is_old(node)
-            && self.levels(node).is_none_or(|(levels, members)| levels.reach(level, members))
     }
 }
 

@@ -3,6 +3,7 @@
 
 use bytes::BytesMut;
 use quorate_core::floor::below_floor;
+use quorate_core::replica::Shared;
 use quorate_core::types::NodeId;
 use quorate_core::watch::{Notice, Notices};
 use quorate_core::wire::client::{
@@ -18,7 +19,7 @@ use crate::slices::{catch_up, has_time};
 impl World {
     /// A connection asks for a watch, or ends one.
     pub(super) fn watch_asked(&mut self, conn: u64, node: NodeId, id: u64, op: &WatchOp) {
-        if !self.serves(node) || self.holds_watches(node) {
+        if !self.serves(node) || !self.shared(node).is_some_and(Shared::admits_watches) {
             return self.answer(conn, id, &Err(below_floor(node)));
         }
         let now = self.now;

@@ -355,16 +355,6 @@ impl StateMachine {
         &self.access
     }
 
-    /// Returns the commands still needed to initialize a new store: one that gives it `number`, and
-    /// one that sets its history size to `history_bytes`.
-    #[must_use]
-    pub fn lacks(&self, number: StoreId, history_bytes: u64) -> Vec<Command> {
-        let named = (!self.store.is_known()).then_some(Command::NameStore { number, revision: 0 });
-        let is_kept = self.changes.history.shared_bound() == Some(history_bytes);
-        let kept = (!is_kept).then_some(Command::KeepHistory { bytes: history_bytes });
-        named.into_iter().chain(kept).collect()
-    }
-
     /// Returns a request id above all ids executed in a session. A client that takes over the
     /// session from another program continues with this id.
     ///

@@ -18,7 +18,7 @@ use crate::raft::node::Node;
 use crate::types::{Moment, NodeId, Term};
 
 /// What the caller knows that affects the choice of a successor.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Surroundings {
     /// Whether all members understand [`Message::Priority`]. Otherwise priorities have no effect.
     pub allows_priorities: bool,

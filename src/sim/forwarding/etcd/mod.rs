@@ -21,7 +21,7 @@ use quorate_core::kv::{ReadOp, StateMachine, WriteOp};
 use quorate_core::wire::client::{Limits, OpResult, Success};
 use quorate_etcd::{Error, Store};
 
-use super::replica::Replica;
+use super::process::Process;
 use super::{Checked, Scene, Waiter, violated};
 
 pub(super) use timeline::Timeline;
@@ -66,16 +66,21 @@ impl Api {
     /// Lets each call make one read or write, so the state can change between any two of them.
     pub(super) fn step(
         &mut self,
-        replica: &mut Replica,
+        process: &mut Process,
         forwarder: &mut Forwarder<Waiter>,
         scene: &mut Scene,
     ) -> Checked {
         let mut ended = Vec::new();
-        let node = replica.freshness(scene.now);
-        let route = |op: &ReadOp| Way::EtcdGrpc.read_route(false, op.consistency(), None, &node);
+        let now = scene.now;
+        let route = |op: &ReadOp| {
+            let way = Way::EtcdGrpc;
+            process
+                .shared
+                .freshness(now, false, |it| way.read_route(false, op.consistency(), None, it))
+        };
         for (&number, Running { port, call }) in &mut self.calls {
             if port.wants_state.get() && port.result.borrow().is_some() {
-                port.state.replace(Some(replica.state.point_in_time()));
+                port.state.replace(Some(process.state.point_in_time()));
             }
             if let Poll::Ready(result) = call.as_mut().poll(&mut Context::from_waker(Waker::noop()))
             {
@@ -84,21 +89,21 @@ impl Api {
             }
             match port.asked.take() {
                 Some(Call::Read(op)) if route(&op) == ReadRoute::Here => {
-                    port.answer(replica.state.read(&op));
+                    port.answer(process.state.read(&op));
                 }
                 Some(call) => forwarder.submit(scene.now, call, Waiter::Etcd(number)),
                 None => {}
             }
         }
         self.calls.retain(|number, _| !ended.contains(number));
-        self.stream.step(replica, self.newest_revision.get(), scene)
+        self.stream.step(process, self.newest_revision.get(), scene)
     }
 
-    pub(super) fn at_end(&self, replica: &Replica, timeline: &Timeline) -> Checked {
+    pub(super) fn at_end(&self, process: &Process, timeline: &Timeline) -> Checked {
         if let Some(call) = self.calls.keys().next() {
             return violated("E1", format!("call {call} never ends"));
         }
-        self.stream.watcher.at_end(replica.state.revision().cast_signed(), timeline)
+        self.stream.watcher.at_end(process.state.revision().cast_signed(), timeline)
     }
 }
 

@@ -8,7 +8,7 @@ use quorate_core::watch::{Notice, Notices, StreamNotice};
 use quorate_core::wire::client::Limits;
 use quorate_etcd::watch::{Message, WatchStream, event};
 
-use super::super::replica::Replica;
+use super::super::process::Process;
 use super::super::{CALLS_END, Checked, Scene};
 use super::watcher::Watcher;
 use crate::slices::{catch_up, has_time};
@@ -37,9 +37,9 @@ impl Default for Stream {
 
 impl Stream {
     /// `seen` is the highest revision that the node has reported to its clients.
-    pub(super) fn step(&mut self, replica: &mut Replica, seen: u64, scene: &mut Scene) -> Checked {
+    pub(super) fn step(&mut self, process: &mut Process, seen: u64, scene: &mut Scene) -> Checked {
         let now = scene.now;
-        let Replica { publisher, state, status, .. } = replica;
+        let Process { publisher, state, status, .. } = process;
         self.queue(catch_up(publisher, state, has_time(state)));
         state.trim_history();
         if status.is_kept_up(now) {

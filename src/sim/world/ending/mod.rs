@@ -123,6 +123,7 @@ impl World {
         rotten.into_iter().for_each(|id| self.start(id));
         self.calm = true;
         self.raise_quotas();
+        self.machines.values_mut().for_each(|machine| machine.directory_lost_until = 0);
         let clients: Vec<u64> = self.clients.keys().copied().collect();
         clients.into_iter().for_each(|id| self.ask_again(id));
         self.network.calm = true;
@@ -224,7 +225,7 @@ impl World {
 
     fn nobody_waits(&self, core: &[NodeId]) -> bool {
         core.iter().all(|id| {
-            self.machine(*id).process.as_ref().is_none_or(|process| process.tickets.is_empty())
+            self.machine(*id).process.as_ref().is_none_or(|process| process.replica.waiting() == 0)
         })
     }
 

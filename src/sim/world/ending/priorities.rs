@@ -1,9 +1,10 @@
 //! Switches priorities and troubles on, and checks L6: after healing, the highest rank leads.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::levels::{V0_3, V0_4};
-use quorate_core::raft::{Input, ProgressState, Status, Surroundings, Trouble};
+use quorate_core::raft::{ProgressState, Status, Trouble};
+use quorate_core::replica::{Conditions, Yielding};
 use quorate_core::types::{Entry, NodeId};
 
 use super::World;
@@ -11,22 +12,33 @@ use crate::chance::Chance;
 use crate::plan::Ending;
 
 impl World {
-    /// At some ticks, reports changing round trips and troubles. Some nodes claim to be stopping until healed.
-    pub(in crate::world) fn report_surroundings(&mut self, node: NodeId) {
+    /// At some ticks, changes a node's round trips and troubles. Some nodes claim to be stopping until
+    /// healed.
+    pub(in crate::world) fn change_surroundings(&mut self, node: NodeId) {
         if !self.plan.knobs.priorities || self.calm || !self.machine_mut(node).chance.percent(10) {
             return;
         }
         let ids = self.ids();
-        let allows_priorities = ids.iter().all(|id| self.level(*id) >= V0_3);
-        let allows_trouble = ids.iter().all(|id| self.level(*id) >= V0_4);
         let trouble = self.trouble(node, self.now / (self.plan.knobs.election_timeout_ms * 10_000));
         let is_stopping = Chance::stream(self.plan.seed, "stopping", node.0, 0).percent(15);
         let chance = &mut self.machine_mut(node).chance;
         let measure = |id| (id, Duration::from_millis(chance.below(30)));
         let round_trips = ids.into_iter().map(measure).collect();
-        let surroundings =
-            Surroundings { allows_priorities, allows_trouble, is_stopping, trouble, round_trips };
-        self.feed(node, Input::Surroundings(surroundings));
+        self.set_surroundings(node, Yielding::ToHealth, trouble, is_stopping, round_trips);
+    }
+
+    fn set_surroundings(
+        &mut self,
+        node: NodeId,
+        yielding: Yielding,
+        trouble: Trouble,
+        is_stopping: bool,
+        round_trips: BTreeMap<NodeId, Duration>,
+    ) {
+        let Some(process) = &mut self.machine_mut(node).process else { return };
+        let conditions = &mut process.replica.host().conditions;
+        let others = std::mem::take(conditions);
+        *conditions = Conditions { is_stopping, trouble, yielding, round_trips, ..others };
     }
 
     /// A node's trouble in a period. Half of the runs have none.
@@ -53,24 +65,18 @@ impl World {
                 }
                 return self.observer.violated("L6", "a voter of higher rank never takes over");
             }
-            self.allow_priorities(true);
+            self.let_leaders_yield(Yielding::ToHealth);
             self.until(self.now + timeout_us, |_| false);
         }
-        self.allow_priorities(false);
+        self.let_leaders_yield(Yielding::Never);
         // A transfer may have just begun.
         self.until(self.now + 2 * timeout_us, |_| false);
         self.settle(core);
     }
 
-    fn allow_priorities(&mut self, allows_priorities: bool) {
+    fn let_leaders_yield(&mut self, yielding: Yielding) {
         for id in self.ids() {
-            let surroundings = Surroundings {
-                allows_priorities,
-                allows_trouble: allows_priorities,
-                trouble: self.trouble(id, u64::MAX),
-                ..Surroundings::default()
-            };
-            self.feed(id, Input::Surroundings(surroundings));
+            self.set_surroundings(id, yielding, self.trouble(id, u64::MAX), false, BTreeMap::new());
         }
     }
 

@@ -1,32 +1,55 @@
-//! A node's Raft core with its disk, state machine and watches, and the snapshots between nodes.
+//! A node's replica with its disk, state machine and watches, and the snapshots between nodes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::gateway::Freshness;
-use quorate_core::kv::StateMachine;
-use quorate_core::raft::{
-    Config, Effects, Fetch, Input, Message, Node, Refusal, Shortcut, Status, Surroundings,
+use quorate_core::floor::Floor;
+use quorate_core::kv::{DEFAULT_CLOCK_INTERVAL, ReadOp, StateMachine};
+use quorate_core::levels::{LEVEL, Levels};
+use quorate_core::raft::{Config, Fetch, Input, Message, Node, Shortcut, Status};
+use quorate_core::replica::{
+    self, Applied, Apply, Asked, Mark, Outcome, Reads, Replica, Shared, look_up, recall,
 };
-use quorate_core::types::{Entry, Index, Moment, NodeId, Position, Ticket};
+use quorate_core::types::{Entry, Index, Moment, NodeId, Position};
 use quorate_core::watch::{Bounds, Publisher};
 use quorate_core::wire::client::OpResult;
 
 use super::disk::{Disk, HISTORY_BYTES, reloaded};
-use super::links::Packet;
+use super::links::{Packet, Sender};
 use super::timers::Timers;
 use super::{Checked, Scene, violated};
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
+use crate::host::{self, Address, EPOCH_US, unlimited};
 use crate::invariants::Violation;
+
+pub(super) type Host = host::Host<Option<Sender>, Question>;
+type Effects = replica::Effects<Host>;
+
+impl Address for Option<Sender> {}
+
+/// A linearizable read of the node's forwarder.
+pub(super) struct Question {
+    pub(super) tag: u64,
+    pub(super) op: ReadOp,
+    pub(super) asked: Moment,
+}
+
+impl Asked for Question {
+    fn read(&self) -> Option<&ReadOp> {
+        Some(&self.op)
+    }
+}
 
 /// How often a snapshot is sent to a follower that needs one.
 const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);
 
-pub(super) struct Replica {
-    /// See [`Freshness::confirmed`].
-    pub(super) confirmed: Moment,
+pub(super) struct Process {
     id: NodeId,
-    node: Node,
+    pub(super) replica: Replica<Host>,
+    reads: Reads<Question>,
+    pub(super) shared: Arc<Shared>,
     /// The status after the latest drain.
     pub(super) status: Status,
     pub(super) disk: Disk,
@@ -44,29 +67,38 @@ pub(super) struct Replica {
 /// What a drain did for the requests that wait.
 #[derive(Default)]
 pub(super) struct Drained {
-    /// The commands that were applied, each with its result and the request that proposed it here.
-    pub(super) applied: Vec<(Entry, OpResult, Option<Ticket>)>,
-    pub(super) reads: Vec<(Ticket, Index)>,
-    pub(super) refused: Vec<(Ticket, Refusal)>,
+    /// The commands that were applied, each with its result.
+    pub(super) applied: Vec<(Entry, OpResult)>,
+    pub(super) answers: Vec<(Option<Sender>, Outcome)>,
+    /// The answers to reads, by their tags.
+    pub(super) reads: Vec<(u64, Outcome)>,
 }
 
-impl Replica {
-    pub(super) fn freshness(&self, now: Moment) -> Freshness<'_> {
-        Freshness { now, raft: &self.status, is_founding: false, confirmed: self.confirmed }
-    }
-
+impl Process {
     pub(super) fn start(config: Config, bounds: Bounds, mut disk: Disk, now: Moment) -> Self {
         let (boot, mut state) = disk.recover();
         let timers = Timers::new(&config, now);
         let id = config.id;
-        let mut node = Node::new(config, boot, now);
-        let surroundings = Surroundings { allows_priorities: true, ..Surroundings::default() };
-        node.step(now, Input::Surroundings(surroundings));
+        let host = Host::new(Chance::stream(config.seed, "store", 0, 0));
+        let settings = replica::Config {
+            history_bytes: HISTORY_BYTES as u64,
+            starts_times: false,
+            retains: false,
+            clock_interval: DEFAULT_CLOCK_INTERVAL,
+            held_bytes: config.uncommitted_bytes,
+            tickets_after: 0,
+        };
+        let node = Node::new(config, boot, now);
+        let mut levels = Levels::default();
+        levels.restore_common(LEVEL);
+        let shared = Arc::new(Shared::new(node.status(), levels, unlimited(id)));
+        shared.set_mark(Mark::of(&state, Floor::default()));
         Self {
-            confirmed: Moment(0),
             id,
             status: node.status(),
-            node,
+            replica: Replica::new(node, settings, Arc::clone(&shared), host),
+            reads: Reads::default(),
+            shared,
             disk,
             publisher: Publisher::of(&mut state, bounds, HISTORY_BYTES),
             state,
@@ -86,9 +118,9 @@ impl Replica {
             }
         }
         if let Input::Silenced { peer } = input {
-            self.timers.closed(now, self.node.status().leader == Some(peer));
+            self.timers.closed(now, self.replica.node().status().leader == Some(peer));
         }
-        self.node.step(now, input);
+        self.replica.step(now, replica::Input::Raft(input));
     }
 
     /// The core gets every snapshot, however old: a transfer may end after the log has caught up.
@@ -102,19 +134,19 @@ impl Replica {
 
     pub(super) fn drain(&mut self, scene: &mut Scene) -> Result<Drained, Violation> {
         let now = scene.now;
-        let Effects { messages, persist, apply, reads, refused, capture, fetches, .. } = {
-            let mut effects = self.node.drain(now);
-            self.status = self.node.status();
-            self.timers.drained(scene, &effects, &self.status, self.disk.waits(now))?;
-            scene.memberships.extend(effects.membership.take());
-            self.tend_snapshots(&mut effects, scene)?;
-            effects
-        };
-        self.send(messages, scene);
-        for Fetch { peer, after, to, .. } in fetches {
+        let host = self.replica.host();
+        host.unix_us = EPOCH_US + now.0;
+        host.seen.clear();
+        let mut effects = self.replica.drain(now);
+        self.status = self.replica.node().status();
+        self.timers.drained(scene, &effects, &self.status, self.disk.waits(now))?;
+        scene.memberships.extend(effects.membership.take());
+        self.tend_snapshots(&mut effects, scene)?;
+        self.send(std::mem::take(&mut effects.messages), scene);
+        for Fetch { peer, after, to, .. } in effects.fetches.drain(..) {
             self.feed(now, Input::Fetched { peer, after, found: self.disk.fetch(after, to) });
         }
-        if let Some(persist) = persist {
+        for persist in effects.persists.drain(..) {
             let is_slow = !scene.faults.are_mild() && scene.chance.percent(20);
             let takes = Duration::from_millis(if is_slow { scene.chance.below(80) } else { 0 });
             self.disk.write(now, takes, persist);
@@ -124,23 +156,58 @@ impl Replica {
             self.feed(now, Input::Persisted { seq: persist.seq });
             self.cover_old_reports(scene);
         }
-        let mut drained = Drained { applied: Vec::new(), reads, refused };
-        let apply = apply.unwrap_or_default();
-        for entry in apply.entries {
-            scene.timeline.applied(self.id, &entry)?;
-            let result = self.state.apply(&entry);
-            self.feed(now, Input::Applied { index: entry.index });
-            let waiting = apply.waiting.iter().find(|(index, _)| *index == entry.index);
-            let ticket = waiting.map(|(_, ticket)| *ticket);
-            drained.applied.extend(result.map(|result| (entry, result, ticket)));
+        self.work_on_state(effects, scene)
+    }
+
+    fn work_on_state(&mut self, effects: Effects, scene: &mut Scene) -> Result<Drained, Violation> {
+        let now = scene.now;
+        let mut drained = Drained { answers: effects.answers, ..Drained::default() };
+        if let Some(apply) = effects.apply {
+            self.apply(apply, &mut drained, scene)?;
         }
-        if capture {
+        if let Some(commands) = effects.look_up {
+            self.replica.step(now, replica::Input::LookedUp(look_up(&self.state, &commands)));
+        }
+        let again = recall(&self.state, effects.repeats, |to, it| drained.answers.push((to, it)));
+        if !again.is_empty() {
+            self.replica.step(now, replica::Input::ProposeAgain(again));
+        }
+        if effects.capture {
             self.disk.checkpoint = Some(self.state.point_in_time());
             let position = self.state.position();
             let state_bytes = self.state.summary().state_bytes;
             self.feed(now, Input::Captured { position, rest: Duration::ZERO, state_bytes });
         }
+        let refused = effects.refused.into_iter();
+        drained.reads.extend(refused.map(|(it, failure)| (it.tag, Outcome::failed(failure))));
+        let mut ready = self.reads.ready(&self.shared, now);
+        ready.extend(self.reads.ask(&self.shared, now, effects.reads));
+        for Question { tag, op, asked } in ready {
+            self.shared.note_confirmed(asked);
+            let outcome = Outcome { index: self.state.applied(), result: self.state.read(&op) };
+            drained.reads.push((tag, outcome));
+        }
         Ok(drained)
+    }
+
+    fn apply(
+        &mut self,
+        Apply { entries, waiting }: Apply<Option<Sender>>,
+        drained: &mut Drained,
+        scene: &mut Scene,
+    ) -> Checked {
+        let clock_ms = self.state.summary().clock_ms;
+        let mut waiting: BTreeMap<Index, Option<Sender>> = waiting.into_iter().collect();
+        for entry in entries {
+            scene.timeline.applied(self.id, &entry)?;
+            let Some(result) = self.state.apply(&entry) else { continue };
+            let outcome = || Outcome { index: entry.index, result: result.clone() };
+            drained.answers.extend(waiting.remove(&entry.index).map(|to| (to, outcome())));
+            drained.applied.push((entry, result));
+        }
+        self.shared.set_mark(Mark::of(&self.state, Floor::default()));
+        self.replica.step(scene.now, replica::Input::Applied(Applied::of(&self.state, clock_ms)));
+        Ok(())
     }
 
     fn send(&self, messages: Vec<(NodeId, Message)>, scene: &mut Scene) {
@@ -189,7 +256,9 @@ impl Replica {
         self.disk.checkpoint = Some(snapshot.point_in_time());
         self.state = reloaded(snapshot);
         self.publisher.replaced(&mut self.state);
-        self.feed(scene.now, Input::Installed { position, rest: Duration::ZERO });
+        self.shared.set_mark(Mark::of(&self.state, Floor::default()));
+        let (timed, rest) = (self.state.timed(), Duration::ZERO);
+        self.replica.step(scene.now, replica::Input::Installed { position, timed, rest });
         Ok(())
     }
 

@@ -1,0 +1,87 @@
+//! Turns what a node measures of its disk and its links into inputs for Raft.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Host;
+use super::consensus::Consensus;
+use crate::levels::{V0_3, V0_4};
+use crate::raft::{Input, Surroundings, Trouble};
+use crate::types::NodeId;
+
+/// To which voters a leader hands over unasked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Yielding {
+    /// To none.
+    #[default]
+    Never,
+    /// To one of higher priority.
+    ToPriority,
+    /// Also to one that is in less [trouble](Trouble).
+    ToHealth,
+}
+
+/// What a process measures at each tick.
+#[derive(Clone, Debug, Default)]
+pub struct Conditions {
+    /// Whether the disk will soon be low on space.
+    pub is_short_of_space: bool,
+    /// Whether a checkpoint would free the files of old values.
+    pub wants_checkpoint: bool,
+    /// Whether the process is about to stop.
+    pub is_stopping: bool,
+    /// How far the node is from being a good leader.
+    pub trouble: Trouble,
+    /// What the operator allows.
+    pub yielding: Yielding,
+    /// The round trip to each peer.
+    pub round_trips: BTreeMap<NodeId, Duration>,
+    /// The peers so far away that saving a round trip is worth extra messages.
+    pub distant: Vec<NodeId>,
+}
+
+/// What Raft knows of the conditions. It gets only the changes.
+#[derive(Default)]
+pub(super) struct Reported {
+    is_short_of_space: bool,
+    takes_shortcuts: bool,
+    surroundings: Surroundings,
+}
+
+impl Reported {
+    pub(super) fn follow_conditions<H: Host>(&mut self, raft: &mut Consensus<H>) {
+        let conditions = raft.host.conditions();
+        let is_short = conditions.is_short_of_space;
+        if std::mem::replace(&mut self.is_short_of_space, is_short) != is_short {
+            raft.step(Input::ShortOfSpace(is_short));
+        }
+        // A checkpoint that is under way may free the space already.
+        if conditions.wants_checkpoint && !raft.node.is_capturing() {
+            raft.step(Input::Checkpoint);
+        }
+        let has_0_3 = raft.shared.members_reach(V0_3);
+        let is_member = |id: &NodeId| raft.shared.status().membership.member(*id).is_some();
+        let shortcuts = has_0_3 && conditions.distant.iter().any(is_member);
+        if std::mem::replace(&mut self.takes_shortcuts, shortcuts) != shortcuts {
+            raft.step(Input::Shortcuts(shortcuts));
+        }
+        let Conditions { yielding, is_stopping, trouble, round_trips, .. } = conditions;
+        let allows_priorities = yielding >= Yielding::ToPriority && has_0_3;
+        let allows_trouble = yielding >= Yielding::ToHealth && raft.shared.members_reach(V0_4);
+        let surroundings =
+            Surroundings { allows_priorities, allows_trouble, is_stopping, trouble, round_trips };
+        self.report(surroundings, raft);
+    }
+
+    /// Keeps the node from bidding for leadership, before the next tick can.
+    pub(super) fn announce_stop<H: Host>(&mut self, raft: &mut Consensus<H>) {
+        self.report(Surroundings { is_stopping: true, ..self.surroundings.clone() }, raft);
+    }
+
+    fn report<H: Host>(&mut self, surroundings: Surroundings, raft: &mut Consensus<H>) {
+        if surroundings != self.surroundings {
+            self.surroundings.clone_from(&surroundings);
+            raft.step(Input::Surroundings(surroundings));
+        }
+    }
+}

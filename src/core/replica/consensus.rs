@@ -1,0 +1,207 @@
+//! Raft together with the requests that wait in it: gives each a ticket, and pairs it with its result.
+//!
+//! A node whose data directory is lost could keep no promise, so it is *secluded*. To Raft that is a
+//! cut network and a disk that hangs, both of which may end at any time.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::tickets::{Tickets, Waiting};
+use super::{Apply, Effects, Host, Observation, Outcome, Proposal, Shared};
+use crate::kv::Command;
+use crate::raft::{self, Input, Node, Persist, Refusal};
+use crate::types::{Moment, Ticket};
+use crate::wire::client::Failure;
+
+/// Raft, and what the other parts of a replica need to feed it.
+pub(super) struct Consensus<H: Host> {
+    pub(super) node: Node,
+    pub(super) tickets: Tickets<H>,
+    pub(super) shared: Arc<Shared>,
+    pub(super) host: H,
+    /// The time of the current step or drain.
+    pub(super) now: Moment,
+    /// The writes that wait for the directory; `None` while the node takes part.
+    secluded: Option<Vec<Persist>>,
+    /// Writes that were refused without Raft. They are answered after Raft's refusals, so that a
+    /// client receives refusals in the order of its writes.
+    refused: Vec<(H::Reply, Outcome)>,
+}
+
+impl<H: Host> Consensus<H> {
+    pub(super) fn new(node: Node, shared: Arc<Shared>, host: H, tickets_after: u64) -> Self {
+        let tickets = Tickets::after(tickets_after);
+        Self { node, tickets, shared, host, now: Moment(0), secluded: None, refused: Vec::new() }
+    }
+
+    /// Call it first in each step and drain.
+    pub(super) fn begin(&mut self, now: Moment) {
+        self.now = now;
+        self.shared.follow_state(self.node.has_applied_earlier_terms());
+    }
+
+    pub(super) fn step(&mut self, input: Input) {
+        let is_from_peer = matches!(input, Input::Received { .. } | Input::Arriving { .. });
+        if is_from_peer && self.secluded.is_some() {
+            return;
+        }
+        self.host.observe(Observation::Steps(&input));
+        self.node.step(self.now, input);
+        self.tickets.note_refusals(self.node.refused());
+    }
+
+    /// Proposes clients' commands.
+    pub(super) fn propose(&mut self, proposals: Vec<Proposal<H::Reply>>) {
+        let ticketed = proposals.into_iter().map(|Proposal { command, reply, place }| {
+            let write = Command::write_id(&command);
+            let ticket = self.tickets.add(Waiting::Write(reply, place));
+            self.tickets.time(ticket, self.now);
+            (ticket, command, write)
+        });
+        let input = Input::ProposeOnce(ticketed.collect());
+        self.step(input);
+    }
+
+    /// Proposes commands although the log has them already.
+    pub(super) fn propose_again(&mut self, repeats: Vec<Proposal<H::Reply>>) {
+        let ticketed =
+            |it: Proposal<_>| (self.tickets.add(Waiting::Write(it.reply, None)), it.command);
+        let input = Input::Propose(repeats.into_iter().map(ticketed).collect());
+        self.step(input);
+    }
+
+    /// Proposes a command of the node itself. Returns whether Raft has accepted it.
+    pub(super) fn propose_own(&mut self, ticket: Ticket, command: &Command) -> bool {
+        self.step(Input::Propose(vec![(ticket, command.encode())]));
+        self.node.refused().last().is_none_or(|(refused, _)| *refused != ticket)
+    }
+
+    pub(super) fn read(&mut self, questions: Vec<H::Question>, may_use_lease: bool) {
+        let tickets = vec![self.tickets.add(Waiting::Reads(questions))];
+        let input = if may_use_lease { Input::LeaseRead } else { Input::Read };
+        self.step(input(tickets));
+    }
+
+    /// Refuses a command without asking Raft.
+    pub(super) fn refuse(&mut self, proposal: Proposal<H::Reply>, failure: Failure) {
+        self.host.observe(Observation::Refuses(&proposal, &failure));
+        self.refused.push((proposal.reply, Outcome::failed(failure)));
+    }
+
+    pub(super) fn failure(&self, refusal: Refusal) -> Failure {
+        self.shared.failure(refusal, || self.host.awaited_at_first_start())
+    }
+
+    pub(super) fn not_leader(&self) -> Failure {
+        self.shared.not_leader(|| self.host.awaited_at_first_start())
+    }
+
+    pub(super) fn publish_status(&mut self) {
+        let status = self.node.status();
+        let mut new = self.shared.status();
+        let old = std::mem::replace(&mut *new, status);
+        self.host.observe(Observation::Published { old: &old, new: &new });
+    }
+
+    /// Begins or ends the seclusion.
+    pub(super) fn follow_directory(&mut self, out: &mut Effects<H>) {
+        if !self.shared.is_directory_lost() {
+            out.persists.extend(self.secluded.take().into_iter().flatten());
+        } else if self.secluded.is_none() {
+            self.secluded = Some(Vec::new());
+            self.step(Input::StepDown);
+        }
+    }
+
+    /// Drains Raft into `out`. `settled` learns of each advance of the clock whether it is
+    /// committed, and returns the commands that are to be looked up after it.
+    pub(super) fn drain(
+        &mut self,
+        out: &mut Effects<H>,
+        mut settled: impl FnMut(Ticket, bool) -> Option<Vec<Bytes>>,
+    ) {
+        let mut raft = self.node.drain(self.now);
+        self.host.observe(Observation::Drained(&raft));
+        self.shared.set_read_index(self.node.read_index());
+        self.tickets.note_drained(&raft.refused);
+        if raft.membership.is_some() || !raft.notes.is_empty() {
+            self.publish_status();
+        }
+        self.shared.follow_state(self.node.has_applied_earlier_terms());
+        if let Some(held) = &mut self.secluded {
+            raft.persist.iter().for_each(|it| self.host.observe(Observation::HoldsBack(it)));
+            held.extend(raft.persist.take());
+            raft.messages.clear();
+        }
+        out.persists.extend(raft.persist);
+        (out.membership, out.notes, out.messages) = (raft.membership, raft.notes, raft.messages);
+        (out.capture, out.trim, out.fetches) = (raft.capture, raft.trim, raft.fetches);
+        (out.snapshots, out.install) = (raft.snapshots, raft.install);
+        if let Some(apply) = raft.apply {
+            self.pair_entries(apply, out, &mut settled);
+        }
+        for (ticket, command) in raft.repeats {
+            if let Some(Waiting::Write(reply, place)) = self.tickets.take(ticket) {
+                out.repeats.push(Proposal { command, reply, place });
+            }
+        }
+        for (ticket, index) in raft.reads {
+            if let Some(Waiting::Reads(questions)) = self.tickets.take(ticket) {
+                out.reads.extend(questions.into_iter().map(|question| (index, question)));
+            }
+        }
+        for (ticket, refusal) in raft.refused {
+            self.pair_refusal(ticket, refusal, out, &mut settled);
+        }
+        out.answers.append(&mut self.refused);
+        for ticket in raft.done {
+            if let Some(Waiting::Write(reply, _)) = self.tickets.take(ticket) {
+                out.answers.push((reply, Outcome::done()));
+            }
+        }
+    }
+
+    fn pair_entries(
+        &mut self,
+        apply: raft::Apply,
+        out: &mut Effects<H>,
+        settled: &mut impl FnMut(Ticket, bool) -> Option<Vec<Bytes>>,
+    ) {
+        let mut waiting = Vec::with_capacity(apply.waiting.len());
+        for (index, ticket) in apply.waiting {
+            if let Some(since) = self.tickets.timed_since(ticket) {
+                out.write_took = Some(self.now.since(since));
+            }
+            match self.tickets.take(ticket) {
+                Some(Waiting::Write(reply, _)) => waiting.push((index, reply)),
+                Some(Waiting::Advance(renewals)) => {
+                    out.look_up = settled(ticket, true).or(out.look_up.take());
+                    out.renewed.extend(renewals.into_iter().map(|question| (index, question)));
+                }
+                Some(Waiting::Reads(_) | Waiting::Nobody) | None => {}
+            }
+        }
+        out.apply = Some(Apply { entries: apply.entries, waiting });
+    }
+
+    fn pair_refusal(
+        &mut self,
+        ticket: Ticket,
+        refusal: Refusal,
+        out: &mut Effects<H>,
+        settled: &mut impl FnMut(Ticket, bool) -> Option<Vec<Bytes>>,
+    ) {
+        match self.tickets.take(ticket) {
+            Some(Waiting::Write(reply, _)) => {
+                out.answers.push((reply, Outcome::failed(self.failure(refusal))));
+            }
+            Some(Waiting::Reads(questions)) => out.refuse(questions, &self.failure(refusal)),
+            Some(Waiting::Advance(renewals)) => {
+                settled(ticket, false);
+                out.refuse(renewals, &self.failure(refusal));
+            }
+            Some(Waiting::Nobody) | None => {}
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The entries by which a leader sets the store up: its number, the limits of its history, and the
+//! time of day, with which the history shows when changes were made.
+
+use std::time::Duration;
+
+use super::consensus::Consensus;
+use super::tickets::Waiting;
+use super::{Config, Host, Mark, Observation};
+use crate::capacity;
+use crate::kv::{Command, Pacemaker, due_time, first_revision};
+use crate::levels::{V0_4, of_command};
+use crate::types::{Index, Moment, StoreId};
+
+/// How long a proposed retention may take to be applied before it is proposed again.
+const RETENTION_PATIENCE: Duration = Duration::from_secs(1);
+
+/// What this node has proposed, and what it would.
+pub(super) struct OwnEntries {
+    config: Config,
+    /// Whether this node started without a log, so that no unapplied entries hide old data.
+    started_empty: bool,
+    /// Whether the operator wants times, or this node has proposed one.
+    wants_times: bool,
+    last_time_ms: Option<u64>,
+    retention_proposed: Option<Moment>,
+}
+
+impl OwnEntries {
+    pub(super) fn new(config: Config, last_index: Index) -> Self {
+        Self {
+            config,
+            started_empty: last_index <= Index(1),
+            wants_times: config.starts_times,
+            last_time_ms: None,
+            retention_proposed: None,
+        }
+    }
+
+    /// Proposes the store's number and history size, once all members support them.
+    pub(super) fn found_store<H: Host>(&self, raft: &mut Consensus<H>, pacemaker: &mut Pacemaker) {
+        let mark = raft.shared.mark();
+        let plain = Command::NameStore { number: StoreId::UNKNOWN, revision: 0 };
+        // An older version cannot load a state that awaits its revision, so no member runs one.
+        let lacks_number =
+            !mark.store.is_known() && (mark.awaits_revision || all_read(&plain, raft));
+        let bytes = self.config.history_bytes;
+        let keep = Command::KeepHistory { bytes };
+        let lacks_history = mark.history.bound != Some(bytes) && all_read(&keep, raft);
+        if !(lacks_number || lacks_history)
+            || !pacemaker.founds_store(raft.now, raft.shared.leads(), true)
+        {
+            return;
+        }
+        let name = lacks_number.then(|| naming(&mark, &mut raft.host));
+        if !name.into_iter().chain(lacks_history.then_some(keep)).all(|it| propose(&it, raft)) {
+            pacemaker.founding_refused();
+        }
+    }
+
+    /// Proposes the limits that follow from the members' capacities, if the store needs them.
+    pub(super) fn propose_retention<H: Host>(&mut self, raft: &mut Consensus<H>) {
+        let is_awaited =
+            self.retention_proposed.is_some_and(|at| raft.now.since(at) < RETENTION_PATIENCE);
+        // Until then, the recorded retention may be newer than the one that is applied here.
+        let is_current = raft.node.has_applied_earlier_terms();
+        if !self.config.retains || is_awaited || !is_current {
+            return;
+        }
+        let Mark { summary, history, .. } = raft.shared.mark();
+        let wanted = raft.shared.wanted_retention(&history);
+        let command = Command::Retain(wanted);
+        if capacity::is_due(&wanted, summary.size_bytes, &history) && all_read(&command, raft) {
+            self.retention_proposed = propose(&command, raft).then_some(raft.now);
+        }
+    }
+
+    /// Proposes the time unless the log has it. Call this before proposing changes.
+    pub(super) fn propose_time<H: Host>(&mut self, raft: &mut Consensus<H>) {
+        if !raft.shared.leads() {
+            return;
+        }
+        let due = due_time(raft.host.unix_us() / 1_000, self.last_time_ms);
+        let Some(unix_ms) = due.filter(|_| self.records_times(raft)) else { return };
+        self.wants_times = true;
+        if propose(&Command::Time { unix_ms }, raft) {
+            self.last_time_ms = Some(unix_ms);
+        }
+    }
+
+    /// Version 0.3.0 cannot read times. So a store that it has written gets none unasked, as long
+    /// as its nodes could go back to that version.
+    fn records_times<H: Host>(&self, raft: &Consensus<H>) -> bool {
+        let mark = raft.shared.mark();
+        let is_new = mark.summary.revision == 1
+            && (self.started_empty || raft.node.has_applied_earlier_terms());
+        (self.wants_times || is_new || mark.needs_0_4()) && raft.shared.members_reach(V0_4)
+    }
+}
+
+fn all_read<H: Host>(command: &Command, raft: &Consensus<H>) -> bool {
+    raft.shared.members_reach(of_command(command))
+}
+
+/// Returns whether Raft has accepted the command.
+fn propose<H: Host>(command: &Command, raft: &mut Consensus<H>) -> bool {
+    let ticket = raft.tickets.add(Waiting::Nobody);
+    raft.propose_own(ticket, command)
+}
+
+/// Draws the store's number. A restored store also gets its first revision, from the time of day.
+fn naming(mark: &Mark, host: &mut impl Host) -> Command {
+    let revision = mark.backup_revision().map_or(0, |from| {
+        let now_us = host.unix_us();
+        let to = first_revision(from, now_us);
+        host.observe(Observation::RaisesRevision { from, to, is_by_clock: to == now_us });
+        to
+    });
+    Command::NameStore { number: StoreId(host.draw()), revision }
+}

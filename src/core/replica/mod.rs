@@ -1,0 +1,286 @@
+//! Every decision of a node between a request and its reply. The actors and the simulator run this
+//! same code, and only carry out its effects.
+//!
+//! There is one type for each thread. [`Replica`] wraps Raft: it admits requests, proposes the node's
+//! own entries, and pairs Raft's results with the requests that wait. [`Reads`] holds questions until
+//! the state may answer them. [`Shared`] has what both publish for the other threads.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `host.rs`, `effects.rs` | what goes in, and what comes out |
+//! | `consensus.rs`, `tickets.rs` | Raft with the requests that wait in it, and their order |
+//! | `admission.rs` | which commands a leader proposes, holds or refuses |
+//! | `entries.rs`, `advances.rs` | a leader's own entries: founding, retention and time; the clock |
+//! | `conditions.rs` | how a node reacts to its disk and its links |
+//! | `reads.rs`, `shared.rs`, `refusals.rs` | the state's side; what is published; error messages |
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::raft::{self, Node};
+use crate::types::{Index, Moment};
+use crate::wire::client::{ErrorCode, Failure, Success};
+
+mod admission;
+mod advances;
+mod conditions;
+mod consensus;
+mod effects;
+mod entries;
+mod host;
+mod reads;
+pub mod refusals;
+mod shared;
+#[cfg(test)]
+mod tests;
+mod tickets;
+
+use admission::Admission;
+use advances::Advances;
+use conditions::Reported;
+pub use conditions::{Conditions, Yielding};
+use consensus::Consensus;
+pub use effects::{Applied, Apply, Effects, Input, Operation, Outcome, Proposal};
+use entries::OwnEntries;
+pub use host::{Host, Observation};
+pub use reads::{Asked, Reads, look_up, recall};
+pub use shared::{Mark, Shared};
+use tickets::Waiting;
+
+/// The settings of a replica.
+#[derive(Clone, Copy, Debug)]
+pub struct Config {
+    /// The history size that this node proposes when it leads.
+    pub history_bytes: u64,
+    /// Whether the operator wants times in the history of a store that 0.3.0 has written.
+    pub starts_times: bool,
+    /// Whether a leader proposes a retention when one is due. Without one, the history is limited by
+    /// its size alone.
+    pub retains: bool,
+    /// How often the cluster's clock advances.
+    pub clock_interval: Duration,
+    /// The most bytes of writes that are held until they are looked up.
+    pub held_bytes: usize,
+    /// Tickets are numbered from the one after this.
+    pub tickets_after: u64,
+}
+
+/// A node without its I/O. Call [`step`](Self::step) with any number of inputs, then
+/// [`drain`](Self::drain), and carry out all effects.
+pub struct Replica<H: Host> {
+    raft: Consensus<H>,
+    admission: Admission<H>,
+    advances: Advances<H>,
+    entries: OwnEntries,
+    reported: Reported,
+    /// Whether new requests are refused.
+    is_stopping: bool,
+    /// Requests that wait for the next checkpoint.
+    await_checkpoint: Vec<H::Reply>,
+    /// The answers that the inputs since the last drain have caused directly.
+    out: Effects<H>,
+}
+
+impl<H: Host> Replica<H> {
+    /// Wraps a recovered node.
+    pub fn new(node: Node, config: Config, shared: Arc<Shared>, host: H) -> Self {
+        Self {
+            entries: OwnEntries::new(config, node.status().last_index),
+            raft: Consensus::new(node, shared, host, config.tickets_after),
+            admission: Admission::new(config.held_bytes),
+            advances: Advances::new(config.clock_interval),
+            reported: Reported::default(),
+            is_stopping: false,
+            await_checkpoint: Vec::new(),
+            out: Effects::default(),
+        }
+    }
+
+    /// The Raft node, for questions about it.
+    pub fn node(&self) -> &Node {
+        &self.raft.node
+    }
+
+    /// The host.
+    pub fn host(&mut self) -> &mut H {
+        &mut self.raft.host
+    }
+
+    /// How many requests wait for Raft or for a look-up.
+    pub fn waiting(&self) -> usize {
+        self.raft.tickets.len() + self.admission.doubts.len()
+    }
+
+    /// Until when the node needs no tick, unless an input comes first.
+    pub fn rests_until(&self, now: Moment) -> Option<Moment> {
+        let is_idle = !self.advances.has_renewals() && self.admission.doubts.is_empty();
+        self.raft.node.rests_until(now).filter(|_| is_idle)
+    }
+
+    /// Takes one input.
+    ///
+    /// # Panics
+    /// In the same cases as [`Node::step`].
+    pub fn step(&mut self, now: Moment, input: Input<H>) {
+        self.raft.begin(now);
+        match input {
+            Input::Tick => self.tick(),
+            Input::Propose(proposals) => self.propose(proposals, 0),
+            Input::ProposeAgain(repeats) => {
+                // A repeat sets its session's deadline, and may have waited long for the first write.
+                self.advance_before_commands();
+                self.raft.propose_again(repeats);
+            }
+            Input::LookedUp(outcomes) => {
+                let (proposals, looked_up) =
+                    self.admission.release(outcomes, &mut self.raft, &mut self.out);
+                self.propose(proposals, looked_up);
+            }
+            Input::Read { questions, .. } if self.is_stopping => {
+                self.out.refuse(questions, &refusals::leaving());
+            }
+            Input::Read { questions, may_use_lease } => self.raft.read(questions, may_use_lease),
+            Input::Renew(renewals) => self.renew(renewals),
+            Input::Operate(operation, reply) => self.operate(operation, reply),
+            Input::HandOver => {
+                self.reported.announce_stop(&mut self.raft);
+                let ticket = self.raft.tickets.add(Waiting::Nobody);
+                self.raft.step(raft::Input::TransferLeadership { ticket, to: None });
+            }
+            Input::Stop { steps_down } => {
+                self.is_stopping = true;
+                self.reported.announce_stop(&mut self.raft);
+                if steps_down {
+                    self.raft.step(raft::Input::StepDown);
+                }
+            }
+            Input::Applied(applied) => {
+                self.advances.applied(now, applied);
+                self.raft.step(raft::Input::Applied { index: applied.position.index });
+            }
+            Input::Installed { position, timed, rest } => {
+                // The snapshot's clock already includes time that this node has not counted.
+                self.advances.applied(now, Applied { position, timed, moved_clock: true });
+                self.report(raft::Input::Installed { position, rest });
+            }
+            Input::Raft(input) => self.report(input),
+        }
+    }
+
+    /// Returns the effects of all inputs since the last drain.
+    ///
+    /// # Panics
+    /// In the same cases as [`Node::drain`].
+    pub fn drain(&mut self, now: Moment) -> Effects<H> {
+        self.raft.begin(now);
+        if self.advances.has_renewals() || self.admission.doubts.needs_round() {
+            self.advance_clock();
+        }
+        let mut out = std::mem::take(&mut self.out);
+        self.raft.drain(&mut out, |ticket, is_committed| {
+            self.advances.settled();
+            self.admission.advance_settled(ticket, is_committed)
+        });
+        out
+    }
+
+    fn tick(&mut self) {
+        self.raft.publish_status();
+        self.raft.follow_directory(&mut self.out);
+        self.entries.found_store(&mut self.raft, &mut self.advances.pacemaker);
+        self.advance_clock();
+        self.reported.follow_conditions(&mut self.raft);
+        self.entries.propose_retention(&mut self.raft);
+        self.raft.step(raft::Input::Tick);
+        self.raft.tickets.forget_connections();
+        self.raft.shared.follow_members();
+    }
+
+    /// Passes on what a peer or a disk reports. An installed snapshot counts as a checkpoint.
+    fn report(&mut self, input: raft::Input) {
+        if matches!(input, raft::Input::Captured { .. } | raft::Input::Installed { .. }) {
+            let done = self.await_checkpoint.drain(..).map(|reply| (reply, Outcome::done()));
+            self.out.answers.extend(done);
+        }
+        self.raft.step(input);
+    }
+
+    /// The first `looked_up` proposals are known not to be retries.
+    fn propose(&mut self, proposals: Vec<Proposal<H::Reply>>, looked_up: usize) {
+        if self.is_stopping {
+            let refuse = |it: Proposal<_>| self.raft.refuse(it, refusals::leaving());
+            return proposals.into_iter().for_each(refuse);
+        }
+        self.entries.found_store(&mut self.raft, &mut self.advances.pacemaker);
+        self.entries.propose_time(&mut self.raft);
+        self.advance_before_commands();
+        let admitted = self.admission.admit(proposals, looked_up, &mut self.raft);
+        self.raft.propose(admitted);
+    }
+
+    fn renew(&mut self, renewals: Vec<(u64, H::Question)>) {
+        let refusal = match (self.is_stopping, self.raft.shared.leads()) {
+            (true, _) => Some(refusals::leaving()),
+            (false, false) => Some(self.raft.not_leader()),
+            (false, true) => self.raft.shared.with_upgrade(|upgrade| {
+                upgrade.and_then(|(levels, members)| levels.renewals_postponed(members))
+            }),
+        };
+        match refusal {
+            Some(failure) => self.out.refuse(renewals.into_iter().map(|(_, it)| it), &failure),
+            // The drain proposes them, together with those that arrive until then.
+            None => self.advances.gather(renewals),
+        }
+    }
+
+    fn operate(&mut self, operation: Operation, reply: H::Reply) {
+        let mut ticket = |reply| self.raft.tickets.add(Waiting::Write(reply, None));
+        let input = match operation {
+            _ if self.is_stopping => {
+                return self.out.answers.push((reply, Outcome::failed(refusals::leaving())));
+            }
+            Operation::ChangeMembers { changes, force } => {
+                raft::Input::ChangeMembers { ticket: ticket(reply), changes, force }
+            }
+            Operation::TransferLeadership { to } => {
+                raft::Input::TransferLeadership { ticket: ticket(reply), to }
+            }
+            Operation::Checkpoint => return self.checkpoint(reply),
+        };
+        self.raft.step(input);
+    }
+
+    /// Answers once a durable checkpoint covers all applied entries.
+    fn checkpoint(&mut self, reply: H::Reply) {
+        let status = self.raft.node.status();
+        let result = if self.raft.shared.is_directory_lost() {
+            // The client must not retry, since no other node can do this.
+            Err(Failure { code: ErrorCode::Unsupported, ..refusals::lost_directory(status.id) })
+        } else if status.applied == status.checkpoint_index {
+            Ok(Success::Empty)
+        } else {
+            self.await_checkpoint.push(reply);
+            return self.raft.step(raft::Input::Checkpoint);
+        };
+        self.out.answers.push((reply, Outcome { index: Index(0), result }));
+    }
+
+    /// On the leader, advances the cluster's clock while something depends on it. Another node
+    /// refuses what has waited for that.
+    fn advance_clock(&mut self) {
+        let Self { raft, admission, advances, entries, out, .. } = self;
+        advances.propose_if_due(raft, entries, &mut admission.doubts);
+        if advances.has_renewals() && !raft.shared.leads() {
+            out.refuse(advances.take_renewals(), &raft.not_leader());
+        }
+        if admission.doubts.needs_round() && !raft.node.leads() {
+            let held = admission.doubts.release();
+            self.propose(held, 0);
+        }
+    }
+
+    fn advance_before_commands(&mut self) {
+        let Self { raft, admission, advances, entries, .. } = self;
+        advances.propose_before_commands(raft, entries, &mut admission.doubts);
+    }
+}

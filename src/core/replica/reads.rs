@@ -1,0 +1,103 @@
+//! The replica's part on the state's thread: holds each question until the state may answer it, and
+//! finds the first replies of repeated writes.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::{Outcome, Proposal, Shared};
+use crate::floor::PATIENCE;
+use crate::kv::{ReadOp, StateMachine};
+use crate::types::{Index, Moment};
+
+/// What decides when a question may be answered.
+pub trait Asked {
+    /// The read, if it is one.
+    fn read(&self) -> Option<&ReadOp>;
+
+    /// Whether it asks for the node's status.
+    fn is_status(&self) -> bool {
+        false
+    }
+}
+
+/// The questions that wait for a newer state.
+pub struct Reads<Q> {
+    /// By the index that must be applied first.
+    waiting: BTreeMap<Index, Vec<Q>>,
+    /// Those that wait for the [floor](crate::floor), each with its deadline.
+    below_floor: VecDeque<(Moment, Q)>,
+}
+
+impl<Q> Default for Reads<Q> {
+    fn default() -> Self {
+        Self { waiting: BTreeMap::new(), below_floor: VecDeque::new() }
+    }
+}
+
+impl<Q: Asked> Reads<Q> {
+    /// Returns the questions that may be answered now, and keeps the others. Each comes with the
+    /// index that must be applied first, or with 0 if any state will do.
+    pub fn ask(&mut self, shared: &Shared, now: Moment, questions: Vec<(Index, Q)>) -> Vec<Q> {
+        let mark = shared.mark();
+        // The status is how a node reports that its state is lost.
+        let is_lost = !mark.is_above_floor && shared.status().lacks_state;
+        let mut ready = Vec::with_capacity(questions.len());
+        for (index, question) in questions {
+            // A question with an index waits for a commit that is newer than the floor.
+            if !mark.is_above_floor && index == Index(0) && !(is_lost && question.is_status()) {
+                self.below_floor.push_back((now + PATIENCE, question));
+                continue;
+            }
+            let needed = question.read().map(|op| shared.index_for(op, mark.summary.revision));
+            match index.max(needed.unwrap_or_default()) {
+                index if index <= mark.answerable => ready.push(question),
+                index => self.waiting.entry(index).or_default().push(question),
+            }
+        }
+        ready
+    }
+
+    /// Returns the questions that may be answered after the state has advanced.
+    pub fn ready(&mut self, shared: &Shared, now: Moment) -> Vec<Q> {
+        let mark = shared.mark();
+        let later = self.waiting.split_off(&mark.answerable.next());
+        let due = std::mem::replace(&mut self.waiting, later);
+        let mut ready: Vec<Q> = due.into_values().flatten().collect();
+        if mark.is_above_floor && !self.below_floor.is_empty() {
+            let held = self.below_floor.drain(..).map(|(_, question)| (Index(0), question));
+            let held = held.collect();
+            ready.extend(self.ask(shared, now, held));
+        }
+        ready
+    }
+
+    /// Returns the questions that have waited too long for the floor.
+    pub fn overdue(&mut self, now: Moment) -> impl Iterator<Item = Q> {
+        let count = self.below_floor.partition_point(|(deadline, _)| *deadline <= now);
+        self.below_floor.drain(..count).map(|(_, question)| question)
+    }
+}
+
+/// Answers repeated writes from their sessions. Returns those that need an entry after all.
+pub fn recall<R>(
+    state: &StateMachine,
+    repeats: Vec<Proposal<R>>,
+    mut answer: impl FnMut(R, Outcome),
+) -> Vec<Proposal<R>> {
+    let mut unanswered = Vec::new();
+    for repeat in repeats {
+        match state.recall(&repeat.command, repeat.place.is_some()) {
+            Some(result) => answer(repeat.reply, Outcome { index: state.applied(), result }),
+            None => unanswered.push(repeat),
+        }
+    }
+    unanswered
+}
+
+/// The first reply of each of these writes, if it has one.
+#[must_use]
+pub fn look_up(state: &StateMachine, commands: &[Bytes]) -> Vec<Option<Outcome>> {
+    let outcome = |result| Outcome { index: state.applied(), result };
+    commands.iter().map(|command| state.first_reply(command).map(outcome)).collect()
+}

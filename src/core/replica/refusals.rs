@@ -1,0 +1,106 @@
+//! The error messages for refused requests.
+
+use crate::raft::Refusal;
+use crate::types::{ChangeRefusal, NodeId};
+use crate::wire::client::{ErrorCode, Failure};
+
+/// Converts a refusal of Raft on node `own` into an error for the client.
+pub(super) fn of_raft(refusal: Refusal, own: NodeId) -> Failure {
+    let (code, message) = match refusal {
+        Refusal::NotLeader(leader) => (
+            ErrorCode::NotLeader,
+            format!(
+                "node {own} is not the leader, node {leader} is: nothing was done, send the \
+                 request there"
+            ),
+        ),
+        Refusal::NoLeader => (
+            ErrorCode::NoLeader,
+            format!("node {own} knows no leader: nothing was done, retry after a pause"),
+        ),
+        Refusal::Overloaded => (
+            ErrorCode::Overloaded,
+            format!(
+                "node {own} has too much waiting to be committed: nothing was done, retry after a pause"
+            ),
+        ),
+        Refusal::Unknown => (
+            ErrorCode::UnknownOutcome,
+            format!(
+                "node {own} lost leadership before the write was settled: retry with the same session and id"
+            ),
+        ),
+        Refusal::Transferring(to) => (
+            ErrorCode::NoLeader,
+            format!(
+                "node {own} is handing leadership over to node {to}: nothing was done, retry in a moment"
+            ),
+        ),
+        // Clients retry `Overloaded`, which suits a newly elected leader.
+        Refusal::Change(why @ ChangeRefusal::NotSettled) => {
+            (ErrorCode::Overloaded, change_message(why))
+        }
+        Refusal::Change(why) => (ErrorCode::BadRequest, change_message(why)),
+        Refusal::NoTarget => (
+            ErrorCode::BadRequest,
+            "there is no voter to hand leadership to that is connected and up to date: see status"
+                .to_owned(),
+        ),
+        Refusal::TransferFailed => (
+            ErrorCode::Overloaded,
+            format!(
+                "no other node took over leadership in time, so node {own} still leads: try again"
+            ),
+        ),
+    };
+    Failure::new(code, message)
+}
+
+fn change_message(why: ChangeRefusal) -> String {
+    format!("nothing was changed: {why}")
+}
+
+/// Whether `failure` was made from `why`. The protocol has one code for most of these refusals.
+#[must_use]
+pub fn is_change_refusal(failure: &Failure, why: ChangeRefusal) -> bool {
+    failure.message == change_message(why)
+}
+
+pub(super) fn at_first_start(own: NodeId, awaited: &str) -> Failure {
+    Failure::new(ErrorCode::NoLeader, format!("nothing was done, node {own} is at its {awaited}"))
+}
+
+/// The error for a write that follows a refused write on the same connection.
+#[must_use]
+pub fn held_up(id: u64) -> Failure {
+    let text = format!(
+        "an earlier write on this connection (id below {id}) was refused and has not been sent \
+         again: nothing was done, resend the writes in order"
+    );
+    Failure::new(ErrorCode::Overloaded, text)
+}
+
+/// The error for a request that needs this node's disk or its part in Raft.
+pub(super) fn lost_directory(own: NodeId) -> Failure {
+    let text =
+        format!("node {own} has lost its data directory: nothing was done, run quorate doctor");
+    Failure::new(ErrorCode::NoLeader, text)
+}
+
+/// The error for a request that arrives while the node is stopping.
+#[must_use]
+pub fn leaving() -> Failure {
+    Failure::new(ErrorCode::NoLeader, "this node is stopping: nothing was done, use another node")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_membership_change_right_after_an_election_is_retried() {
+        let code = |why| of_raft(Refusal::Change(why), NodeId(1)).code;
+        assert_eq!(code(ChangeRefusal::NotSettled), ErrorCode::Overloaded);
+        assert_eq!(code(ChangeRefusal::NoVoterLeft), ErrorCode::BadRequest);
+    }
+}

@@ -1,0 +1,304 @@
+//! What a replica's threads publish, and the decisions that any thread may make from it.
+//!
+//! Raft's status may be a few milliseconds old here, so use it only for decisions that the replica
+//! checks again. The mark and the read index are exact: each is published before anything is answered
+//! that depends on it. The status is always locked before the levels and the capacities.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::refusals;
+use crate::capacity::{Capacities, quota_shortage};
+use crate::floor::Floor;
+use crate::gateway::{Freshness, Upgrade};
+use crate::kv::copy::CopyState;
+use crate::kv::{Reach, ReadOp, Retention, StateMachine, Summary, WriteOp};
+use crate::levels::{Levels, V0_4};
+use crate::raft::{Refusal, RoleKind, Status};
+use crate::types::{Index, Moment, NodeId, StoreId};
+use crate::wire::client::{ErrorCode, Failure, Leader};
+
+/// How far the state has got. It changes before any reader sees the new state.
+#[derive(Clone, Copy, Debug)]
+pub struct Mark {
+    /// The state's figures.
+    pub summary: Summary,
+    /// The history's figures.
+    pub history: Reach,
+    /// The store's number.
+    pub store: StoreId,
+    /// How far the copy of another store has got.
+    pub copy: Option<CopyState>,
+    /// See [`StateMachine::answerable`].
+    pub answerable: Index,
+    /// See [`StateMachine::awaits_revision`].
+    pub awaits_revision: bool,
+    /// See [`StateMachine::used_level`].
+    pub used_level: u64,
+    /// Whether the state has reached the node's floor.
+    pub is_above_floor: bool,
+}
+
+impl Mark {
+    /// The mark of a state on a node with this floor.
+    #[must_use]
+    pub fn of(state: &StateMachine, floor: Floor) -> Self {
+        Self {
+            summary: state.summary(),
+            history: state.history().reach(),
+            store: state.store(),
+            copy: state.copy(),
+            answerable: state.answerable(),
+            awaits_revision: state.awaits_revision(),
+            used_level: state.used_level(),
+            is_above_floor: floor.is_reached_by(state.position()),
+        }
+    }
+
+    /// The revision of a restored store, until its first leader has raised it.
+    #[must_use]
+    pub fn backup_revision(&self) -> Option<u64> {
+        self.awaits_revision.then_some(self.summary.revision)
+    }
+
+    /// Whether version 0.3.0 can no longer read the store.
+    pub(super) fn needs_0_4(&self) -> bool {
+        self.history.has_times || self.history.retention.is_some() || self.used_level >= V0_4
+    }
+}
+
+/// The part of a replica that all threads of its node can read.
+#[derive(Debug)]
+pub struct Shared {
+    status: Mutex<Status>,
+    mark: Mutex<Mark>,
+    levels: Mutex<Levels>,
+    /// Lets requests skip the locks when no upgrade is in progress.
+    allows_everything: AtomicBool,
+    capacities: Mutex<Capacities>,
+    /// On a leader, the highest index that any node may have applied.
+    read_index: AtomicU64,
+    /// See [`Freshness::confirmed`].
+    confirmed: AtomicU64,
+    is_directory_lost: AtomicBool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Shared {
+    /// For a starting node. It answers nothing from its state before the first
+    /// [mark](Self::set_mark).
+    #[must_use]
+    pub fn new(status: Status, levels: Levels, capacities: Capacities) -> Self {
+        let empty = Mark::of(&StateMachine::new(), Floor::default());
+        Self {
+            status: Mutex::new(status),
+            mark: Mutex::new(Mark { is_above_floor: false, ..empty }),
+            levels: Mutex::new(levels),
+            allows_everything: AtomicBool::new(false),
+            capacities: Mutex::new(capacities),
+            read_index: AtomicU64::new(0),
+            confirmed: AtomicU64::new(0),
+            is_directory_lost: AtomicBool::new(false),
+        }
+    }
+
+    // ---- Raft ----
+
+    /// The latest published status.
+    pub fn status(&self) -> MutexGuard<'_, Status> {
+        lock(&self.status)
+    }
+
+    /// This node's id.
+    pub fn node(&self) -> NodeId {
+        self.status().id
+    }
+
+    /// Whether this node leads, as far as it knows.
+    pub fn leads(&self) -> bool {
+        self.status().role == RoleKind::Leader
+    }
+
+    /// The leader and its client address, if known.
+    pub fn leader(&self) -> Option<Leader> {
+        let status = self.status();
+        let id = status.leader?;
+        status.membership.member(id).map(|member| Leader { id, address: member.client.clone() })
+    }
+
+    /// The error for a refusal of Raft. `awaited` is [`Host::awaited_at_first_start`].
+    ///
+    /// [`Host::awaited_at_first_start`]: super::Host::awaited_at_first_start
+    pub fn failure(&self, refusal: Refusal, awaited: impl FnOnce() -> Option<String>) -> Failure {
+        let own = self.node();
+        let failure = match (refusal == Refusal::NoLeader).then(awaited) {
+            Some(Some(awaited)) => refusals::at_first_start(own, &awaited),
+            Some(None) if self.is_directory_lost() => return refusals::lost_directory(own),
+            Some(None) | None => refusals::of_raft(refusal, own),
+        };
+        Failure { leader: self.leader(), ..failure }
+    }
+
+    /// The error for a request that only the leader can answer.
+    pub fn not_leader(&self, awaited: impl FnOnce() -> Option<String>) -> Failure {
+        let leader = self.leader().map(|leader| leader.id);
+        self.failure(leader.map_or(Refusal::NoLeader, Refusal::NotLeader), awaited)
+    }
+
+    /// Whether the node must stay out of Raft and write nothing to its disk.
+    pub fn is_directory_lost(&self) -> bool {
+        self.is_directory_lost.load(Ordering::Relaxed)
+    }
+
+    /// Reports that the data directory is lost or back. The replica reacts at its next tick.
+    pub fn set_directory_lost(&self, is_lost: bool) {
+        self.is_directory_lost.store(is_lost, Ordering::Relaxed);
+    }
+
+    // ---- reads ----
+
+    /// How far the state has got.
+    pub fn mark(&self) -> Mark {
+        *lock(&self.mark)
+    }
+
+    /// Call it before anything is answered from a new state.
+    pub fn set_mark(&self, mark: Mark) {
+        *lock(&self.mark) = mark;
+    }
+
+    pub(super) fn set_read_index(&self, index: Index) {
+        self.read_index.store(index.0, Ordering::Release);
+    }
+
+    /// What a leader at this `revision` must apply before it may say that a later one does not
+    /// exist. The client may have that from a follower that committed it first.
+    pub fn index_for(&self, read: &ReadOp, revision: u64) -> Index {
+        let waits = read.min_revision().max(read.revision()) > revision && self.leads();
+        Index(if waits { self.read_index.load(Ordering::Acquire) } else { 0 })
+    }
+
+    /// Records that everything committed before `asked` is applied here.
+    pub fn note_confirmed(&self, asked: Moment) {
+        self.confirmed.fetch_max(asked.0, Ordering::AcqRel);
+    }
+
+    /// Asks a question that depends on the age of this node's state.
+    pub fn freshness<T>(
+        &self,
+        now: Moment,
+        is_founding: bool,
+        ask: impl FnOnce(&Freshness<'_>) -> T,
+    ) -> T {
+        let confirmed = Moment(self.confirmed.load(Ordering::Acquire));
+        ask(&Freshness { now, raft: &self.status(), is_founding, confirmed })
+    }
+
+    /// Whether a watch may begin. A new member is about to get all earlier writes, which a watch
+    /// would take for new ones. A restored store is about to skip revisions, which it would take for
+    /// a gap. Without its data directory, a node cannot read the history.
+    pub fn admits_watches(&self) -> bool {
+        let mark = self.mark();
+        mark.is_above_floor && mark.answerable > Index(0) && !self.is_directory_lost()
+    }
+
+    /// Refuses a read while the data directory is lost. An old value is in a file, which may come
+    /// back.
+    ///
+    /// # Errors
+    /// If the directory is lost.
+    pub fn require_directory(&self) -> Result<(), Failure> {
+        if self.is_directory_lost() { Err(refusals::lost_directory(self.node())) } else { Ok(()) }
+    }
+
+    // ---- the members' versions ----
+
+    /// Reads or changes what is known of the members' levels.
+    pub fn levels<T>(&self, change: impl FnOnce(&mut Levels) -> T) -> T {
+        let mut levels = lock(&self.levels);
+        let result = change(&mut levels);
+        self.allows_everything.store(levels.allows_everything(), Ordering::Relaxed);
+        result
+    }
+
+    /// Whether all features are allowed.
+    pub fn allows_everything(&self) -> bool {
+        self.allows_everything.load(Ordering::Relaxed)
+    }
+
+    /// Asks a question that depends on the members' versions. Without an upgrade, it takes no lock.
+    pub fn with_upgrade<T>(&self, ask: impl FnOnce(Upgrade<'_>) -> T) -> T {
+        if self.allows_everything() {
+            return ask(None);
+        }
+        let status = self.status();
+        ask(Some((&lock(&self.levels), &status.membership)))
+    }
+
+    /// Whether all members support this level, as far as this node knows.
+    pub fn members_reach(&self, level: u64) -> bool {
+        let status = self.status();
+        lock(&self.levels).reach(level, &status.membership)
+    }
+
+    /// See [`Levels::numbers_sessions`].
+    pub fn numbers_sessions(&self) -> bool {
+        let leads = self.leads();
+        self.with_upgrade(|it| it.is_none_or(|(known, all)| known.numbers_sessions(leads, all)))
+    }
+
+    /// Refuses to mark a lease while the store can still go back to 0.3.0. Clients send that write
+    /// unasked with every key that has a time to live, and do without it.
+    ///
+    /// # Errors
+    /// If the write would end the way back.
+    pub fn keep_way_back(&self, op: &WriteOp) -> Result<(), Failure> {
+        if !matches!(op, WriteOp::EndLeaseWhenEmpty { .. }) || self.mark().needs_0_4() {
+            return Ok(());
+        }
+        let text = "after this request, version 0.3.0 could no longer read the store: set \
+                    `storage.start_times` to allow that";
+        Err(Failure::new(ErrorCode::Unsupported, text))
+    }
+
+    /// See [`Levels::follow`].
+    pub(super) fn follow_state(&self, is_current: bool) {
+        if !self.allows_everything() {
+            let store = self.mark().store;
+            self.levels(|levels| levels.follow(store, is_current));
+        }
+    }
+
+    pub(super) fn follow_members(&self) {
+        if !self.allows_everything() {
+            let status = self.status();
+            self.levels(|levels| levels.follow_members(&status));
+        }
+    }
+
+    // ---- the quota ----
+
+    /// What is known of the members' capacities.
+    pub fn capacities(&self) -> MutexGuard<'_, Capacities> {
+        lock(&self.capacities)
+    }
+
+    pub(super) fn wanted_retention(&self, history: &Reach) -> Retention {
+        let status = self.status();
+        self.capacities().wanted(&status.membership, history)
+    }
+
+    /// The cluster's quota.
+    pub fn quota_bytes(&self) -> u64 {
+        self.wanted_retention(&self.mark().history).quota_bytes
+    }
+
+    /// Why writes that add data are refused, if the store has reached its quota.
+    pub(super) fn quota_shortage(&self) -> Option<String> {
+        let Mark { summary, history, .. } = self.mark();
+        quota_shortage(summary.size_bytes, self.wanted_retention(&history).quota_bytes)
+    }
+}

@@ -1,0 +1,196 @@
+//! Gives inputs to a node's replica, and reports to the checkers what it does with them.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use quorate_core::gateway::{check_proposal, is_out_of_space};
+use quorate_core::kv::{Command, WriteOp};
+use quorate_core::levels::V0_2;
+use quorate_core::raft;
+use quorate_core::replica::refusals::held_up;
+use quorate_core::types::{Moment, NodeId};
+use quorate_core::wire::client::{ErrorCode, Failure};
+
+use super::World;
+use super::process::{Input, Process, Reply};
+use super::queue::Event;
+use crate::chance::Chance;
+use crate::coverage::Sometimes;
+use crate::facts::{Fact, Lease};
+use crate::host::{EPOCH_US, Seen};
+use crate::old_reader;
+
+/// How far the wall clocks of neighbouring nodes are apart.
+const SKEW_US: u64 = 700_000;
+
+impl World {
+    /// Gives an input to a running node and schedules a drain, which later inputs may share.
+    pub(super) fn step(&mut self, id: NodeId, input: Input) {
+        self.step_alone(id, input);
+        self.schedule_drain(id);
+    }
+
+    /// The same for what a peer or a disk reports.
+    pub(super) fn feed(&mut self, id: NodeId, input: raft::Input) {
+        self.step(id, Input::Raft(input));
+    }
+
+    /// A running node's process with its clocks set, and the time that the replica gets.
+    pub(super) fn wind(&mut self, id: NodeId) -> Option<(&mut Process, Moment)> {
+        // Restored stores rely on correct clocks for their revisions.
+        let unix_us = EPOCH_US + self.now + if self.is_restored { 0 } else { id.0 * SKEW_US };
+        let now = self.now;
+        let machine = self.machine_mut(id);
+        let process = machine.process.as_mut()?;
+        process.replica.host().unix_us = unix_us;
+        Some((process, machine.clock.at(now)))
+    }
+
+    /// Returns whether Raft got anything but a tick.
+    fn step_alone(&mut self, id: NodeId, input: Input) -> bool {
+        let Some((process, local)) = self.wind(id) else { return false };
+        let has_led = process.replica.node().leads();
+        process.replica.step(local, input);
+        let leads = has_led && process.replica.node().leads();
+        let seen = &process.replica.host().seen;
+        let has_fed = !seen.is_empty();
+        let has_proposed = seen.iter().any(|it| matches!(it, Seen::Proposed { .. }));
+        self.tell_seen(id, leads);
+        // Most proposals are treated as if a distant member had forwarded them.
+        if has_proposed && self.plan.knobs.shortcuts && self.machine_mut(id).chance.percent(70) {
+            self.step_alone(id, Input::Raft(raft::Input::Expedite));
+        }
+        has_fed
+    }
+
+    fn schedule_drain(&mut self, id: NodeId) {
+        let (now, drain_us) = (self.now, self.plan.knobs.drain_us);
+        let machine = self.machine_mut(id);
+        let at = (now + drain_us * machine.slow).max(machine.paused_until);
+        let epoch = machine.epoch;
+        if machine.process.as_mut().is_some_and(|it| !std::mem::replace(&mut it.dirty, true)) {
+            self.queue.push(at, Event::Drain { node: id, epoch });
+        }
+    }
+
+    pub(super) fn tick(&mut self, id: NodeId, epoch: u64) {
+        if !self.runs(id, epoch, || Event::Tick { node: id, epoch }) {
+            return;
+        }
+        let next = self.now + self.plan.knobs.tick_ms * 1_000;
+        self.queue.push(next, Event::Tick { node: id, epoch });
+        if self.silent {
+            self.step_alone(id, Input::Raft(raft::Input::Tick));
+        } else {
+            self.repeat_capacity(id);
+            self.change_conditions(id);
+            if self.step_alone(id, Input::Tick) {
+                self.schedule_drain(id);
+            }
+            self.save_common_level(id);
+            self.tick_as_leader(id);
+        }
+        self.tend_watches(id);
+        self.tend_relays(id);
+        if self.machine(id).process.as_ref().is_some_and(|process| !process.dirty) {
+            self.act(id, true);
+        }
+    }
+
+    /// Shows the node its disk. At some ticks it also changes the distances, and starts a read that
+    /// only the invariants look at.
+    fn change_conditions(&mut self, id: NodeId) {
+        self.change_surroundings(id);
+        let (now, ids) = (self.now, self.ids());
+        let tries_shortcuts = self.plan.knobs.shortcuts && !self.calm;
+        let machine = self.machine_mut(id);
+        let Some(process) = &mut machine.process else { return };
+        process.shared.set_directory_lost(now < machine.directory_lost_until);
+        process.is_secluded = process.shared.is_directory_lost();
+        let conditions = &mut process.replica.host().conditions;
+        conditions.is_short_of_space = machine.full;
+        if tries_shortcuts && machine.chance.percent(10) {
+            conditions.distant = if machine.chance.percent(90) { ids } else { Vec::new() };
+            self.step(id, Input::Read { questions: Vec::new(), may_use_lease: false });
+        }
+    }
+
+    /// Reports the tick of a leader that can advance the clock. Now and then it also gets a write
+    /// from a program that uses an id twice, which the simulated clients never do.
+    fn tick_as_leader(&mut self, id: NodeId) {
+        let process = self.machine(id).process.as_ref();
+        let Some(term) = process.and_then(|it| it.replica.node().serving_term()) else { return };
+        let interval_ms = self.plan.knobs.clock_interval_ms;
+        self.observer.tell(self.now, &Fact::Ticked { node: id, term, interval_ms });
+        let mut chance = Chance::stream(self.plan.seed, "reused id", id.0, self.now);
+        if self.calm || self.is_old(id) || chance.below(100) > 0 {
+            return;
+        }
+        let Some((token, session, used)) = self.observer.known().oracle.used_id(chance.draw())
+        else {
+            return;
+        };
+        let op = WriteOp::Delete { key: "never written".into(), return_previous: false };
+        let write = Command::Write { session, id: used, acked: 0, value_bytes: 1, op };
+        let mut command = BytesMut::new();
+        write.encode_by(token, &mut command);
+        self.observer.sometimes(Sometimes::IdUsedTwice);
+        self.propose_encoded(id, command.freeze(), None, None);
+    }
+
+    /// Reports what the replica has done since the last call. `leads` says whether it led throughout.
+    pub(super) fn tell_seen(&mut self, node: NodeId, leads: bool) {
+        let now = self.now;
+        // The read lease is a fifth shorter than the minimum election timeout.
+        let length = Duration::from_millis(self.plan.knobs.election_timeout_ms) * 4 / 5;
+        let Some((process, local)) = self.wind(node) else { return };
+        for seen in std::mem::take(&mut process.replica.host().seen) {
+            match seen {
+                Seen::Proposed { ticket, command, is_admitted } => {
+                    if leads {
+                        self.weigh_proposed(node, &command, is_admitted);
+                    }
+                    let command = Some(&command);
+                    self.observer.tell(now, &Fact::Asked { node, ticket, command, lease: None });
+                }
+                Seen::Read { ticket, is_leased } => {
+                    let lease = is_leased.then_some(Lease { now: local, length });
+                    self.observer.tell(now, &Fact::Asked { node, ticket, command: None, lease });
+                    if let Some(process) = &mut self.machine_mut(node).process {
+                        process.leased.extend(lease.map(|_| ticket));
+                    }
+                }
+                Seen::Ordered { ticket, changes } => {
+                    self.observer.tell(now, &Fact::Ordered { node, ticket, changes });
+                }
+                Seen::Refused { command, reply, failure } => {
+                    self.tell_refused(node, &command, &reply, &failure);
+                }
+                Seen::HeldBack(persist) => self.tell_staged(node, &persist),
+                Seen::Other => {}
+            }
+        }
+    }
+
+    fn tell_refused(&mut self, node: NodeId, command: &Bytes, reply: &Reply, failure: &Failure) {
+        let Reply::Client { conn: (conn, _), id, reached } = *reply else { return };
+        let Some(process) = &mut self.machine_mut(node).process else { return };
+        if is_out_of_space(failure) {
+            self.weigh_refused(node, command, reached);
+        } else if failure.code == ErrorCode::Unsupported {
+            let session = Command::write_id(command).map_or(0, |write| write.session);
+            self.observer.tell(self.now, &Fact::TooNew { session, id });
+        } else if *failure == held_up(id) {
+            process.held_up.insert(conn);
+            self.observer.sometimes(Sometimes::HeldUp);
+        } else if old_reader::read(V0_2, command).is_ok() {
+            // Only a leader that has not caught up may postpone this, or clients would retry for ever.
+            let checked = process.shared.with_upgrade(|it| check_proposal(command, None, it));
+            assert!(
+                checked.as_ref() != Err(failure)
+                    || !process.replica.node().has_applied_earlier_terms(),
+                "node {node} neither proposes a request nor refuses it for good"
+            );
+        }
+    }
+}
