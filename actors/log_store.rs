@@ -75,7 +75,7 @@ impl LogStoreActor {
         batch: usize,
         slow_sync: Duration,
     ) -> Self {
-        view.log_bytes.store(store.bytes(), Ordering::Relaxed);
+        view.space.log_bytes.store(store.bytes(), Ordering::Relaxed);
         let Above { raft, fetched, peers } = above;
         Self {
             store,
@@ -143,9 +143,10 @@ impl LogStoreActor {
     fn measure(&self, took: Duration) {
         self.view.pulses.syncs.beat(self.view.clock.now(), took);
         self.metrics.record_sync(took);
-        self.view.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
+        self.view.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
         self.view
             .findings
+            .lock()
             .note_sync(self.view.clock.now(), Some(took).filter(|it| *it >= self.slow_sync));
         if took >= self.slow_sync {
             log::warn!("log: a sync took {} ms", took.as_millis());
@@ -178,7 +179,7 @@ impl Actor for LogStoreActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.stopping.load(Ordering::SeqCst) {
+        if !self.view.departure.is_stopping() {
             fatal(exit::INTERNAL, "LogStoreActor ended, so this node stops");
         }
     }
@@ -222,7 +223,7 @@ impl Handler<Trim> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, Trim(through): Trim, ctx: &mut Self::Context) {
         // A missing file would end the node, whose memory may be the last copy. A later trim catches up.
-        if self.view.findings.is_directory_lost() {
+        if self.view.shared.is_directory_lost() {
             return;
         }
         self.store.trim(through).unwrap_or_else(|error| fail(&error));
@@ -250,13 +251,13 @@ impl Handler<Fetch> for LogStoreActor {
 impl Handler<Reclaim> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, _: Reclaim, ctx: &mut Self::Context) {
-        if self.view.findings.is_directory_lost() {
+        if self.view.shared.is_directory_lost() {
             self.reclaims = false;
             return;
         }
         let low = self.view.space.lacks_bytes(self.store.bytes());
         let more = self.store.reclaim(RECLAIM_BYTES, low).unwrap_or_else(|error| fail(&error));
-        self.view.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
+        self.view.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
         self.reclaims = more;
         if more {
             ctx.notify_later(Reclaim, RECLAIM_PAUSE);

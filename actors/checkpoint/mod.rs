@@ -48,14 +48,14 @@ impl CheckpointActor {
         view: Arc<View>,
         metrics: Metrics,
     ) -> Self {
-        view.checkpoint_bytes.store(store.bytes(), Ordering::Relaxed);
+        view.space.checkpoint_bytes.store(store.bytes(), Ordering::Relaxed);
         Self { store, above, view, metrics, installed: Index(0) }
     }
 
     /// Waits until the disk has room for a checkpoint: a long log is better than a full disk. Later
     /// messages wait too, which does no harm, since a received snapshot would not fit either.
     fn await_room(&self, needed: u64) {
-        while !self.is_ending() && self.view.findings.is_directory_lost() {
+        while !self.is_ending() && self.view.shared.is_directory_lost() {
             std::thread::sleep(POLL_INTERVAL);
         }
         let mut warned = false;
@@ -75,7 +75,7 @@ impl CheckpointActor {
     /// How long the next checkpoint may be delayed, given the duration and size of the last one.
     /// Zero if space is short, because a delay makes both the log and the next checkpoint grow.
     fn rest(&self, took: Duration, room: u64) -> Duration {
-        let log_bytes = self.view.log_bytes.load(Ordering::Relaxed);
+        let log_bytes = self.view.space.log_bytes.load(Ordering::Relaxed);
         self.view.measure_disk();
         let growth = room.saturating_add(log_bytes).saturating_mul(4);
         if self.view.space.has_plenty_for(growth) { took * RESTS } else { Duration::ZERO }
@@ -91,7 +91,7 @@ impl CheckpointActor {
         let took = started.elapsed();
         self.metrics.checkpoints.inc();
         self.metrics.checkpoint_seconds.observe(took.as_secs_f64());
-        self.view.checkpoint_bytes.store(self.store.bytes(), Ordering::Relaxed);
+        self.view.space.checkpoint_bytes.store(self.store.bytes(), Ordering::Relaxed);
         log::debug!("checkpoint: durable up to {position} in {} ms", took.as_millis());
         // A later checkpoint would have to write as many more values, so a rest saves nothing there.
         self.rest(took.saturating_sub(self.store.values_time()), room)
@@ -105,7 +105,7 @@ impl CheckpointActor {
     /// Never returns if the node has halted.
     fn is_ending(&self) -> bool {
         unwind_if_halted();
-        self.view.stopping.load(Ordering::SeqCst)
+        self.view.departure.is_stopping()
     }
 }
 
@@ -117,7 +117,7 @@ impl Actor for CheckpointActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.stopping.load(Ordering::SeqCst) {
+        if !self.view.departure.is_stopping() {
             fatal(exit::INTERNAL, "CheckpointActor ended, so this node stops");
         }
     }
@@ -157,7 +157,7 @@ impl Handler<Discard> for CheckpointActor {
 impl Handler<Tidy> for CheckpointActor {
     type Result = ();
     fn handle(&mut self, _: Tidy, _: &mut Self::Context) {
-        if !self.view.findings.is_directory_lost() {
+        if !self.view.shared.is_directory_lost() {
             self.store.tidy().unwrap_or_else(|error| disk_failed(&error));
         }
     }

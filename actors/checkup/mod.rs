@@ -78,7 +78,7 @@ pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Ar
 impl Checkup {
     fn examine(&mut self) {
         let Dialler { settings, view, incarnations } = &self.dialler;
-        view.findings.set_directory(self.inspector.directory().err());
+        view.set_directory(self.inspector.directory().err());
         let (_, membership) = view.membership();
         let Reloaded { fault, listed, has_changed } = self.inspector.reload(settings, &membership);
         if has_changed {
@@ -101,7 +101,7 @@ impl Checkup {
     }
 
     fn log_alarms(&mut self) {
-        let causes = self.dialler.view.causes();
+        let causes = self.dialler.view.with_signs(|signs| signs.causes());
         for (alarm, cause) in causes.iter().filter(|(it, _)| !self.logged.contains_key(*it)) {
             log::warn!("alarm: {alarm}: this node {cause}");
         }

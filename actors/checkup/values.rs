@@ -32,7 +32,7 @@ impl Values {
             self.has_asked = false;
             let history = view.state.read().history().clone();
             history.review_losses();
-        } else if damage.needs_checkpoint && !self.has_asked && !view.findings.is_directory_lost() {
+        } else if damage.needs_checkpoint && !self.has_asked && !view.shared.is_directory_lost() {
             // This is a round later, because the rest of the directory may be about to go too. Raft
             // would not ask for a checkpoint without a new entry.
             self.has_asked = true;

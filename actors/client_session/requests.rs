@@ -17,7 +17,6 @@ use crate::messages::reply::{Outcome, Reply};
 use crate::messages::{Inbox, WatchEnd};
 use crate::runtime::tasks;
 use crate::view::levels::draw;
-use crate::view::refusals::not_leader;
 
 impl ClientSessionActor {
     pub(super) fn route(
@@ -148,7 +147,7 @@ impl ClientSessionActor {
         match command {
             Some(command) => batch.session(command, self.reply(id, ctx)),
             None if session != 0 && !self.client.reaches_leader() => {
-                self.answer(id, Err(not_leader(&self.gateway.view)), ctx);
+                self.answer(id, Err(self.gateway.view.not_leader()), ctx);
             }
             None => self.answer(id, Ok(Success::Empty), ctx),
         }

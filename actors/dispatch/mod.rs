@@ -17,6 +17,8 @@ use quorate_core::kv::ReadOp;
 use quorate_core::wire::forward::Request;
 
 use crate::forward::gathering::{Gathering, LONGEST_WAIT};
+use quorate_core::replica::Asked;
+
 use crate::forward::local::Local;
 use crate::forward::{Call, ForwardActor, return_address};
 use crate::messages::reply::{Answers, ClientThread, Connection, Reply};
@@ -25,8 +27,7 @@ use crate::messages::{
 };
 use crate::runtime::slice::Slice;
 use crate::runtime::tasks;
-use crate::state_machine::reads::{answer, index_for_revision};
-use crate::view::refusals::not_leader;
+use crate::state_machine::reads::answer;
 
 mod notices;
 
@@ -132,7 +133,7 @@ impl DispatchActor {
                 let reply = self.hold(questions);
                 self.forward.do_send(Submit(vec![(Call::Read(op), reply)]));
             }
-            ReadRoute::Elsewhere => Question::refuse_all(questions, &not_leader(&self.local.view)),
+            ReadRoute::Elsewhere => Question::refuse_all(questions, &self.local.view.not_leader()),
         }
     }
 
@@ -146,10 +147,10 @@ impl DispatchActor {
     /// Leaves it to the state machine to answer the questions that must wait for a newer state.
     fn answer_if_applied(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
         let view = &self.local.view;
-        let mark = view.state.mark();
+        let mark = view.shared.mark();
         let must_wait = |question: &mut Question| {
-            let index = index_for_revision(view, mark.summary.revision, question);
-            !mark.is_above_floor || index > mark.answerable
+            let index = question.read().map(|op| view.shared.index_for(op, mark.summary.revision));
+            !mark.is_above_floor || index > Some(mark.answerable)
         };
         let waiting: Vec<Question> = questions.extract_if(.., must_wait).collect();
         if !waiting.is_empty() {

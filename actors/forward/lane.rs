@@ -58,13 +58,13 @@ pub(crate) async fn serve(
                     Ok(requests) => requests,
                     Err(why) => return why,
                 };
-                let changed = local.view.members_changed();
+                let changed = local.view.leadership.members_changed();
                 if judged.replace(changed) != Some(changed) && !is_member() {
                     return "it is not a member".to_owned();
                 }
                 unanswered += requests.len();
                 local.execute(requests.into_iter().filter_map(|request| senders.accept(request)));
-                if local.view.round_trips.is_distant(peer) {
+                if local.view.peers.round_trips.is_distant(peer) {
                     local.raft.do_send(Expedite);
                 }
             }

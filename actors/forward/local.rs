@@ -12,7 +12,6 @@ use crate::messages::{Command, Committed, Proposal, Propose, Query, Question, Re
 use crate::raft::RaftActor;
 use crate::state_machine::StateMachineActor;
 use crate::view::View;
-use crate::view::refusals::not_leader;
 
 /// The actors that execute requests on this node.
 #[derive(Clone)]
@@ -41,7 +40,7 @@ impl Local {
                     renewals.push((lease, Question::Read { op, asked: None, reply }));
                 }
                 Request::Status if self.view.leads() => self.query([Question::Status { reply }]),
-                Request::Status => reply.fail(not_leader(&self.view)),
+                Request::Status => reply.fail(self.view.not_leader()),
                 Request::Admin(admin) => self.raft.do_send(Command { what: admin.into(), reply }),
             }
         }

@@ -5,7 +5,6 @@
 //! hands requests to this node's actors. The [tunnel](crate::tunnel) uses the same three.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -18,7 +17,7 @@ use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, CountWaiting, Drain, Question, Read, Returned, Submit};
 use crate::peer::dial::Dialler;
 use crate::view::levels::{draw, session_number};
-use crate::view::refusals::leaving;
+use quorate_core::replica::refusals::leaving;
 
 pub(crate) mod gathering;
 pub(crate) mod lane;
@@ -138,10 +137,10 @@ impl ForwardActor {
 
     /// Sends requests to another node. If it is distant, this node may have the results first.
     fn send(&self, now: Moment, leader: NodeId, requests: Vec<(u64, Request)>) {
-        if self.local.view.round_trips.is_distant(leader) {
+        if self.local.view.peers.round_trips.is_distant(leader) {
             for (tag, request) in &requests {
                 let Request::Propose(command) = request else { continue };
-                self.local.view.forwarded.expect(now, command, &self.connection, *tag);
+                self.local.view.peers.forwarded.expect(now, command, &self.connection, *tag);
             }
         }
         self.links.send(leader, requests);
@@ -180,7 +179,7 @@ impl Actor for ForwardActor {
 impl Handler<Submit> for ForwardActor {
     type Result = ();
     fn handle(&mut self, Submit(calls): Submit, ctx: &mut Self::Context) {
-        if self.local.view.stopping.load(Ordering::Relaxed) {
+        if self.local.view.departure.is_stopping() {
             return calls.into_iter().for_each(|(_, reply)| reply.fail(leaving()));
         }
         let now = self.gather(calls.len(), ctx);

@@ -15,8 +15,6 @@ use crate::census::Activity;
 use crate::forward::Call;
 use crate::messages::reply::Reply;
 use crate::messages::{Dispatch, PassOn, Question, Submit};
-use crate::view::levels;
-use crate::view::refusals::{not_leader, require_directory};
 
 /// The requests of one client that arrived together. Each is answered through its [`Reply`], also
 /// if it is refused. Nothing happens before [`Batch::send`].
@@ -74,7 +72,7 @@ impl<'a> Batch<'a> {
     pub(crate) fn write(&mut self, op: WriteOp, id: WriteId, reply: Reply) -> bool {
         let client = self.client;
         let admitted = client.admit(|admission| admission.write(&op));
-        let admitted = admitted.and_then(|()| levels::keep_way_back(&op, &client.gateway.view));
+        let admitted = admitted.and_then(|()| client.gateway.view.shared.keep_way_back(&op));
         let removal = || audit::describe_removal(&op).map(|what| client.act(&what).if_large());
         let act = audit::describe(&op).map(|what| client.act(&what));
         let reply = reply.audited(act.or_else(removal));
@@ -127,9 +125,10 @@ impl<'a> Batch<'a> {
         let admitted = self.client.admit(|admission| admission.read(op));
         self.count(matches!(op, ReadOp::Get(_)), || Activity::of_read(op));
         admitted?;
-        require_directory(&self.client.gateway.view)?;
+        self.client.gateway.view.shared.require_directory()?;
         let way = self.client.way();
-        Ok(self.client.gateway.view.freshness(self.now(), |node| {
+        let view = &self.client.gateway.view;
+        Ok(view.shared.freshness(self.now(), view.first_start.is_closed(), |node| {
             way.read_route(has_session, op.consistency(), op.max_age_ms(), node)
         }))
     }
@@ -137,7 +136,7 @@ impl<'a> Batch<'a> {
     /// Adds a read whose rights are checked, or that the node makes for itself.
     pub(super) fn route_read(&mut self, op: ReadOp, route: ReadRoute, reply: Reply) {
         if route == ReadRoute::Elsewhere {
-            return reply.fail(not_leader(&self.client.gateway.view));
+            return reply.fail(self.client.gateway.view.not_leader());
         }
         self.questions.push((route, Question::Read { op, asked: None, reply }));
     }
@@ -152,7 +151,7 @@ impl<'a> Batch<'a> {
         }
         self.client.meter().inspect(|meter| meter.holds(lease));
         // Only the source of a copy can extend a lease.
-        if self.client.gateway.view.state.mark().copy.is_some_and(|it| it.stage != Stage::Done) {
+        if self.client.gateway.view.shared.mark().copy.is_some_and(|it| it.stage != Stage::Done) {
             return reply.fail(takes_no_writes());
         }
         match self.client.way().write_route() {

@@ -14,7 +14,6 @@ use super::metering::Metering;
 use super::turns::Turns;
 use crate::access::audit::Act;
 use crate::access::caller::Caller;
-use crate::view::levels;
 
 /// A write's id in its client's session. The default is a write without a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -131,7 +130,7 @@ impl Client {
         let rights = caller.rights()?;
         let Gateway { view, limits, has_space_alarm, .. } = &*self.gateway;
         let has_space_alarm = has_space_alarm.load(Ordering::Relaxed);
-        levels::with_upgrade(view, |upgrade| {
+        view.shared.with_upgrade(|upgrade| {
             let name = caller.name();
             ask(&Admission { way: self.way(), name, rights, limits, upgrade, has_space_alarm })
         })

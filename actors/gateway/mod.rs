@@ -43,7 +43,7 @@ use crate::settings::Settings;
 use crate::tunnel::TunnelActor;
 use crate::view::View;
 use crate::view::levels::session_number;
-use crate::view::refusals::{leaving, require_directory};
+use quorate_core::replica::refusals::leaving;
 
 mod batch;
 mod calls;
@@ -160,7 +160,7 @@ impl Gateway {
     /// The way of an HTTP request that asks to be relayed.
     pub fn relayed_http(&self) -> Way {
         let status = self.view.lock();
-        let levels = self.view.levels.rows(&status.membership);
+        let levels = self.view.level_rows(&status.membership);
         let leader = levels.iter().find(|row| Some(row.id) == status.leader);
         drop(status);
         Way::of_relay_request(self.view.leads(), leader.map(|row| row.level))
@@ -173,7 +173,7 @@ impl Gateway {
 
     /// The revision on this node, once that is above its floor. It needs no leader.
     pub async fn revision(&self) -> Result<u64, Failure> {
-        let mark = self.view.state.mark();
+        let mark = self.view.shared.mark();
         if mark.is_above_floor {
             return Ok(mark.summary.revision);
         }
@@ -187,17 +187,17 @@ impl Gateway {
 
     /// The revision on this node, for a client that has just had an answer from its state.
     pub fn applied_revision(&self) -> u64 {
-        self.view.state.mark().summary.revision
+        self.view.shared.mark().summary.revision
     }
 
     /// How far back the history reaches, and its limits.
     pub fn history(&self) -> quorate_core::kv::Reach {
-        self.view.state.mark().history
+        self.view.shared.mark().history
     }
 
     /// This node's status for metrics, health checks and pages. It waits for nothing.
     pub fn figures(&self) -> Status {
-        self.metrics.record_state(&self.view.state.mark().summary);
+        self.metrics.record_state(&self.view.shared.mark().summary);
         self.view.status()
     }
 
@@ -208,7 +208,7 @@ impl Gateway {
 
     /// A copy of the whole state as it is on this node. Taking it is cheap.
     pub async fn state(&self) -> Result<StateMachine, Failure> {
-        require_directory(&self.view)?;
+        self.view.shared.require_directory()?;
         self.current_state().await
     }
 

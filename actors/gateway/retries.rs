@@ -23,7 +23,7 @@ impl Client {
     /// Whether this node may refuse a write for space or for a member's level.
     pub(super) fn may_lack_space_or_level(&self) -> bool {
         let gateway = &self.gateway;
-        gateway.has_space_alarm.load(Ordering::Relaxed) || !gateway.view.levels.allows_everything()
+        gateway.has_space_alarm.load(Ordering::Relaxed) || !gateway.view.shared.allows_everything()
     }
 
     /// Like [`Self::first_reply`], from what this node has applied.

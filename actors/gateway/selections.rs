@@ -7,7 +7,7 @@ use quorate_core::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Succe
 use super::Client;
 use crate::census::Activity;
 use crate::runtime::tasks;
-use crate::view::refusals::leaving;
+use quorate_core::replica::refusals::leaving;
 
 /// The most keys and changes that a small read visits.
 const STEPS: u64 = 4_096;

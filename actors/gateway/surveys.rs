@@ -7,7 +7,7 @@ use quorate_core::wire::client::rights::Rights;
 
 use super::Client;
 use crate::runtime::tasks;
-use crate::view::refusals::{leaving, require_directory};
+use quorate_core::replica::refusals::leaving;
 
 impl Client {
     /// Runs `survey` on a state with every acknowledged write. It must leave out all that the rights
@@ -16,7 +16,7 @@ impl Client {
         &self,
         survey: impl FnOnce(&StateMachine, &Rights) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
-        require_directory(&self.gateway.view)?;
+        self.gateway.view.shared.require_directory()?;
         self.catch_up().await?;
         self.take_large_read().await?;
         let thread = self.take(&self.gateway.budgets.readers, 1).await?;

@@ -15,7 +15,6 @@
 //! | clock | nothing; sends a tick every 10 ms, or when the next deadline is due | yes: sleeps |
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::{Addr, Recipient};
@@ -97,7 +96,7 @@ impl Actors {
     pub async fn stop(&self) {
         self.gateway.view.departure.leave();
         self.hand_over().await;
-        self.gateway.view.stopping.store(true, Ordering::SeqCst);
+        self.gateway.view.departure.stop();
         // Raft must still run: these calls need to find the leader, and to see their writes applied.
         let Gateway { tunnel, local, .. } = &*self.gateway;
         let threads = self.gateway.threads().clone();

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use actix::prelude::*;
 use quorate_core::floor::Floor;
 use quorate_core::kv::{CheckpointStore, StateMachine, newest_access};
+use quorate_core::levels::Levels;
 use quorate_core::raft;
 use quorate_core::store::{Incarnations, LogStore};
 use quorate_core::types::{Index, NodeId};
@@ -58,11 +59,12 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let view = Arc::new(View::new(clock, &settings, status, space));
     let metrics = Metrics::default();
     // From here on, growth of the log counts against the free space.
-    view.log_bytes.store(start.log_store.bytes(), Ordering::Relaxed);
+    view.space.log_bytes.store(start.log_store.bytes(), Ordering::Relaxed);
     view.access.wait_for(awaited);
     let has_met = |node| start.incarnations.known(node, Index(0)).is_some();
-    view.levels.start(settings.id, &node.status().membership, has_met);
-    view.levels.restore_common(start.incarnations.level());
+    let mut levels = Levels::at_start(settings.id, &node.status().membership, has_met);
+    levels.restore_common(start.incarnations.level());
+    view.shared.levels(|known| *known = levels);
     view.watch_disk();
     tls::warn_of_ends(&settings.tls);
     if let Some(first_start) = first_start {
@@ -135,7 +137,7 @@ impl Incarnations for GatedIncarnations {
     fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()> {
         // A waiting node relies on no peer's disk yet, and must not refuse the real disk later.
         // Nor does one that has lost its directory, which a failed write would end.
-        if self.1.first_start.is_closed() || self.1.findings.is_directory_lost() {
+        if self.1.first_start.is_closed() || self.1.shared.is_directory_lost() {
             return Ok(());
         }
         self.1.findings.lock().never_met.retain(|id| *id != node);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use actix::{Message, Recipient};
-use quorate_core::types::{Change, Member, MemberRole, NodeId};
-use quorate_core::wire::client::Admin;
+use quorate_core::replica::Operation;
+use quorate_core::types::NodeId;
 
 use super::Transmit;
 use super::reply::Reply;
@@ -48,25 +48,6 @@ pub struct Command {
     pub reply: Reply,
 }
 
-/// An operation that an operator can request.
-#[derive(Clone, Debug)]
-pub enum Operation {
-    /// Change the members.
-    ChangeMembers {
-        /// The changes, which are applied together.
-        changes: Vec<Change>,
-        /// Proceed even if a quorum may be unreachable afterwards.
-        force: bool,
-    },
-    /// Hand leadership over.
-    TransferLeadership {
-        /// The new leader; `None` picks the most up-to-date voter.
-        to: Option<NodeId>,
-    },
-    /// Make a checkpoint.
-    Checkpoint,
-}
-
 /// A peer has connected and announced its address.
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -86,26 +67,6 @@ pub struct Peers(pub BTreeMap<NodeId, Recipient<Transmit>>);
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Retire;
-
-/// Translates an operator's request for RaftActor.
-impl From<Admin> for Operation {
-    fn from(admin: Admin) -> Self {
-        let (changes, force) = match admin {
-            Admin::TransferLeadership { to } => {
-                return Operation::TransferLeadership { to: (to.0 != 0).then_some(to) };
-            }
-            Admin::Snapshot => return Operation::Checkpoint,
-            Admin::AddMember { id, peer, client, standby } => {
-                let role = if standby { MemberRole::Standby } else { MemberRole::Learner };
-                (Change::Add(Member { role, ..Member::voter(id, peer, client) }), false)
-            }
-            Admin::PromoteMember { id, force } => (Change::Promote(id), force),
-            Admin::RemoveMember { id, force } => (Change::Remove(id), force),
-            Admin::MoveMember { id, peer, client } => (Change::Move { id, peer, client }, false),
-        };
-        Operation::ChangeMembers { changes: vec![changes], force }
-    }
-}
 
 /// A part of a long Raft message has arrived from this peer.
 #[derive(Message)]

@@ -56,11 +56,9 @@
 use actix::{Message, Recipient};
 use bytes::Bytes;
 use quorate_core::gateway::ReadRoute;
-use quorate_core::kv::Timed;
-use quorate_core::order::Place;
-use quorate_core::raft;
-use quorate_core::types::{Entry, Index, NodeId, Position};
+use quorate_core::types::{Entry, Index, NodeId};
 use quorate_core::wire::forward::Request;
+use quorate_core::{raft, replica};
 use tokio::sync::mpsc;
 
 mod compaction;
@@ -93,14 +91,7 @@ pub struct Drain;
 pub struct Propose(pub Vec<Proposal>);
 
 /// A command with its reply handle.
-pub struct Proposal {
-    /// The encoded command.
-    pub command: Bytes,
-    /// Receives the result.
-    pub reply: Reply,
-    /// For a write from a websocket client, its place in that connection's order.
-    pub place: Option<Place>,
-}
+pub type Proposal = replica::Proposal<Reply>;
 
 /// Answer these questions linearizably.
 #[derive(Message)]
@@ -188,14 +179,7 @@ pub struct Query(pub Vec<(Index, Question)>);
 /// Everything up to that index is applied.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Applied {
-    /// The last applied entry.
-    pub position: Position,
-    /// A summary of the sessions and leases that can expire.
-    pub timed: Timed,
-    /// Whether the entries advanced the cluster's clock.
-    pub clock: bool,
-}
+pub struct Applied(pub replica::Applied);
 
 /// The outcomes of some requests of one connection, by request id.
 #[derive(Message)]

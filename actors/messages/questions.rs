@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use actix::Message;
 use bytes::Bytes;
 use quorate_core::kv::{Holder, ReadOp, StateMachine};
+use quorate_core::replica::Asked;
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{Failure, Lease};
 
@@ -92,5 +93,15 @@ impl Question {
         | Question::Status { reply }
         | Question::NextId { reply, .. }) = self;
         reply.fail(failure);
+    }
+}
+
+impl Asked for Question {
+    fn read(&self) -> Option<&ReadOp> {
+        if let Question::Read { op, .. } = self { Some(op) } else { None }
+    }
+
+    fn is_status(&self) -> bool {
+        matches!(self, Question::Status { .. })
     }
 }

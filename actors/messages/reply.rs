@@ -6,29 +6,13 @@ use std::sync::Arc;
 
 use actix::Recipient;
 use futures_util::TryFutureExt;
+pub use quorate_core::replica::Outcome;
 use quorate_core::types::Index;
-use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
+use quorate_core::wire::client::{ErrorCode, Failure, Success};
 use tokio::sync::oneshot;
 
 use super::{Answered, Deliver, Notify};
 use crate::access::audit::Act;
-
-/// A request's result, and the log index at which it took effect (0 for none).
-#[derive(Clone, Debug)]
-pub struct Outcome {
-    /// The index of the entry, or of the read point.
-    pub index: Index,
-    /// The result.
-    pub result: OpResult,
-}
-
-impl Outcome {
-    /// The outcome of a request that has no place in the log.
-    #[must_use]
-    pub fn failed(failure: Failure) -> Self {
-        Self { index: Index(0), result: Err(failure) }
-    }
-}
 
 /// The return address of a client's connection.
 #[derive(Debug)]

@@ -181,7 +181,7 @@ impl Metrics {
             operations: self.requests.totals(),
             syncs: Totals { all: self.log_syncs.get(), slow, ..Totals::default() },
             leader_changes: self.elections.leader_changes.get(),
-            free_bytes: view.space.free_bytes(view.log_bytes.load(Ordering::Relaxed)),
+            free_bytes: view.space.free_bytes(view.space.log_bytes.load(Ordering::Relaxed)),
         }
     }
 

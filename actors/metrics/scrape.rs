@@ -79,7 +79,7 @@ impl Scrape<'_> {
         self.one(
             "last_backup_timestamp_seconds",
             help,
-            self.view.backed_up.load(Ordering::Relaxed),
+            self.view.transfers.backed_up.load(Ordering::Relaxed),
         );
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let next = self.view.access.get().and_then(|(access, _)| {
@@ -96,11 +96,11 @@ impl Scrape<'_> {
         let help = "Writes that add data are refused at this size";
         self.one("store_quota_bytes", help, self.status.quota_bytes);
         let help = "The memory that the node may use";
-        self.one("memory_limit_bytes", help, self.view.quota.memory_bytes);
+        self.one("memory_limit_bytes", help, self.view.memory_bytes());
     }
 
     fn reach(&mut self) {
-        let history = self.view.state.mark().history;
+        let history = self.view.shared.mark().history;
         let help = "The history reaches back at least this long";
         self.one("history_reach_seconds", help, history.seconds);
         self.one("history_size_bytes", "The size of the history", history.bytes);
@@ -115,7 +115,7 @@ impl Scrape<'_> {
         let others = status.members.iter().map(|it| it.id).filter(|id| id.0 != status.node);
         let links = others.map(|id| (id, f64::from(!status.disconnected.contains(&id))));
         self.each("peer_connected", "0 if the connection to a member is down", "peer", links);
-        let times = self.view.round_trips.all();
+        let times = self.view.peers.round_trips.all();
         let times = times.iter().map(|(id, time)| (id, time.as_secs_f64()));
         self.each("peer_round_trip_seconds", "The round trip to a member", "peer", times);
         let clocks = self.view.findings.lock().clocks.clone();

@@ -63,7 +63,8 @@ impl Dialler {
             let (standing, membership) = view.membership();
             let mut known = incarnations.lock().unwrap_or_else(PoisonError::into_inner);
             let judged = judge_member(&mut *known, standing, &membership, disk);
-            let judged = judged.inspect_err(|refused| view.conflicts.refused(peer, refused.why));
+            let judged =
+                judged.inspect_err(|refused| view.peers.conflicts.refused(peer, refused.why));
             judged.map_err(|refused| refused.reason)
         };
         let since = Instant::now();
@@ -142,7 +143,7 @@ impl Dial {
     /// Records that the attempt succeeded.
     pub(crate) fn reached(&mut self) {
         self.way.missed = false;
-        self.view.conflicts.clear(self.peer);
+        self.view.peers.conflicts.clear(self.peer);
     }
 
     /// The peer's configured address, if the whole cluster seems to have moved.

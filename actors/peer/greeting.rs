@@ -46,7 +46,7 @@ fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {
     {
         return NoConnection { why, answer: Answer::Refused, is_late: false };
     }
-    dial.view.conflicts.refused_by(dial.peer, refused.why);
+    dial.view.peers.conflicts.refused_by(dial.peer, refused.why);
     let code = match refused.why {
         RefusedWhy::Incarnation => Some(exit::WRONG_DATA_DIRECTORY),
         RefusedWhy::Removed => Some(exit::REMOVED),

@@ -102,7 +102,7 @@ pub(crate) async fn keep_connected(
         };
         log::trace!("peer: node {}: {ended} after {:?}", dial.peer, started.elapsed());
         down.do_send(LinkDown);
-        dial.view.traffic.of(dial.peer).failures.inc();
+        dial.view.peers.traffic.of(dial.peer).failures.inc();
         let millis = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
         sleep(pause / 2 + Duration::from_millis(random.below(millis))).await;
         let waits = dial.view.first_start.is_closed();
@@ -123,11 +123,11 @@ pub async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoCo
     };
     let opened = timeout(patience, open(dial)).await.map_err(late).flatten();
     let is_down = opened.as_ref().is_err_and(|error| error.why == REFUSED);
-    dial.view.traffic.of(dial.peer).is_down.store(is_down, Ordering::Relaxed);
+    dial.view.peers.traffic.of(dial.peer).is_down.store(is_down, Ordering::Relaxed);
     let (mut socket, response) = opened?;
     timeout(patience, shake_hands(dial, &mut socket)).await.map_err(late)??;
     dial.reached();
-    dial.view.levels.learn(dial.peer, levels::level_header(&response));
+    dial.view.learn_level(dial.peer, levels::level_header(&response));
     Ok(socket)
 }
 

@@ -43,7 +43,7 @@ impl<'a> Pings<'a> {
     pub(super) fn new(peer: NodeId, view: &'a View) -> Self {
         let mut timer = interval(TIMEOUT);
         timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let traffic = view.traffic.of(peer);
+        let traffic = view.peers.traffic.of(peer);
         Self {
             peer,
             view,
@@ -63,11 +63,13 @@ impl<'a> Pings<'a> {
         self.timer.tick().await;
         if self.sent.replace(Instant::now()).is_some() {
             self.samples.clear();
-            self.view.round_trips.set_silent(self.peer);
+            self.view.peers.round_trips.set_silent(self.peer);
             self.view.findings.lock().clocks.remove(&self.peer);
         }
         self.number += 1;
-        let payload = [&self.number.to_be_bytes()[..], &self.view.quota.own().encode()].concat();
+        let payload =
+            [&self.number.to_be_bytes()[..], &self.view.shared.capacities().own().encode()]
+                .concat();
         self.asked = (unix_ms(), payload.len());
         payload.into()
     }
@@ -89,7 +91,7 @@ impl<'a> Pings<'a> {
         self.timer.reset_after(PAUSE);
         let shortest = self.samples.iter().copied().fold(latest, Duration::min);
         self.warn_if_slow(shortest);
-        self.view.round_trips.set(self.peer, shortest);
+        self.view.peers.round_trips.set(self.peer, shortest);
     }
 
     fn compare_clocks(&mut self, answer: &[u8]) {
@@ -118,7 +120,7 @@ impl<'a> Pings<'a> {
 pub fn answer_ping(view: &View, peer: NodeId, payload: &[u8]) -> Vec<u8> {
     let mut answer = payload.to_vec();
     if let Some(capacity) = payload.get(size_of::<u64>()..).and_then(Capacity::decode) {
-        view.quota.learn(peer, capacity);
+        view.shared.capacities().learn(peer, capacity);
         answer.extend(unix_ms().to_be_bytes());
     }
     answer
@@ -131,7 +133,7 @@ fn unix_ms() -> i64 {
 
 impl Drop for Pings<'_> {
     fn drop(&mut self) {
-        self.view.round_trips.forget(self.peer);
+        self.view.peers.round_trips.forget(self.peer);
         self.view.findings.lock().clocks.remove(&self.peer);
     }
 }

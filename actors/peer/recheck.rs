@@ -39,7 +39,7 @@ pub(crate) async fn keep_checking(dialler: Dialler) {
             failed.filter(|(id, _)| still.iter().any(|it| it.id == *id)).collect();
         failures = failed.keys().map(|id| (*id, failures.get(id).map_or(1, |it| it + 1))).collect();
         failed.retain(|id, _| failures[id] >= FAILURES);
-        findings.set_unreachable(failed);
+        findings.lock().unreachable = failed;
     }
 }
 
@@ -48,7 +48,7 @@ fn connected(view: &View) -> Vec<Member> {
     if view.first_start.is_closed() || !view.members_reach(V0_3) {
         return Vec::new();
     }
-    let answering = view.round_trips.all();
+    let answering = view.peers.round_trips.all();
     let members = view.membership().1.members.into_iter();
     members.filter(|member| answering.iter().any(|(id, _)| *id == member.id)).collect()
 }

@@ -1,25 +1,58 @@
-//! RaftActor's handlers for what peers, the other actors and the node report. Each turns its message
-//! into an input for the core.
+//! RaftActor's handlers. Each turns its message into an input for the replica.
 
 use actix::prelude::*;
-use quorate_core::raft::Input;
-use quorate_core::types::Position;
+use quorate_core::raft;
 
-use super::{RaftActor, Waiting};
-use crate::messages::reply::Reply;
+use super::{Input, RaftActor};
 use crate::messages::{
-    Applied, BytesArrived, Captured, Committed, Connected, CountWaiting, Disconnected, Drain,
-    Expedite, Fetched, HandOver, Installed, Introduced, Persisted, Received, Silenced,
-    SnapshotComes, SnapshotFailed, SnapshotReceived, SnapshotSent, SnapshotStarted, Stop, Tick,
+    Applied, BytesArrived, Captured, Command, Committed, Connected, CountWaiting, Disconnected,
+    Drain, Expedite, Fetched, HandOver, Installed, Introduced, LookedUp, Persisted, Propose,
+    ProposeAgain, Read, Received, Renew, Silenced, SnapshotComes, SnapshotFailed, SnapshotReceived,
+    SnapshotSent, SnapshotStarted, Stop, Tick,
 };
+
+/// Writes the handler of each message that needs nothing but its input.
+macro_rules! inputs {
+    ($($message:ident $fields:tt => $input:expr,)*) => {$(
+        impl Handler<$message> for RaftActor {
+            type Result = ();
+            fn handle(&mut self, $message $fields: $message, ctx: &mut Self::Context) {
+                self.absorb($input.into(), ctx);
+            }
+        }
+    )*};
+}
+
+inputs! {
+    Propose(proposals) => Input::Propose(proposals),
+    ProposeAgain(repeats) => Input::ProposeAgain(repeats),
+    LookedUp(outcomes) => Input::LookedUp(outcomes),
+    Read { questions, may_use_lease } => Input::Read { questions, may_use_lease },
+    Renew(renewals) => Input::Renew(renewals),
+    Command { what, reply } => Input::Operate(what, reply),
+    HandOver {} => Input::HandOver,
+    Applied(applied) => Input::Applied(applied),
+    Installed { position, timed, rest } => Input::Installed { position, timed, rest },
+    BytesArrived(from) => raft::Input::Arriving { from },
+    Expedite {} => raft::Input::Expedite,
+    Committed(position) => raft::Input::Committed(position),
+    Persisted { seq } => raft::Input::Persisted { seq },
+    Fetched { peer, after, found } => raft::Input::Fetched { peer, after, found },
+    Connected { peer } => raft::Input::Connected { peer },
+    Disconnected { peer } => raft::Input::Disconnected { peer },
+    Captured { position, rest, state_bytes } => raft::Input::Captured { position, rest, state_bytes },
+    SnapshotStarted { peer, index } => raft::Input::SnapshotStarted { peer, index },
+    SnapshotSent { peer, index } => raft::Input::SnapshotSent { peer, index },
+    SnapshotFailed { peer } => raft::Input::SnapshotFailed { peer },
+    SnapshotComes {} => raft::Input::SnapshotComes,
+    SnapshotReceived { position, membership } => raft::Input::SnapshotReceived { position, membership },
+}
 
 impl Handler<Drain> for RaftActor {
     type Result = ();
     fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
-        if self.upkeep.should_tick(&self.view.clock) {
+        if self.rests.should_tick(&self.view.clock) {
             self.tick(ctx);
-        } else if !self.upkeep.renewals.is_empty() || self.doubts.needs_round() {
-            self.propose_clock(ctx);
         }
         self.absorbed = 0;
         self.act(ctx);
@@ -29,7 +62,7 @@ impl Handler<Drain> for RaftActor {
 impl Handler<Tick> for RaftActor {
     type Result = ();
     fn handle(&mut self, _: Tick, ctx: &mut Self::Context) {
-        self.upkeep.pace.taken();
+        self.rests.pace.taken();
         self.tick(ctx);
     }
 }
@@ -39,80 +72,16 @@ impl Handler<Received> for RaftActor {
     fn handle(&mut self, Received { from, messages }: Received, ctx: &mut Self::Context) {
         self.witness.received(from, &messages);
         for message in messages {
-            self.absorb(Input::Received { from, message }, ctx);
+            self.absorb(raft::Input::Received { from, message }.into(), ctx);
         }
-    }
-}
-
-impl Handler<BytesArrived> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, BytesArrived(from): BytesArrived, ctx: &mut Self::Context) {
-        self.absorb(Input::Arriving { from }, ctx);
-    }
-}
-
-impl Handler<Expedite> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, _: Expedite, ctx: &mut Self::Context) {
-        self.absorb(Input::Expedite, ctx);
-    }
-}
-
-impl Handler<Committed> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, Committed(position): Committed, ctx: &mut Self::Context) {
-        self.absorb(Input::Committed(position), ctx);
-    }
-}
-
-impl Handler<Persisted> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, Persisted { seq }: Persisted, ctx: &mut Self::Context) {
-        self.absorb(Input::Persisted { seq }, ctx);
-    }
-}
-
-impl Handler<Fetched> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, fetched: Fetched, ctx: &mut Self::Context) {
-        let Fetched { peer, after, found } = fetched;
-        self.absorb(Input::Fetched { peer, after, found }, ctx);
-    }
-}
-
-impl Handler<Applied> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, applied: Applied, ctx: &mut Self::Context) {
-        self.upkeep.timed = applied.timed;
-        let Position { term, index } = applied.position;
-        if applied.clock {
-            self.upkeep.pacemaker.applied_clock(self.view.clock.now(), term);
-        }
-        self.absorb(Input::Applied { index }, ctx);
-    }
-}
-
-impl Handler<Connected> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, Connected { peer }: Connected, ctx: &mut Self::Context) {
-        self.absorb(Input::Connected { peer }, ctx);
-    }
-}
-
-impl Handler<Disconnected> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, Disconnected { peer }: Disconnected, ctx: &mut Self::Context) {
-        self.absorb(Input::Disconnected { peer }, ctx);
     }
 }
 
 impl Handler<Stop> for RaftActor {
     type Result = ();
     fn handle(&mut self, Stop { now }: Stop, ctx: &mut Self::Context) {
-        self.stopping = true;
-        self.report_surroundings(true, ctx);
+        self.absorb(Input::Stop { steps_down: now }, ctx);
         if now {
-            self.absorb(Input::StepDown, ctx);
             self.act(ctx);
         }
     }
@@ -121,7 +90,7 @@ impl Handler<Stop> for RaftActor {
 impl Handler<CountWaiting> for RaftActor {
     type Result = usize;
     fn handle(&mut self, _: CountWaiting, _: &mut Self::Context) -> usize {
-        self.tickets.len() + self.doubts.len()
+        self.replica.waiting()
     }
 }
 
@@ -132,79 +101,11 @@ impl Handler<Introduced> for RaftActor {
     }
 }
 
-impl Handler<HandOver> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, _: HandOver, ctx: &mut Self::Context) {
-        self.report_surroundings(true, ctx);
-        let ticket = self.tickets.add(Waiting::Write(Reply::nobody(), None));
-        self.absorb(Input::TransferLeadership { ticket, to: None }, ctx);
-    }
-}
-
-impl Handler<Captured> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, captured: Captured, ctx: &mut Self::Context) {
-        let Captured { position, rest, state_bytes } = captured;
-        self.answer_checkpoints();
-        self.absorb(Input::Captured { position, rest, state_bytes }, ctx);
-    }
-}
-
-impl Handler<SnapshotStarted> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, started: SnapshotStarted, ctx: &mut Self::Context) {
-        let SnapshotStarted { peer, index } = started;
-        self.absorb(Input::SnapshotStarted { peer, index }, ctx);
-    }
-}
-
-impl Handler<SnapshotSent> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, SnapshotSent { peer, index }: SnapshotSent, ctx: &mut Self::Context) {
-        self.absorb(Input::SnapshotSent { peer, index }, ctx);
-    }
-}
-
-impl Handler<SnapshotFailed> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, SnapshotFailed { peer }: SnapshotFailed, ctx: &mut Self::Context) {
-        self.absorb(Input::SnapshotFailed { peer }, ctx);
-    }
-}
-
-impl Handler<SnapshotComes> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, _: SnapshotComes, ctx: &mut Self::Context) {
-        self.absorb(Input::SnapshotComes, ctx);
-    }
-}
-
-impl Handler<SnapshotReceived> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, received: SnapshotReceived, ctx: &mut Self::Context) {
-        let SnapshotReceived { position, membership } = received;
-        self.absorb(Input::SnapshotReceived { position, membership }, ctx);
-    }
-}
-
-impl Handler<Installed> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, installed: Installed, ctx: &mut Self::Context) {
-        self.upkeep.timed = installed.timed;
-        // The snapshot's clock already includes time that this node has not counted.
-        self.upkeep.pacemaker.applied_clock(self.view.clock.now(), installed.position.term);
-        // An installed snapshot also counts as a checkpoint.
-        self.answer_checkpoints();
-        let Installed { position, rest, .. } = installed;
-        self.absorb(Input::Installed { position, rest }, ctx);
-    }
-}
-
 impl Handler<Silenced> for RaftActor {
     type Result = ();
     fn handle(&mut self, Silenced { peer }: Silenced, ctx: &mut Self::Context) {
         self.below.peers.silenced(peer);
         self.witness.lost(peer);
-        self.absorb(Input::Silenced { peer }, ctx);
+        self.absorb(raft::Input::Silenced { peer }.into(), ctx);
     }
 }

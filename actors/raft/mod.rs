@@ -1,49 +1,41 @@
-//! RaftActor wraps [`raft::Node`] in a mailbox, and leaves all decisions to the core.
+//! RaftActor gives a [`Replica`] a mailbox, and leaves all decisions to it.
 //!
-//! `admission`, `requests` and `handlers` feed messages to the core; `upkeep` adds periodic work. One
-//! drain then carries out all effects: messages to the `peers`, one `Persist` to the log store, one
-//! `Apply` to the state machine, and refusals to the clients that wait in `tickets`.
+//! `handlers` turns each message into an input. One drain then carries out all effects: messages to
+//! the `peers`, writes to the log store, entries to the state machine, and answers to the clients.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use actix::prelude::*;
-use bytes::Bytes;
-use quorate_core::gateway::Doubts;
-use quorate_core::raft::{self, Effects, Input, Note, Refusal};
-use quorate_core::types::{Index, Moment, Ticket};
+use quorate_core::kv::DEFAULT_CLOCK_INTERVAL;
+use quorate_core::raft::{self, Note};
+use quorate_core::replica::{self, Replica};
+use quorate_core::types::{Index, Moment};
 
 use crate::log_store::LogStoreActor;
-use crate::messages::reply::{Answers, Outcome, Reply};
+use crate::messages::reply::Answers;
 use crate::messages::{
-    Apply, Capture, Drain, Fetch, Install, LookUp, Persist, Proposal, Purpose, Query, Question,
-    Recall, Serve, Trim,
+    Apply, Capture, Drain, Fetch, Install, LookUp, Persist, Purpose, Query, Question, Recall,
+    Serve, Trim,
 };
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{exit, fatal};
-use crate::runtime::pace::Pace;
-use crate::settings::Queues;
+use crate::runtime::pace::{Pace, Rests};
 use crate::snapshot::SnapshotActor;
 use crate::state_machine::StateMachineActor;
 use crate::state_machine::reads::answer_from_mark;
 use crate::view::View;
-use crate::view::refusals::failure;
+use crate::view::levels::SavedLevels;
+use crate::view::witness::Witness;
 
-mod admission;
 mod handlers;
+mod host;
 mod peers;
-mod requests;
-mod seclusion;
-mod storage;
-mod tickets;
-mod upkeep;
-mod wall_clock;
-mod witness;
 
+use host::Host;
 pub(crate) use peers::{PeerFactory, Peers};
-use tickets::{Tickets, Waiting};
-use upkeep::Upkeep;
-use witness::Witness;
+
+type Input = replica::Input<Host>;
+type Effects = replica::Effects<Host>;
 
 /// The actors that RaftActor sends commands to.
 pub(crate) struct Below {
@@ -55,53 +47,47 @@ pub(crate) struct Below {
 
 /// The actor that runs Raft.
 pub struct RaftActor {
-    node: raft::Node,
+    replica: Replica<Host>,
     below: Below,
     view: Arc<View>,
     witness: Witness,
     metrics: Metrics,
-    tickets: Tickets,
-    doubts: Doubts<Proposal>,
-    upkeep: Upkeep,
-    seclusion: seclusion::Seclusion,
+    rests: Rests,
+    saved_levels: SavedLevels,
     /// The most inputs between two drains, and how many there were since the last.
     batch: usize,
     absorbed: usize,
-    /// Whether new requests are refused.
-    stopping: bool,
-    /// Requests that wait for the next checkpoint.
-    checkpoint_asked: Vec<Reply>,
 }
 
 impl RaftActor {
     /// Creates the actor for a recovered node.
     pub(crate) fn new(node: raft::Node, below: Below, metrics: Metrics, pace: Arc<Pace>) -> Self {
         let dialler = &below.peers.factory.dialler;
-        let Queues { history_bytes, history_times, .. } = dialler.settings.queues;
-        let wall_clock = wall_clock::WallClock::new(node.status().last_index, history_times);
+        let (settings, view) = (&dialler.settings, Arc::clone(&dialler.view));
+        let config = replica::Config {
+            history_bytes: settings.queues.history_bytes as u64,
+            starts_times: settings.queues.history_times,
+            retains: true,
+            clock_interval: DEFAULT_CLOCK_INTERVAL,
+            held_bytes: settings.raft.uncommitted_bytes,
+            tickets_after: 0,
+        };
+        let host = Host { view: Arc::clone(&view), steps_aside: settings.step_aside };
         Self {
-            node,
-            witness: Witness::new(Arc::clone(&dialler.view)),
-            view: Arc::clone(&dialler.view),
+            replica: Replica::new(node, config, Arc::clone(&view.shared), host),
+            witness: Witness::new(&view),
             metrics,
-            tickets: Tickets::default(),
-            doubts: Doubts::new(dialler.settings.raft.uncommitted_bytes),
-            upkeep: Upkeep::new(pace, history_bytes as u64, wall_clock),
-            seclusion: seclusion::Seclusion::default(),
-            batch: dialler.settings.queues.batch,
+            rests: Rests::new(pace),
+            saved_levels: SavedLevels::new(&view, Arc::clone(&dialler.incarnations)),
+            batch: settings.queues.batch,
             absorbed: 0,
-            stopping: false,
-            checkpoint_asked: Vec::new(),
+            view,
             below,
         }
     }
 
     fn absorb(&mut self, input: Input, ctx: &mut Context<Self>) {
-        if self.seclusion.blocks(&input) {
-            return;
-        }
-        self.node.step(self.view.clock.now(), input);
-        self.tickets.note_refusals(self.node.refused());
+        self.replica.step(self.view.clock.now(), input);
         self.absorbed += 1;
         if self.absorbed == 1 {
             ctx.notify(Drain);
@@ -111,20 +97,23 @@ impl RaftActor {
         }
     }
 
+    fn tick(&mut self, ctx: &mut Context<Self>) {
+        let now = self.view.clock.now();
+        self.rests.ticked(now);
+        self.absorb(Input::Tick, ctx);
+        let status = self.view.raft();
+        self.below.peers.disconnect_former(&status);
+        self.witness.tick(now, &status);
+        self.metrics.record_tick(&self.view, self.replica.waiting());
+        self.saved_levels.follow(&self.view);
+    }
+
     fn act(&mut self, ctx: &mut Context<Self>) {
         let now = self.view.clock.now();
-        let mut effects = self.node.drain(now);
-        self.seclusion.hold(&mut effects);
-        self.view.read_index.store(self.node.read_index().0, Ordering::Release);
-        self.upkeep.schedule_tick(now, &self.node, !self.doubts.is_empty());
-        self.tickets.note_refusals(&effects.refused);
-        let has_news = effects.membership.is_some() || !effects.notes.is_empty();
-        // This comes first, because the messages below may be for new members.
+        let mut effects = self.replica.drain(now);
+        self.rests.schedule(now, || self.replica.rests_until(now));
         if let Some(membership) = effects.membership.take() {
             self.below.peers.follow(membership);
-        }
-        if has_news {
-            self.view.update(self.node.status());
         }
         for note in &effects.notes {
             self.metrics.elections.count(note);
@@ -134,58 +123,42 @@ impl RaftActor {
             }
         }
         self.below.peers.transmit(std::mem::take(&mut effects.messages));
-        if let Some(persist) = effects.persist.take() {
+        for persist in effects.persists.drain(..) {
             self.below.log_store.do_send(Persist(persist));
         }
-        if let Some(apply) = effects.apply.take() {
-            self.apply(apply, ctx);
-        }
+        self.change_state(&mut effects, ctx);
         self.compact(&mut effects);
-        self.recall(effects.repeats, ctx);
         self.release_reads(effects.reads, now);
-        self.refuse(effects.refused);
-        for ticket in effects.done {
-            if let Some(Waiting::Write(reply, _)) = self.tickets.take(ticket) {
-                reply.succeed(Index(0));
-            }
-        }
+        let mut answers = Answers::default();
+        effects.answers.into_iter().for_each(|(reply, outcome)| answers.add(reply, outcome));
+        answers.send();
+        effects.refused.into_iter().for_each(|(question, failure)| question.refuse(failure));
+        effects.write_took.inspect(|took| self.view.pulses.writes.beat(now, *took));
     }
 
-    fn apply(&mut self, apply: raft::Apply, ctx: &Context<Self>) {
-        let mut waiting = Vec::new();
-        let mut questions = Vec::new();
-        let mut doubted = None;
-        for (index, ticket) in apply.waiting {
-            if let Some(since) = self.tickets.timed_since(ticket) {
-                let now = self.view.clock.now();
-                self.view.pulses.writes.beat(now, now.since(since));
-            }
-            match self.tickets.take(ticket) {
-                Some(Waiting::Write(reply, _)) => waiting.push((index, reply)),
-                Some(Waiting::Advance(asked)) => {
-                    self.upkeep.pacemaker.settled();
-                    if let Some(held) = self.doubts.covered_by(ticket) {
-                        doubted = Some(held.iter().map(|it| it.command.clone()).collect());
-                    }
-                    questions.extend(asked.into_iter().map(|question| (index, question)));
-                }
-                Some(Waiting::Reads(_)) | None => {}
-            }
+    /// Sends the state machine its entries, and then what depends on them.
+    fn change_state(&self, effects: &mut Effects, ctx: &Context<Self>) {
+        let state_machine = &self.below.state_machine;
+        if let Some(replica::Apply { entries, waiting }) = effects.apply.take() {
+            state_machine.do_send(Apply { entries, waiting });
         }
-        self.below.state_machine.do_send(Apply { entries: apply.entries, waiting });
-        if !questions.is_empty() {
-            self.below.state_machine.do_send(Query(questions));
+        if !effects.renewed.is_empty() {
+            state_machine.do_send(Query(std::mem::take(&mut effects.renewed)));
         }
-        if let Some(commands) = doubted {
-            self.below.state_machine.do_send(LookUp { commands, to: ctx.address().recipient() });
+        if let Some(commands) = effects.look_up.take() {
+            state_machine.do_send(LookUp { commands, to: ctx.address().recipient() });
         }
-    }
-
-    /// Passes on the core's orders about checkpoints and snapshots.
-    fn compact(&self, effects: &mut Effects) {
         if effects.capture {
-            self.below.state_machine.do_send(Capture { purpose: Purpose::Checkpoint });
+            state_machine.do_send(Capture { purpose: Purpose::Checkpoint });
         }
+        if !effects.repeats.is_empty() {
+            let repeats = std::mem::take(&mut effects.repeats);
+            state_machine.do_send(Recall { repeats, otherwise: ctx.address().recipient() });
+        }
+    }
+
+    /// Passes on the orders about the log and snapshots.
+    fn compact(&self, effects: &mut Effects) {
         if let Some(through) = effects.trim.take() {
             self.below.log_store.do_send(Trim(through));
         }
@@ -202,59 +175,19 @@ impl RaftActor {
         }
     }
 
-    /// Has the state machine answer repeated writes.
-    fn recall(&mut self, repeats: Vec<(Ticket, Bytes)>, ctx: &Context<Self>) {
-        if repeats.is_empty() {
-            return;
-        }
-        let repeats = repeats.into_iter().filter_map(|(ticket, command)| {
-            let Waiting::Write(reply, place) = self.tickets.take(ticket)? else { return None };
-            Some(Proposal { command, reply, place })
-        });
-        let otherwise = ctx.address().recipient();
-        self.below.state_machine.do_send(Recall { repeats: repeats.collect(), otherwise });
-    }
-
-    fn release_reads(&mut self, reads: Vec<(Ticket, Index)>, now: Moment) {
+    fn release_reads(&self, reads: Vec<(Index, Question)>, now: Moment) {
         if reads.is_empty() {
             return;
         }
-        let mut ready = Vec::with_capacity(reads.len());
-        for (ticket, index) in reads {
-            if let Some(Waiting::Reads(questions)) = self.tickets.take(ticket) {
-                if let Some(Question::Read { asked: Some(asked), .. }) = questions.first() {
-                    self.metrics.confirm_seconds.observe(now.since(*asked).as_secs_f64());
-                }
-                ready.extend(questions.into_iter().map(|question| (index, question)));
+        for (_, question) in &reads {
+            if let Question::Read { asked: Some(asked), .. } = question {
+                self.metrics.confirm_seconds.observe(now.since(*asked).as_secs_f64());
             }
         }
-        let unanswered = answer_from_mark(&self.view, ready);
+        let unanswered = answer_from_mark(&self.view, reads);
         if !unanswered.is_empty() {
             self.below.state_machine.do_send(Query(unanswered));
         }
-    }
-
-    fn refuse(&mut self, refused: Vec<(Ticket, Refusal)>) {
-        let mut answers = Answers::default();
-        for (ticket, refusal) in refused {
-            let failure = failure(refusal, &self.view);
-            match self.tickets.take(ticket) {
-                Some(Waiting::Write(reply, _)) => answers.add(reply, Outcome::failed(failure)),
-                Some(Waiting::Reads(questions)) => Question::refuse_all(questions, &failure),
-                Some(Waiting::Advance(questions)) => {
-                    self.upkeep.pacemaker.settled();
-                    self.doubts.advance_failed(ticket);
-                    Question::refuse_all(questions, &failure);
-                }
-                None => {}
-            }
-        }
-        self.tickets.answer_own_refusals(&mut answers);
-        answers.send();
-    }
-
-    fn answer_checkpoints(&mut self) {
-        self.checkpoint_asked.drain(..).for_each(|reply| reply.succeed(Index(0)));
     }
 }
 
@@ -262,7 +195,7 @@ impl Actor for RaftActor {
     type Context = Context<Self>;
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.stopping.load(Ordering::SeqCst) {
+        if !self.view.departure.is_stopping() {
             fatal(exit::INTERNAL, "RaftActor ended, so this node stops");
         }
     }

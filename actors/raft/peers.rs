@@ -43,7 +43,7 @@ pub(crate) struct Peers {
     /// The actors, each with the address that it dials.
     open: BTreeMap<NodeId, (String, Addr<PeerActor>)>,
     /// The most recently adopted membership.
-    pub(super) members: Membership,
+    members: Membership,
     /// Former members whose connections have yet to be closed.
     leaving: BTreeSet<NodeId>,
     /// The number of incoming connections from each peer.
@@ -85,7 +85,7 @@ impl Peers {
         let mut encoded: Vec<(raft::Message, Bytes)> = Vec::new();
         for (to, message) in messages {
             if matches!(message, raft::Message::FastHeartbeat { .. }) {
-                self.factory.dialler.view.return_paths.send(to, &message);
+                self.factory.dialler.view.peers.return_paths.send(to, &message);
                 continue;
             }
             let known = encoded.iter().find(|(other, _)| same_content(other, &message));
@@ -123,8 +123,9 @@ impl Peers {
 
     /// Closes the connections to former members once their removal is committed. Until then a
     /// removed node may be the leader, and needs this node's acknowledgement of the removal.
-    pub(super) fn disconnect_former(&mut self, is_committed: impl FnOnce() -> bool) {
-        if self.leaving.is_empty() || !is_committed() {
+    pub(super) fn disconnect_former(&mut self, status: &raft::Status) {
+        let is_committed = status.membership_committed && status.membership == self.members;
+        if self.leaving.is_empty() || !is_committed {
             return;
         }
         for id in std::mem::take(&mut self.leaving) {

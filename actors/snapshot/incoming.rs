@@ -44,7 +44,7 @@ pub(super) struct Whole {
 impl SnapshotActor {
     pub(super) fn forget(&mut self) {
         self.receiving = None;
-        self.view.receiving.store(NOT_RECEIVING, Ordering::Relaxed);
+        self.view.transfers.receiving.store(NOT_RECEIVING, Ordering::Relaxed);
         self.tidy();
     }
 
@@ -64,7 +64,7 @@ impl SnapshotActor {
 
     pub(super) fn answer_offer(&mut self, offer: &Offered) -> SnapshotMessage {
         let Offered { from, position, records, lane, .. } = *offer;
-        self.view.offered.fetch_max(position.index.0, Ordering::Relaxed);
+        self.view.transfers.offered.fetch_max(position.index.0, Ordering::Relaxed);
         let floor = self.view.raft().snapshot_floor;
         if position.index < floor {
             return SnapshotMessage::Done;
@@ -118,7 +118,7 @@ impl SnapshotActor {
         let done = receiving.builder.count();
         let all = receiving.records;
         let percent = done * 100 / all.max(1);
-        self.view.receiving.store(percent.min(100), Ordering::Relaxed);
+        self.view.transfers.receiving.store(percent.min(100), Ordering::Relaxed);
         Ok((done < all).then(|| Bytes::copy_from_slice(receiving.builder.last())))
     }
 

@@ -2,7 +2,6 @@
 //! snapshot, and whether a received one is installed.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -106,7 +105,7 @@ impl SnapshotActor {
     }
 
     fn sending(&self) -> MutexGuard<'_, BTreeMap<NodeId, u64>> {
-        self.view.sending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.view.transfers.sending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -119,7 +118,7 @@ impl Actor for SnapshotActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.stopping.load(Ordering::SeqCst) {
+        if !self.view.departure.is_stopping() {
             fatal(exit::INTERNAL, "SnapshotActor ended, so this node stops");
         }
     }

@@ -44,7 +44,7 @@ pub struct Recipients {
 
 impl Recipients {
     fn show(&self, peer: NodeId, percent: u64) {
-        let mut shown = self.view.sending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shown = self.view.transfers.sending.lock().unwrap_or_else(PoisonError::into_inner);
         shown.insert(peer, percent.min(100));
     }
 }

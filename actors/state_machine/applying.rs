@@ -28,7 +28,7 @@ impl StateMachineActor {
         answers: &mut Answers,
     ) -> (Replaced, Option<StateMachine>) {
         let mut waiting = waiting.into_iter().peekable();
-        let has_forwarded = self.view.forwarded.are_expected(self.view.clock.now());
+        let has_forwarded = self.view.peers.forwarded.are_expected(self.view.clock.now());
         let mut done = |entry: &Entry, result: Option<OpResult>| {
             trace("applied", entry);
             if let Some((index, reply)) = waiting.next_if(|(index, _)| *index <= entry.index) {
@@ -36,7 +36,7 @@ impl StateMachineActor {
                 let result = result.unwrap_or_else(|| without_command(&entry.payload));
                 answers.add(reply, Outcome { index, result });
             } else if has_forwarded && let Some(result) = result {
-                self.view.forwarded.applied(entry, result, answers);
+                self.view.peers.forwarded.applied(entry, result, answers);
             }
         };
         let (applied, replaced) = self

@@ -2,16 +2,14 @@
 //! the only one that changes the [shared state](crate::view::state).
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use actix::prelude::*;
 use quorate_core::kv::{Spill, StateMachine};
-use quorate_core::types::Index;
+use quorate_core::replica::{self, Mark, Reads};
 
 use crate::checkpoint::CheckpointActor;
-use crate::messages::reply::{Answers, Outcome};
+use crate::messages::reply::Answers;
 use crate::messages::{
     Applied, Apply, Capture, Discard, Installed, LookUp, LookedUp, ProposeAgain, Purpose, Query,
     Question, Recall, Reload, Replace, Save, Taken,
@@ -22,7 +20,6 @@ use crate::runtime::slice::Slice;
 use crate::runtime::tasks;
 use crate::settings::Queues;
 use crate::view::View;
-use crate::view::state::Mark;
 
 mod applying;
 mod floor;
@@ -42,8 +39,7 @@ pub struct StateMachineActor {
     checkpoint: Addr<CheckpointActor>,
     view: Arc<View>,
     metrics: Metrics,
-    /// Questions whose index is not applied yet.
-    waiting: BTreeMap<Index, Vec<Question>>,
+    reads: Reads<Question>,
     watchers: Watchers,
     spill: RefCell<Spill>,
 }
@@ -71,31 +67,33 @@ impl StateMachineActor {
     ) -> Self {
         let watchers = Watchers::of(&mut state, queues, Arc::clone(&view), metrics.clone());
         gate.record(state.position());
-        let waiting = BTreeMap::new();
+        let reads = Reads::default();
         let spill = Spill::new(Arc::clone(&view.space.values), RECENT_VALUES_BYTES).into();
-        let actor = Self { gate, above, checkpoint, view, metrics, waiting, watchers, spill };
+        let actor = Self { gate, above, checkpoint, view, metrics, reads, watchers, spill };
         actor.change(|shared| *shared = state);
         actor
     }
 
-    /// Publishes what follows from a new state in the view: its mark, tokens and level.
+    /// Publishes what follows from a new state in the view: its tokens and its mark.
     fn show(&self, state: &StateMachine) {
         self.view.access.show(state.access(), state.position());
-        self.view.levels.note_used(state.used_level());
-        self.view.state.set_mark(Mark::of(state, self.gate.is_reached_by(state.position())));
+        self.view.shared.set_mark(Mark::of(state, self.gate.floor));
     }
 
     /// After the state has advanced, sends these answers, then the waiting reads and watch events.
-    fn publish(&mut self, mut answers: Answers, ctx: &mut Context<Self>) {
-        let state = self.view.state.read();
-        let later = self.waiting.split_off(&state.answerable().next());
-        for question in std::mem::replace(&mut self.waiting, later).into_values().flatten() {
-            reads::answer(&self.view, &state, question, &mut answers);
-        }
-        drop(state);
-        answers.send();
+    fn publish(&mut self, answers: Answers, ctx: &mut Context<Self>) {
+        let ready = self.reads.ready(&self.view.shared, self.view.clock.now());
+        self.answer(ready, answers);
         self.publish_events(ctx);
         self.release_held(ctx);
+    }
+
+    /// Sends these answers, and those to the questions.
+    fn answer(&self, questions: Vec<Question>, mut answers: Answers) {
+        let state = self.view.state.read();
+        questions.into_iter().for_each(|it| reads::answer(&self.view, &state, it, &mut answers));
+        drop(state);
+        answers.send();
     }
 }
 
@@ -107,7 +105,7 @@ impl Actor for StateMachineActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.stopping.load(Ordering::SeqCst) {
+        if !self.view.departure.is_stopping() {
             fatal(exit::INTERNAL, "StateMachineActor ended, so this node stops");
         }
     }
@@ -117,17 +115,14 @@ impl Handler<Apply> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Apply { entries, waiting }: Apply, ctx: &mut Self::Context) {
         let started = self.view.clock.now();
-        let clock_ms = self.view.state.mark().summary.clock_ms;
+        let clock_ms = self.view.shared.mark().summary.clock_ms;
         entries.last().inspect(|last| self.gate.record(last.position()));
         let mut answers = Answers::default();
         let (replaced, copy) = self.apply(&entries, waiting, &mut answers);
         self.metrics.applied_entries.inc_by(entries.len() as u64);
         self.metrics.apply_seconds.observe(self.view.clock.now().since(started).as_secs_f64());
-        let clock = self.view.state.mark().summary.clock_ms != clock_ms;
-        let state = self.view.state.read();
-        let applied = Applied { position: state.position(), timed: state.timed(), clock };
-        drop(state);
-        self.above.applied.do_send(applied);
+        let applied = replica::Applied::of(&self.view.state.read(), clock_ms);
+        self.above.applied.do_send(Applied(applied));
         self.publish(answers, ctx);
         drop(copy);
         self.spill(replaced);
@@ -154,7 +149,7 @@ impl Handler<Capture> for StateMachineActor {
 impl Handler<Replace> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Replace { mut state, rest }: Replace, ctx: &mut Self::Context) {
-        let old = self.view.state.mark().summary.applied;
+        let old = self.view.shared.mark().summary.applied;
         let position = state.position();
         assert!(position.index > old, "a snapshot at {position} would move {old} back");
         self.watchers.replaced(&mut state);
@@ -182,35 +177,17 @@ impl Handler<Reload> for StateMachineActor {
 impl Handler<Query> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Query(questions): Query, _: &mut Self::Context) {
-        let questions = self.pass_questions(questions);
-        let state = self.view.state.read();
-        let mut answers = Answers::default();
-        for (index, question) in questions {
-            let index =
-                index.max(reads::index_for_revision(&self.view, state.revision(), &question));
-            if index <= state.answerable() {
-                reads::answer(&self.view, &state, question, &mut answers);
-            } else {
-                self.waiting.entry(index).or_default().push(question);
-            }
-        }
-        answers.send();
+        let ready = self.reads.ask(&self.view.shared, self.view.clock.now(), questions);
+        self.answer(ready, Answers::default());
     }
 }
 
 impl Handler<Recall> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Recall { repeats, otherwise }: Recall, _: &mut Self::Context) {
-        let state = self.view.state.read();
-        let index = state.applied();
         let mut answers = Answers::default();
-        let mut unanswered = Vec::new();
-        for repeat in repeats {
-            match state.recall(&repeat.command, repeat.place.is_some()) {
-                Some(result) => answers.add(repeat.reply, Outcome { index, result }),
-                None => unanswered.push(repeat),
-            }
-        }
+        let answer = |reply, outcome| answers.add(reply, outcome);
+        let unanswered = replica::recall(&self.view.state.read(), repeats, answer);
         answers.send();
         if !unanswered.is_empty() {
             otherwise.do_send(ProposeAgain(unanswered));
@@ -221,9 +198,6 @@ impl Handler<Recall> for StateMachineActor {
 impl Handler<LookUp> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, LookUp { commands, to }: LookUp, _: &mut Self::Context) {
-        let state = self.view.state.read();
-        let outcome = |result| Outcome { index: state.applied(), result };
-        let outcomes = commands.iter().map(|command| state.first_reply(command).map(outcome));
-        to.do_send(LookedUp(outcomes.collect()));
+        to.do_send(LookedUp(replica::look_up(&self.view.state.read(), &commands)));
     }
 }

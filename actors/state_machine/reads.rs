@@ -1,9 +1,9 @@
 //! Answers questions from the applied state, on whichever thread has them.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use quorate_core::kv::{Found, Lost, ReadOp, StateMachine};
+use quorate_core::replica::Mark;
 use quorate_core::types::Index;
 use quorate_core::wire::client::{Consistency, ErrorCode, Failure, Success};
 
@@ -11,7 +11,6 @@ use crate::messages::Question;
 use crate::messages::reply::{Answers, Outcome, Reply};
 use crate::runtime::{tasks, values};
 use crate::view::View;
-use crate::view::state::Mark;
 
 /// Answers a question. `state` must be new enough for it. An answer with values that are in files is
 /// sent later, so that nobody else waits for the disk.
@@ -24,7 +23,7 @@ pub(crate) fn answer(
     let index = state.applied();
     match question {
         Question::Read { op, asked, reply } => {
-            asked.inspect(|asked| view.note_confirmed(*asked));
+            asked.inspect(|asked| view.shared.note_confirmed(*asked));
             match find(view, state, &op) {
                 Ok(found) if !found.values.is_empty() => {
                     tasks::spawn(answer_from_disk(Arc::clone(view), op, found, index, reply));
@@ -47,13 +46,13 @@ pub(crate) fn answer(
 /// Answers the confirmed questions that only ask whether their index is applied, if it is. They then
 /// wait for nothing that the state machine does meanwhile. Returns the other questions.
 pub(crate) fn answer_from_mark(view: &View, all: Vec<(Index, Question)>) -> Vec<(Index, Question)> {
-    let Mark { summary, answerable, .. } = view.state.mark();
+    let Mark { summary, answerable, .. } = view.shared.mark();
     let mut answers = Answers::default();
     let others = all.into_iter().filter_map(|(index, question)| match question {
         Question::Read { op, asked, reply }
             if (Index(1)..=answerable).contains(&index) && op == ReadOp::catch_up() =>
         {
-            asked.inspect(|asked| view.note_confirmed(*asked));
+            asked.inspect(|asked| view.shared.note_confirmed(*asked));
             let index = summary.applied;
             let found = Success::Get { revision: summary.revision, index: index.0, entry: None };
             answers.add(reply, Outcome { index, result: Ok(found) });
@@ -64,14 +63,6 @@ pub(crate) fn answer_from_mark(view: &View, all: Vec<(Index, Question)>) -> Vec<
     let others = others.collect();
     answers.send();
     others
-}
-
-/// What a leader must apply before it may say that a revision does not exist. The client may have
-/// it from a follower that committed it first.
-pub(crate) fn index_for_revision(view: &View, applied: u64, question: &Question) -> Index {
-    let Question::Read { op, .. } = question else { return Index(0) };
-    let waits = op.min_revision().max(op.revision()) > applied && view.leads();
-    Index(if waits { view.read_index.load(Ordering::Acquire) } else { 0 })
 }
 
 fn find(view: &View, state: &StateMachine, op: &ReadOp) -> Result<Found, Failure> {

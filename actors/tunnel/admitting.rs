@@ -10,7 +10,6 @@ use quorate_core::wire::forward::Request;
 
 use super::{Bound, TunnelActor, UNTAGGED, distance};
 use crate::messages::{Bind, Unbind, Unbound};
-use crate::view::refusals::not_leader;
 
 impl TunnelActor {
     /// Decides on the connections that wait.
@@ -27,7 +26,7 @@ impl TunnelActor {
             match situation.admit(bind.wish, round_trip, now.since(since)) {
                 _ if !bind.unbound.connected() => {}
                 Admission::Wait => self.applicants.push((since, bind)),
-                Admission::Redirect => bind.reply.fail(not_leader(&self.local.view)),
+                Admission::Redirect => bind.reply.fail(self.local.view.not_leader()),
                 Admission::Direct => bind.reply.succeed(Index(0)),
                 Admission::Through(tunnel) => {
                     log::debug!("client: connection {} is relayed to the leader", bind.connection);

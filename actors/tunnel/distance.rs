@@ -15,7 +15,7 @@ const FAR_ON_LOOPBACK: Duration = Duration::from_millis(15);
 
 /// The voters that are far away, with their round trips.
 pub(super) fn far_voters(view: &View, members: &Membership) -> Vec<(NodeId, Duration)> {
-    let mut all = view.round_trips.all();
+    let mut all = view.peers.round_trips.all();
     all.retain(|(peer, time)| members.votes(*peer) && *time >= far_from(members, *peer));
     all
 }
@@ -48,11 +48,11 @@ pub(super) fn is_beside(members: &Membership, own: NodeId, client: IpAddr) -> bo
 
 /// Whether the peer's version accepts relayed requests.
 pub(super) fn accepts(view: &View, members: &Membership, peer: NodeId) -> bool {
-    view.levels.rows(members).iter().any(|row| row.id == peer && row.level >= V0_3)
+    view.level_rows(members).iter().any(|row| row.id == peer && row.level >= V0_3)
 }
 
 fn measured(view: &View, peer: Option<NodeId>) -> Option<(NodeId, Duration)> {
-    view.round_trips.all().into_iter().find(|(id, _)| Some(*id) == peer)
+    view.peers.round_trips.all().into_iter().find(|(id, _)| Some(*id) == peer)
 }
 
 fn far_from(members: &Membership, peer: NodeId) -> Duration {

@@ -19,7 +19,7 @@ use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, Bind, CountWaiting, Drain, PassOn, Returned, Share, Unbound};
 use crate::peer::dial::Dialler;
 use crate::view::NOT_RECEIVING;
-use crate::view::refusals::leaving;
+use quorate_core::replica::refusals::leaving;
 
 mod admitting;
 mod distance;
@@ -102,7 +102,7 @@ impl TunnelActor {
             log::warn!("forward: relayed requests take too long: their clients are sent elsewhere");
             self.suspended_until = now + TIMEOUT;
         }
-        if self.local.view.receiving.load(Ordering::Relaxed) != NOT_RECEIVING {
+        if self.local.view.transfers.receiving.load(Ordering::Relaxed) != NOT_RECEIVING {
             self.suspended_until = now + TIMEOUT;
         }
         let is_fit = now >= self.suspended_until && self.local.view.is_kept_up();
@@ -137,7 +137,7 @@ impl Actor for TunnelActor {
 impl Handler<PassOn> for TunnelActor {
     type Result = ();
     fn handle(&mut self, PassOn { tunnel, requests }: PassOn, ctx: &mut Self::Context) {
-        if self.local.view.stopping.load(Ordering::Relaxed) {
+        if self.local.view.departure.is_stopping() {
             return requests.into_iter().for_each(|(_, reply, _)| reply.fail(leaving()));
         }
         let now = self.wake(ctx);
@@ -145,7 +145,7 @@ impl Handler<PassOn> for TunnelActor {
         let tagged = requests.into_iter().filter_map(|(request, reply, share)| {
             let tag = self.tunnels.send(now, tunnel, &request, (reply, share))?;
             if let Request::Ordered { command, .. } = &request {
-                self.local.view.forwarded.expect(now, command, &self.connection, tag);
+                self.local.view.peers.forwarded.expect(now, command, &self.connection, tag);
             }
             Some((tag, request))
         });

@@ -1,25 +1,57 @@
-//! Publishes who leads, for a program that has the node inside it.
+//! Follows the changes of leader and members, for those who wait for one.
 
-use quorate_core::raft::Status;
-use quorate_core::types::{NodeId, Term};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use quorate_core::raft::{RoleKind, Status};
+use quorate_core::types::{Moment, NodeId, Term};
 use tokio::sync::watch;
+
+use super::former::FormerAddresses;
 
 /// The leader that a node knows, and its term.
 pub type KnownLeader = Option<(NodeId, Term)>;
 
-/// Keeps only the latest value, so that a slow reader never holds up Raft.
+/// What has changed in Raft's status.
 #[derive(Debug, Default)]
-pub struct Leadership(watch::Sender<KnownLeader>);
+pub struct Leadership {
+    /// Keeps only the latest value, so that a slow reader never holds up Raft.
+    known: watch::Sender<KnownLeader>,
+    /// When the node last ceased to know a leader; 0 if it never did.
+    lost: AtomicU64,
+    members_changed: AtomicU64,
+    /// The client addresses of recently removed members.
+    pub former: FormerAddresses,
+}
 
 impl Leadership {
-    pub(super) fn publish(&self, raft: &Status) {
-        let now = raft.leader.map(|leader| (leader, raft.term));
-        self.0.send_if_modified(|known| std::mem::replace(known, now) != now);
+    pub(crate) fn follow(&self, old: &Status, new: &Status, now: Moment) {
+        let leader = new.leader.map(|leader| (leader, new.term));
+        self.known.send_if_modified(|known| std::mem::replace(known, leader) != leader);
+        if old.leader.is_some() && new.leader.is_none() {
+            self.lost.store(now.0, Ordering::Relaxed);
+        }
+        let standing = |it: &Status| (it.membership_committed, it.role == RoleKind::Leader);
+        if standing(old) != standing(new) || old.membership != new.membership {
+            self.former.remember(&old.membership, now);
+            self.members_changed.fetch_add(1, Ordering::SeqCst);
+        }
     }
 
-    /// Returns a receiver of the changes.
+    /// Returns a receiver of the changes of leader.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<KnownLeader> {
-        self.0.subscribe()
+        self.known.subscribe()
+    }
+
+    /// The time since the node last lost a leader; `None` if it has lost none since its start.
+    pub fn since_lost(&self, now: Moment) -> Option<Duration> {
+        let lost = self.lost.load(Ordering::Relaxed);
+        (lost != 0).then(|| now.since(Moment(lost)))
+    }
+
+    /// A counter that increases whenever the membership or its [standing](super::Standing) changes.
+    pub fn members_changed(&self) -> u64 {
+        self.members_changed.load(Ordering::SeqCst)
     }
 }

@@ -1,7 +1,5 @@
 //! What a node knows about the cluster's members.
 
-use std::sync::atomic::Ordering;
-
 use quorate_core::health::member_rows;
 use quorate_core::raft::RoleKind;
 use quorate_core::types::{Index, Membership};
@@ -19,11 +17,6 @@ pub struct Standing {
 }
 
 impl View {
-    /// A counter that increases whenever the membership or its [`Standing`] changes.
-    pub fn members_changed(&self) -> u64 {
-        self.members_changed.load(Ordering::SeqCst)
-    }
-
     /// The current membership, and how far it can be relied on.
     pub fn membership(&self) -> (Standing, Membership) {
         let raft = self.lock();
@@ -38,7 +31,7 @@ impl View {
 
     /// Whether all members support this level, as far as this node knows.
     pub fn members_reach(&self, level: u64) -> bool {
-        self.levels.reach(level, &self.lock().membership)
+        self.shared.members_reach(level)
     }
 
     /// The members, as rows of `members`.

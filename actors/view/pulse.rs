@@ -35,14 +35,6 @@ impl Pulse {
         kept.push_back((now, took));
     }
 
-    /// The shortest of the last `count` samples; `None` unless that many are recent.
-    #[must_use]
-    pub fn least_of_last(&self, count: usize, now: Moment) -> Option<Duration> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let last = kept.range(kept.len().checked_sub(count)?..);
-        last.map(|(at, took)| (now.since(*at) < LATELY).then_some(*took)).min().flatten()
-    }
-
     /// The median and 99th percentile of the last five seconds, in microseconds; `None` without
     /// samples.
     #[must_use]

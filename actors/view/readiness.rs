@@ -12,7 +12,7 @@ impl View {
         if let Some(why) = self.first_start.why_waiting() {
             return Some(why);
         }
-        if self.findings.is_directory_lost() {
+        if self.shared.is_directory_lost() {
             return Some("the data directory is lost".to_owned());
         }
         let raft = self.lock();
@@ -34,10 +34,10 @@ impl View {
         if raft.role != RoleKind::Leader && raft.leader_contact.is_none() {
             return Some("this node has not heard from the leader yet".to_owned());
         }
-        if self.backup_revision().is_some() {
+        if self.shared.mark().backup_revision().is_some() {
             return Some("the restored store has no revision of its own yet".to_owned());
         }
-        let offered = self.offered.load(Ordering::Relaxed);
+        let offered = self.transfers.offered.load(Ordering::Relaxed);
         let committed = raft.known_commit.0.max(offered);
         (!raft.caught_up || raft.applied.0 < offered)
             .then(|| format!("applied {} of {committed} committed entries", raft.applied))

@@ -3,13 +3,11 @@
 //! Readers share the state itself under a lock. A copy for each batch would cost every write a copy
 //! of the memory around its key, and has no hash index. Nobody holds the lock for more than a few
 //! milliseconds: a long read takes a copy, and a long change leaves one behind the lock meanwhile.
-//! Raft's thread never takes the lock; it reads the [`Mark`].
+//! Raft's thread never takes the lock; it reads the [mark](quorate_core::replica::Mark).
 
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use quorate_core::kv::copy::CopyState;
-use quorate_core::kv::{Counts, Reach, StateMachine, Summary};
-use quorate_core::types::{Index, StoreId};
+use quorate_core::kv::{Counts, StateMachine};
 use quorate_core::wire::client::{ErrorCode, Failure};
 
 use crate::runtime::logging::Repeated;
@@ -18,53 +16,11 @@ use crate::runtime::logging::Repeated;
 const WHOLE: &str = "no thread has failed while it changed the state";
 
 /// The state, and what its readers share.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct SharedState {
     state: RwLock<StateMachine>,
-    mark: Mutex<Mark>,
     counts: Mutex<Counts>,
     compacted: Mutex<Repeated>,
-}
-
-/// How far the state has got. It changes before any reader sees the new state.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Mark {
-    pub(crate) summary: Summary,
-    pub(crate) history: Reach,
-    pub(crate) store: StoreId,
-    pub(crate) copy: Option<CopyState>,
-    /// See [`StateMachine::answerable`].
-    pub(crate) answerable: Index,
-    /// See [`StateMachine::awaits_revision`].
-    pub(crate) awaits_revision: bool,
-    /// Whether the state has reached the node's [floor](quorate_core::floor).
-    pub(crate) is_above_floor: bool,
-}
-
-impl Mark {
-    pub(crate) fn of(state: &StateMachine, is_above_floor: bool) -> Self {
-        Self {
-            summary: state.summary(),
-            history: state.history().reach(),
-            store: state.store(),
-            copy: state.copy(),
-            answerable: state.answerable(),
-            awaits_revision: state.awaits_revision(),
-            is_above_floor,
-        }
-    }
-}
-
-impl Default for SharedState {
-    fn default() -> Self {
-        let state = StateMachine::new();
-        Self {
-            mark: Mutex::new(Mark::of(&state, false)),
-            state: RwLock::new(state),
-            counts: Mutex::default(),
-            compacted: Mutex::default(),
-        }
-    }
 }
 
 impl SharedState {
@@ -76,14 +32,6 @@ impl SharedState {
     /// Only StateMachineActor calls this.
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, StateMachine> {
         self.state.write().expect(WHOLE)
-    }
-
-    pub(crate) fn mark(&self) -> Mark {
-        *lock(&self.mark)
-    }
-
-    pub(crate) fn set_mark(&self, mark: Mark) {
-        *lock(&self.mark) = mark;
     }
 
     /// The counts of earlier reads, from which those of later pages are derived.

@@ -39,8 +39,12 @@ pub struct Space {
     least: u64,
     /// The free bytes at the last measurement; `u64::MAX` before the first.
     free: AtomicU64,
+    /// Bytes of the log on disk.
+    pub log_bytes: AtomicU64,
+    /// Bytes of the checkpoint on disk.
+    pub(crate) checkpoint_bytes: AtomicU64,
     /// The log's size just before the last measurement.
-    log_bytes: AtomicU64,
+    measured_log_bytes: AtomicU64,
     /// Whether free bytes are low.
     low: AtomicBool,
     pub(crate) inodes: InodeGauge,
@@ -60,6 +64,8 @@ impl Space {
             least,
             free: AtomicU64::new(u64::MAX),
             log_bytes: AtomicU64::new(0),
+            checkpoint_bytes: AtomicU64::new(0),
+            measured_log_bytes: AtomicU64::new(0),
             low: AtomicBool::new(false),
             inodes: InodeGauge::new(least > 0),
             warned: AtomicBool::new(false),
@@ -106,7 +112,7 @@ impl Space {
 
     /// The free bytes, minus the log's growth since the last measurement.
     pub fn free_bytes(&self, log_bytes: u64) -> u64 {
-        let grown = log_bytes.saturating_sub(self.log_bytes.load(Ordering::Relaxed));
+        let grown = log_bytes.saturating_sub(self.measured_log_bytes.load(Ordering::Relaxed));
         self.free.load(Ordering::Relaxed).saturating_sub(grown)
     }
 
@@ -122,7 +128,7 @@ impl Space {
 
     /// Stores a measurement, and clears the alarm if there is enough space.
     fn found(&self, free: u64, log_bytes: u64) {
-        self.log_bytes.store(log_bytes, Ordering::Relaxed);
+        self.measured_log_bytes.store(log_bytes, Ordering::Relaxed);
         self.free.store(free, Ordering::Relaxed);
         if self.low.load(Ordering::Relaxed) && free >= self.enough() {
             self.low.store(false, Ordering::Relaxed);
@@ -169,13 +175,9 @@ impl Space {
         }
     }
 
-    /// The alarm's cause if inodes are low. The status explains low bytes by itself.
-    pub(super) fn cause(&self, log_bytes: u64) -> Option<String> {
-        let (shortage, _) = self.shortage(log_bytes).filter(|_| self.inodes.is_low())?;
-        Some(format!(
-            "has {shortage}, so it refuses writes while it leads: delete other files on that file \
-             system (see df -i)"
-        ))
+    /// The [shortage](Self::shortage) if inodes are low. The status explains low bytes by itself.
+    pub(super) fn inode_shortage(&self, log_bytes: u64) -> Option<String> {
+        Some(self.shortage(log_bytes).filter(|_| self.inodes.is_low())?.0)
     }
 
     /// Whether a checkpoint of this size fits. It may use half of the space that is kept free.
@@ -224,12 +226,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 impl View {
     /// Measures the free space, which may block.
     pub(crate) fn measure_disk(&self) {
-        self.space.measure(self.log_bytes.load(Ordering::Relaxed));
+        self.space.measure(self.space.log_bytes.load(Ordering::Relaxed));
     }
 
     fn measure_values(&self) {
-        let history_disk_bytes = self.space.history_room(self.state.mark().summary.state_bytes);
-        self.quota.learn(self.node(), Capacity { history_disk_bytes, ..self.quota.own() });
+        let history_disk_bytes = self.space.history_room(self.shared.mark().summary.state_bytes);
+        let (node, own) = (self.node(), self.shared.capacities().own());
+        self.shared.capacities().learn(node, Capacity { history_disk_bytes, ..own });
         self.space.wants_checkpoint.store(self.space.values.wants_checkpoint(), Ordering::Relaxed);
     }
 
@@ -253,13 +256,10 @@ impl View {
         });
     }
 
-    /// Why writes that add data are refused, if the store has reached its quota or this node is low
-    /// on disk space.
-    pub(crate) fn space_shortage(&self) -> Option<String> {
-        let log_bytes = self.log_bytes.load(Ordering::Relaxed);
-        let Some((shortage, remedy)) = self.space.shortage(log_bytes) else {
-            return self.quota_shortage();
-        };
+    /// Why writes that add data are refused, if this node is low on space.
+    pub(crate) fn disk_shortage(&self) -> Option<String> {
+        let (shortage, remedy) =
+            self.space.shortage(self.space.log_bytes.load(Ordering::Relaxed))?;
         let own = self.node();
         Some(format!(
             "node {own} has {shortage}: nothing was done. {remedy}, or hand leadership over: quorate \

@@ -84,7 +84,7 @@ fn few_inodes_count_as_low_space() {
     ] {
         space.inodes.found(Some(Inodes { free, total: 1_000_000 }));
         assert_eq!([space.is_low(0), space.is_short(0), space.has_room_for(0)], expected, "{free}");
-        assert_eq!(space.cause(0).is_some(), space.is_low(0));
+        assert_eq!(space.inode_shortage(0).is_some(), space.is_low(0));
     }
 }
 

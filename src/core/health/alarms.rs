@@ -1,52 +1,222 @@
-//! Explains a node's alarms, for both the commands and the web UI.
+//! The table of alarms: when a node raises each, and what its operator reads. The status, the
+//! metrics, the commands and the web UI all follow it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{election_timeout, too_far};
+use super::findings::{Findings, SLOW_ALARM};
+use super::{differing_clocks, election_timeout, names, too_far};
 use crate::capacity::in_words;
-use crate::wire::client::{CERTIFICATE_ENDS, DISK_HANGS, LACKS_STATE, LOW_SPACE, Status};
+use crate::raft;
+use crate::types::{Moment, NodeId};
+use crate::wire::client::{
+    CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER, DIRECTORY_LOST, DISK_HANGS,
+    DUPLICATE_MEMBER, LACKS_STATE, LOW_SPACE, NOT_MEMBERS, QUOTA_REACHED, SLOW_DISK, Status,
+    VALUES_DAMAGED,
+};
 
 /// `quorate migrate` reports every second, by its own clock.
 const SILENT_SECONDS: u64 = 10;
 
-/// Explains each of a node's alarms, with advice.
+/// What a node knows of itself when it decides on its alarms.
+#[derive(Debug)]
+pub struct Signs<'a> {
+    /// The node's clock.
+    pub now: Moment,
+    /// Its part in Raft.
+    pub raft: &'a raft::Status,
+    /// What its checks have found.
+    pub findings: &'a Findings,
+    /// Whether its disk has too few free bytes.
+    pub lacks_bytes: bool,
+    /// If it has too few inodes, all that it is short of, in words that follow "has".
+    pub inode_shortage: Option<String>,
+    /// Whether the store has reached its quota.
+    pub is_full: bool,
+    /// Whether one of its certificates expires soon.
+    pub certificate_ends: bool,
+    /// A member that is connected twice, and from where.
+    pub duplicate: Option<(NodeId, [String; 2])>,
+}
+
+/// One alarm. It is raised if `is_raised` holds or `cause` has a text.
+struct Alarm {
+    name: &'static str,
+    /// Whether the node serves nobody meanwhile.
+    disables: bool,
+    /// The rule for a case that the reader of the status explains, with `explain`.
+    is_raised: fn(&Signs<'_>) -> bool,
+    explain: fn(&Status) -> Option<String>,
+    /// The rule for a case that only the node can explain, in words that follow its name.
+    cause: fn(&Signs<'_>) -> Option<String>,
+}
+
+impl Alarm {
+    const fn named(name: &'static str) -> Self {
+        Self { name, disables: false, is_raised: |_| false, explain: |_| None, cause: |_| None }
+    }
+}
+
+const TABLE: [Alarm; 13] = [
+    Alarm {
+        is_raised: |it| it.lacks_bytes,
+        explain: low_space,
+        cause: |it| {
+            it.inode_shortage.as_ref().map(|shortage| format!(
+                "has {shortage}, so it refuses writes while it leads: delete other files on that \
+                 file system (see df -i)"
+            ))
+        },
+        ..Alarm::named(LOW_SPACE)
+    },
+    // `quota` explains it, and warns before it.
+    Alarm { is_raised: |it| it.is_full, ..Alarm::named(QUOTA_REACHED) },
+    Alarm {
+        disables: true,
+        // A node without its directory holds its writes back, which does not mean that they hang.
+        is_raised: |it| it.raft.disk_hangs(it.now) && it.findings.directory.is_none(),
+        explain: disk_hangs,
+        ..Alarm::named(DISK_HANGS)
+    },
+    Alarm {
+        disables: true,
+        is_raised: |it| it.raft.lacks_state && it.findings.directory.is_none(),
+        explain: |status| {
+            Some(format!(
+                "n{} has lost its state and waits for a snapshot from its leader; it answers no \
+                 reads until then. If no node has the state: quorate recover",
+                status.node
+            ))
+        },
+        ..Alarm::named(LACKS_STATE)
+    },
+    Alarm { cause: |it| it.findings.values.clone(), ..Alarm::named(VALUES_DAMAGED) },
+    Alarm {
+        is_raised: |it| it.certificate_ends,
+        explain: |Status { node, .. }| {
+            Some(format!(
+                "n{node} has a certificate that expires within 30 days: quorate certs node {node} \
+                 --renew"
+            ))
+        },
+        ..Alarm::named(CERTIFICATE_ENDS)
+    },
+    Alarm { cause: |it| differing_clocks(&it.findings.clocks), ..Alarm::named(CLOCKS_DIFFER) },
+    Alarm {
+        cause: |it| {
+            let text = "has a slow disk, whose syncs take over log.slow_sync_ms: check what else \
+                        uses that disk";
+            it.findings.was_slow_within(SLOW_ALARM, it.now).then(|| text.to_owned())
+        },
+        ..Alarm::named(SLOW_DISK)
+    },
+    Alarm {
+        disables: true,
+        cause: |it| {
+            it.findings.directory.as_ref().map(|why| format!(
+                "cannot use its data directory ({why}), and counts in no quorum until the files are \
+                 back. Its memory still has the data: do not stop it before a backup is saved, if \
+                 need be with quorate backup save --stale FILE"
+            ))
+        },
+        ..Alarm::named(DIRECTORY_LOST)
+    },
+    Alarm {
+        cause: |it| {
+            let why = it.findings.restart.as_ref()?;
+            Some(format!("would not come back after a restart: {why}"))
+        },
+        ..Alarm::named(CANNOT_RESTART)
+    },
+    Alarm {
+        cause: |it| {
+            let (peer, why) = it.findings.unreachable.first_key_value()?;
+            Some(format!("is connected to n{peer}, but could not connect again: {why}"))
+        },
+        ..Alarm::named(CANNOT_RECONNECT)
+    },
+    Alarm { cause: not_members, ..Alarm::named(NOT_MEMBERS) },
+    Alarm {
+        cause: |it| {
+            it.duplicate.as_ref().map(|(peer, [first, second])| {
+                format!(
+                    "has connections from two processes that claim to be n{peer}, at {first} and \
+                 {second}: stop the one that runs on a copy of the data directory, and never start \
+                 it again"
+                )
+            })
+        },
+        ..Alarm::named(DUPLICATE_MEMBER)
+    },
+];
+
+impl Signs<'_> {
+    /// The raised alarms that the node explains itself, each with its cause.
+    #[must_use]
+    pub fn causes(&self) -> BTreeMap<String, String> {
+        let cause = |it: &Alarm| Some((it.cause)(self)?.replace(char::is_control, " "));
+        TABLE.iter().filter_map(|it| Some((it.name.to_owned(), cause(it)?))).collect()
+    }
+
+    /// The names of all raised alarms, given their [`causes`](Self::causes).
+    #[must_use]
+    pub fn alarms(&self, causes: &BTreeMap<String, String>) -> Vec<String> {
+        let plain = TABLE.iter().filter(|it| (it.is_raised)(self) && !causes.contains_key(it.name));
+        plain.map(|it| it.name.to_owned()).chain(causes.keys().cloned()).collect()
+    }
+}
+
+/// Whether a node with this alarm serves nobody.
+#[must_use]
+pub fn disables_node(alarm: &str) -> bool {
+    TABLE.iter().any(|it| it.disables && it.name == alarm)
+}
+
+/// Explains each of a node's alarms, with advice, and warns of what may become one.
 #[must_use]
 pub fn alarms(status: &Status) -> Vec<String> {
-    let has = |name| status.has_alarm(name);
+    let caused = status.causes.values().map(|cause| format!("n{} {cause}", status.node));
+    let is_plain = |it: &&Alarm| status.has_alarm(it.name) && !status.causes.contains_key(it.name);
+    let plain = TABLE.iter().filter(is_plain).map(|it| (it.explain)(status));
+    let others = [copy(status), quota(status)].into_iter().chain(plain).chain([slow_link(status)]);
+    caused.chain(others.flatten()).collect()
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "it is a column of the table")]
+fn low_space(status: &Status) -> Option<String> {
+    let left = status.free_bytes >> 20;
+    let means = if status.role == "leader" {
+        "it refuses writes unless another voter takes over (quorate leader transfer): free some space there"
+    } else {
+        "it would refuse writes as a leader: free some space there"
+    };
     let node = status.node;
-    let hangs = has(DISK_HANGS).then(|| {
-        let or = if status.leader.as_ref().is_some_and(|leader| leader.id.0 != node) {
-            format!("; if it does not come back: quorate member replace {node}")
-        } else {
-            String::new()
-        };
-        format!("n{node} has waited for its disk for more than a second: look at that disk{or}")
-    });
-    let lacks = has(LACKS_STATE).then(|| {
+    Some(format!("n{node} has {left} MiB of disk left, less than storage.min_free_bytes; {means}"))
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "it is a column of the table")]
+fn disk_hangs(status: &Status) -> Option<String> {
+    let node = status.node;
+    let or = if status.leader.as_ref().is_some_and(|leader| leader.id.0 != node) {
+        format!("; if it does not come back: quorate member replace {node}")
+    } else {
+        String::new()
+    };
+    Some(format!("n{node} has waited for its disk for more than a second: look at that disk{or}"))
+}
+
+/// Only a member that knows a leader knows the current members.
+fn not_members(signs: &Signs<'_>) -> Option<String> {
+    let raft::Status { id, leader, membership, .. } = signs.raft;
+    membership.member(*id).and(membership.member((*leader)?))?;
+    let listed = signs.findings.listed.iter().copied();
+    let names = names(listed.filter(|id| membership.member(*id).is_none()));
+    (!names.is_empty()).then(|| {
         format!(
-            "n{node} has lost its state and waits for a snapshot from its leader; \
-             it answers no reads until then. If no node has the state: quorate recover"
+            "has {names} in its configuration, but the cluster has no such member: run quorate \
+             member add, or remove the [[node]] entry"
         )
-    });
-    let ends = has(CERTIFICATE_ENDS).then(|| {
-        format!(
-            "n{node} has a certificate that expires within 30 days: quorate certs node {node} \
-             --renew"
-        )
-    });
-    // The node gives the cause itself if it is short of inodes.
-    let low = (has(LOW_SPACE) && !status.causes.contains_key(LOW_SPACE)).then(|| {
-        let left = status.free_bytes >> 20;
-        let means = if status.role == "leader" {
-            "it refuses writes unless another voter takes over (quorate leader transfer): free some space there"
-        } else {
-            "it would refuse writes as a leader: free some space there"
-        };
-        format!("n{node} has {left} MiB of disk left, less than storage.min_free_bytes; {means}")
-    });
-    let all = [copy(status), quota(status), low, hangs, lacks, ends, slow_link(status)];
-    let explained = status.causes.values().map(|cause| format!("n{node} {cause}"));
-    explained.chain(all.into_iter().flatten()).collect()
+    })
 }
 
 /// How far the copy of an etcd has got. All nodes have the same, so the leader reports it.
@@ -89,4 +259,15 @@ fn slow_link(report: &Status) -> Option<String> {
     let time = Duration::from_micros(slowest.micros);
     let warning = too_far(slowest.id, time, election_timeout(report))?;
     Some(format!("n{}: {warning}", report.node))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::client::ALARMS;
+
+    #[test]
+    fn the_table_has_the_alarms_of_the_protocol() {
+        assert_eq!(TABLE.map(|alarm| alarm.name), ALARMS);
+    }
 }

@@ -18,6 +18,7 @@ use crate::wire::client::{
 mod alarms;
 mod clocks;
 mod distance;
+mod findings;
 mod report;
 mod split;
 mod stopping;
@@ -25,9 +26,10 @@ mod stopping;
 mod tests;
 mod words;
 
-pub use alarms::alarms;
+pub use alarms::{Signs, alarms, disables_node};
 pub use clocks::{Offset, Offsets, differing_clocks};
 pub use distance::too_far;
+pub use findings::Findings;
 pub use report::{member_rows, report};
 pub use words::names;
 

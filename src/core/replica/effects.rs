@@ -8,8 +8,8 @@ use super::Host;
 use crate::kv::{StateMachine, Timed};
 use crate::order::Place;
 use crate::raft::{self, Fetch, Install, Message, Note, Persist};
-use crate::types::{Change, Entry, Index, Membership, NodeId, Position};
-use crate::wire::client::{Failure, OpResult, Success};
+use crate::types::{Change, Entry, Index, Member, MemberRole, Membership, NodeId, Position};
+use crate::wire::client::{Admin, Failure, OpResult, Success};
 
 /// A command, with the handle that receives its result.
 pub struct Proposal<R> {
@@ -38,6 +38,25 @@ pub enum Operation {
     },
     /// Write a checkpoint.
     Checkpoint,
+}
+
+impl From<Admin> for Operation {
+    fn from(admin: Admin) -> Self {
+        let (changes, force) = match admin {
+            Admin::TransferLeadership { to } => {
+                return Operation::TransferLeadership { to: (to.0 != 0).then_some(to) };
+            }
+            Admin::Snapshot => return Operation::Checkpoint,
+            Admin::AddMember { id, peer, client, standby } => {
+                let role = if standby { MemberRole::Standby } else { MemberRole::Learner };
+                (Change::Add(Member { role, ..Member::voter(id, peer, client) }), false)
+            }
+            Admin::PromoteMember { id, force } => (Change::Promote(id), force),
+            Admin::RemoveMember { id, force } => (Change::Remove(id), force),
+            Admin::MoveMember { id, peer, client } => (Change::Move { id, peer, client }, false),
+        };
+        Operation::ChangeMembers { changes: vec![changes], force }
+    }
 }
 
 /// A request's result, and the log index at which it took effect (0 for none).
@@ -122,6 +141,12 @@ pub enum Input<H: Host> {
     },
     /// What a peer or a disk reports. Inputs with tickets are for the replica alone to give.
     Raft(raft::Input),
+}
+
+impl<H: Host> From<raft::Input> for Input<H> {
+    fn from(input: raft::Input) -> Self {
+        Self::Raft(input)
+    }
 }
 
 /// Committed entries, and the requests that wait for them.

@@ -14,6 +14,9 @@ use crate::types::{Index, Moment, StoreId};
 /// How long a proposed retention may take to be applied before it is proposed again.
 const RETENTION_PATIENCE: Duration = Duration::from_secs(1);
 
+/// The time is left out if Raft has less room, or it would crowd out the change that it is for.
+const ROOM_FOR_TIME: usize = 256;
+
 /// What this node has proposed, and what it would.
 pub(super) struct OwnEntries {
     config: Config,
@@ -76,7 +79,7 @@ impl OwnEntries {
 
     /// Proposes the time unless the log has it. Call this before proposing changes.
     pub(super) fn propose_time<H: Host>(&mut self, raft: &mut Consensus<H>) {
-        if !raft.shared.leads() {
+        if raft.node.room_bytes() < ROOM_FOR_TIME {
             return;
         }
         let due = due_time(raft.host.unix_us() / 1_000, self.last_time_ms);

@@ -127,7 +127,7 @@ fn origin_allowed(origin: &str, host: &str, allowed: &[String]) -> bool {
 /// The client addresses of the current and recent members.
 pub(crate) fn client_addresses(view: &View) -> Vec<String> {
     let current = view.members().into_iter().map(|member| member.client);
-    current.chain(view.former.recent(view.clock.now())).collect()
+    current.chain(view.leadership.former.recent(view.clock.now())).collect()
 }
 
 #[cfg(test)]

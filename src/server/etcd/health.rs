@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use quorate_core::health::disables_node;
 use quorate_core::health::{Verdict, assess};
-use quorate_core::wire::client::{DIRECTORY_LOST, DISK_HANGS, Failure, LACKS_STATE, Status};
+use quorate_core::wire::client::{Failure, Status};
 use tokio::time::timeout;
 
 use super::Api;
@@ -61,10 +62,8 @@ impl Check {
         if !self.ignores_space && api.has_space_alarm(status) {
             return Err("ALARM NOSPACE".to_owned());
         }
-        status.alarms.iter().try_for_each(|alarm| match alarm.as_str() {
-            DISK_HANGS | LACKS_STATE | DIRECTORY_LOST => Err(format!("ALARM {alarm}")),
-            _ => Ok(()),
-        })
+        let alarm = status.alarms.iter().find(|alarm| disables_node(alarm));
+        alarm.map_or(Ok(()), |alarm| Err(format!("ALARM {alarm}")))
     }
 }
 

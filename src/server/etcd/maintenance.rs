@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use quorate_actors::runtime::tasks;
+use quorate_core::health::disables_node;
 use quorate_core::kv::StateMachine;
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{DIRECTORY_LOST, DISK_HANGS, ErrorCode, LACKS_STATE, Status};
+use quorate_core::wire::client::{ErrorCode, Status};
 use quorate_etcd::messages::{
     DefragmentRequest, DefragmentResponse, DowngradeInfo, DowngradeRequest, HashKvRequest,
     HashKvResponse, HashRequest, HashResponse, StatusRequest, StatusResponse,
@@ -60,7 +61,7 @@ fn errors(api: &Api, status: &Status) -> Vec<String> {
     let no_leader = status.leader.is_none().then(|| Error::NO_LEADER.message.into_owned());
     let no_space = api.has_space_alarm(status).then_some("NOSPACE");
     let others = status.alarms.iter().map(String::as_str);
-    let others = others.filter(|alarm| [DISK_HANGS, LACKS_STATE, DIRECTORY_LOST].contains(alarm));
+    let others = others.filter(|alarm| disables_node(alarm));
     let alarms = no_space.into_iter().chain(others);
     no_leader
         .into_iter()

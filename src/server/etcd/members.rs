@@ -2,7 +2,7 @@
 
 use quorate_actors::gateway::unexpected;
 use quorate_actors::lifecycle::is_announced;
-use quorate_actors::view::refusals::is_change_refusal;
+use quorate_core::replica::refusals::is_change_refusal;
 use quorate_core::types::{ChangeRefusal, MemberRole, NodeId};
 use quorate_core::wire::client::{Admin, ErrorCode, Failure, MemberInfo, Success};
 use quorate_etcd::messages::{

@@ -171,7 +171,8 @@ impl Api {
             etcd.register(name, help, ConstGauge::new(value));
         }
         let others = status.members.iter().map(|it| it.id).filter(|id| *id != NodeId(status.node));
-        let traffic = |id| (format!("{:x}", Self::member_id(id)), self.gateway.view.traffic.of(id));
+        let traffic =
+            |id| (format!("{:x}", Self::member_id(id)), self.gateway.view.peers.traffic.of(id));
         etcd.register_collector(Box::new(Peers(others.map(traffic).collect())));
     }
 }

@@ -9,7 +9,6 @@ use actix_web::http::header::{
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
 use quorate_actors::gateway::{Client, WriteId};
-use quorate_actors::view::refusals;
 use quorate_core::gateway::{Way, is_lack_of_space_or_level};
 use quorate_core::kv::WriteOp;
 use quorate_core::wire::client::{Append, Delete, ErrorCode, Failure, Op, Put, Success};
@@ -226,7 +225,7 @@ impl Web {
             return Ok(());
         }
         if !client.reaches_leader() {
-            return Err(refusals::not_leader(view));
+            return Err(view.not_leader());
         }
         // Boxed, so that the future of every other write stays small.
         Box::pin(self.gateway.catch_up()).await.map(drop)

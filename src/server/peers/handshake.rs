@@ -39,7 +39,7 @@ impl Acceptor {
                 // exits.
                 let is_listed = self.settings.configured.contains_key(&hello.from);
                 if is_listed && !is_empty && hello.cluster == self.settings.cluster {
-                    self.view.conflicts.refused(hello.from, refused.why);
+                    self.view.peers.conflicts.refused(hello.from, refused.why);
                 }
             },
         )?;

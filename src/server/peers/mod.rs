@@ -133,26 +133,26 @@ async fn serve(
     };
     limit.set(peer_frame_bytes(&acceptor.settings));
     let peer = hello.from;
-    acceptor.view.levels.learn(peer, level.as_ref().map(HeaderValue::as_bytes));
+    acceptor.view.learn_level(peer, level.as_ref().map(HeaderValue::as_bytes));
     let ended = match lane {
         Lane::Raft => {
             log::info!("peer: node {peer} connected from {address}");
             acceptor.raft.do_send(Introduced { peer, address: hello.address.clone() });
-            acceptor.view.duplicates.opened(acceptor.view.clock.now(), peer, &address);
-            let returning = acceptor.view.return_paths.serve(peer, session.clone());
+            acceptor.view.peers.duplicates.opened(acceptor.view.clock.now(), peer, &address);
+            let returning = acceptor.view.peers.return_paths.serve(peer, session.clone());
             let ended = tokio::select! {
                 biased;
                 ended = acceptor.receive(&hello, &address, &mut session, &mut stream, &limit) => ended,
                 () = returning => "connection lost".to_owned(),
             };
             acceptor.raft.do_send(Silenced { peer });
-            acceptor.view.duplicates.closed(peer, &address);
-            acceptor.view.quota.forget(peer);
+            acceptor.view.peers.duplicates.closed(peer, &address);
+            acceptor.view.shared.capacities().forget(peer);
             ended
         }
         Lane::Snapshot
             if acceptor.view.first_start.is_closed()
-                || acceptor.view.findings.is_directory_lost() =>
+                || acceptor.view.shared.is_directory_lost() =>
         {
             "not ready for a snapshot".to_owned()
         }
@@ -186,7 +186,7 @@ impl Acceptor {
         let peer = hello.from;
         let gate = &self.view.first_start;
         // Check the disk again: it was not recorded if the gate was closed during the handshake.
-        let received_bytes = self.view.traffic.of(peer).received_bytes;
+        let received_bytes = self.view.peers.traffic.of(peer).received_bytes;
         let mut judged = None;
         let mut reported = Moment(0);
         loop {
@@ -207,7 +207,7 @@ impl Acceptor {
             }
             // Disconnect a removed peer, even a silent one; it learns why when it dials again. Its
             // messages must be ignored, because its id may have been added again since.
-            let changed = (!gate.is_closed()).then(|| self.view.members_changed());
+            let changed = (!gate.is_closed()).then(|| self.view.leadership.members_changed());
             if changed != judged && self.judge_disk(hello).is_err() {
                 return "it was removed, or came back with another disk".to_owned();
             }
@@ -225,7 +225,7 @@ impl Acceptor {
                     }
                 }
                 Ok(AggregatedMessage::Ping(bytes)) => {
-                    self.view.duplicates.pinged(self.view.clock.now(), peer, from);
+                    self.view.peers.duplicates.pinged(self.view.clock.now(), peer, from);
                     drop(session.pong(&answer_ping(&self.view, peer, &bytes)).await);
                 }
                 Ok(AggregatedMessage::Pong(_)) => {}

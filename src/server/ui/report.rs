@@ -55,8 +55,6 @@ pub struct Report {
     pub write_us: Option<[u64; 2]>,
     /// The median and 99th percentile of recent log syncs, in microseconds.
     pub sync_us: Option<[u64; 2]>,
-    /// The fastest of the last three syncs, which shows a slow disk sooner than the median.
-    pub fastest_sync_ms: Option<u64>,
     /// Connections of clients.
     pub connections: usize,
     /// Watches of clients.
@@ -99,7 +97,7 @@ impl Reporter {
         let view = &self.gateway.view;
         let metrics = &self.gateway.metrics;
         let used = (self.process)();
-        let receiving = view.receiving.load(Ordering::Relaxed);
+        let receiving = view.transfers.receiving.load(Ordering::Relaxed);
         Some(Report {
             now: view.clock.now().0,
             status,
@@ -108,7 +106,6 @@ impl Reporter {
             receiving: (receiving < NOT_RECEIVING).then_some(receiving),
             write_us: view.pulses.writes.lately(view.clock.now()),
             sync_us: view.pulses.syncs.lately(view.clock.now()),
-            fastest_sync_ms: view.pulses.syncs.least_of_last(3, view.clock.now()).map(millis),
             connections: metrics.open_connections(),
             watches: metrics.watches.get(),
             entries: metrics.applied_entries.get(),

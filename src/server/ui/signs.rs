@@ -3,14 +3,11 @@
 use quorate_actors::runtime::clock::millis;
 use quorate_core::health::election_timeout;
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{DISK_HANGS, LOW_SPACE, Status};
+use quorate_core::wire::client::{DISK_HANGS, LOW_SPACE, SLOW_DISK, Status};
 use serde_json::{Value, json};
 
 use super::collector::{NodeState, Nodes, PAUSE};
 use super::report::Report;
-
-/// A disk is slow if several syncs in a row take this long.
-const SLOW_SYNC_MS: u64 = 100;
 
 /// Adds the signs of node `id` to its fields.
 pub(super) fn add(fields: &mut Value, id: NodeId, states: &Nodes, crown: Option<NodeId>) {
@@ -38,13 +35,8 @@ pub(super) fn rounded(ms: u64) -> u64 {
 }
 
 fn disk(report: &Report) -> Option<&'static str> {
-    if report.status.has_alarm(DISK_HANGS) {
-        Some("hangs")
-    } else if report.status.has_alarm(LOW_SPACE) {
-        Some("full")
-    } else {
-        report.fastest_sync_ms.filter(|ms| *ms >= SLOW_SYNC_MS).map(|_| "slow")
-    }
+    let signs = [(DISK_HANGS, "hangs"), (LOW_SPACE, "full"), (SLOW_DISK, "slow")];
+    signs.into_iter().find(|(alarm, _)| report.status.has_alarm(alarm)).map(|(_, sign)| sign)
 }
 
 /// Whether `witness` has heard from node `id` since that stopped answering this node.

@@ -32,10 +32,12 @@ impl Found {
     /// # Panics
     /// If entries were removed from the result.
     pub fn whole(mut self) -> Result<Success, Lost> {
-        let entries = match &mut self.result {
-            Success::Range { entries, .. } => entries,
-            Success::Get { entry, .. } => entry.as_mut_slice(),
-            _ => &mut [],
+        let entries = if let Success::Range { entries, .. } = &mut self.result {
+            entries
+        } else if let Success::Get { entry, .. } = &mut self.result {
+            entry.as_mut_slice()
+        } else {
+            &mut []
         };
         for (position, value) in self.values {
             entries.get_mut(position).expect("each value has an entry").value = value.read()?;

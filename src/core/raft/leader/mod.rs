@@ -157,9 +157,15 @@ impl Node {
             // The leader's removal is appended, and it leads only to complete that change.
             return Some(self.best_successor().map_or(Refusal::NoLeader, Refusal::Transferring));
         }
+        (self.room_bytes() == 0).then_some(Refusal::Overloaded)
+    }
+
+    /// How many more bytes may be uncommitted before this node refuses commands.
+    #[must_use]
+    pub fn room_bytes(&self) -> usize {
+        let Role::Leader(leader) = &self.role else { return 0 };
         let held = leader.uncommitted_bytes.max(leader.repeats.waiting_bytes);
-        let full = held >= self.config.uncommitted_bytes.max(1);
-        full.then_some(Refusal::Overloaded)
+        self.config.uncommitted_bytes.max(1).saturating_sub(held)
     }
 
     /// A leader's part of the drain: read rounds, heartbeats, appends.

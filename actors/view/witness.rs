@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::capacity::in_words;
 use quorate_core::raft::{Message, Note, RoleKind, Status, StepDownReason};
 use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::client::DISK_HANGS;
 
-use crate::view::View;
-use crate::view::events::{Event, EventKind};
+use super::View;
+use super::events::{Event, EventKind};
 
 /// A longer gap between two ticks means that the process did not run.
 const STANDSTILL: Duration = Duration::from_millis(500);
 /// A follower is missed after this many election timeouts. Shorter gaps are common under load.
 const MISSED_TIMEOUTS: u32 = 4;
 
-pub(super) struct Witness {
+pub(crate) struct Witness {
     view: Arc<View>,
     /// The last other node that this node followed, and when it was last heard as the leader.
     leader: Option<(NodeId, Moment)>,
@@ -27,6 +28,8 @@ pub(super) struct Witness {
     last_tick: Option<Moment>,
     /// Whether the log says that the disk hangs.
     disk_hangs: bool,
+    /// The quota that the log has named last, and whether it says that the quota is reached.
+    quota: (u64, bool),
 }
 
 #[derive(Clone, Copy)]
@@ -38,10 +41,11 @@ enum Contact {
 }
 
 impl Witness {
-    pub(super) fn new(view: Arc<View>) -> Self {
+    pub(crate) fn new(view: &Arc<View>) -> Self {
         view.events.add(view.clock.now(), Event::about(EventKind::Starts, NodeId(0)));
         Self {
-            view,
+            quota: (view.shared.capacities().own().quota_bytes, false),
+            view: Arc::clone(view),
             leader: None,
             quorum_heard: None,
             followers: BTreeMap::new(),
@@ -50,7 +54,7 @@ impl Witness {
         }
     }
 
-    pub(super) fn received(&mut self, from: NodeId, messages: &[Message]) {
+    pub(crate) fn received(&mut self, from: NodeId, messages: &[Message]) {
         let now = self.view.clock.now();
         let is_leader = self.leader.is_some_and(|(leader, _)| leader == from);
         for message in messages {
@@ -79,21 +83,22 @@ impl Witness {
         }
     }
 
-    pub(super) fn lost(&mut self, peer: NodeId) {
+    pub(crate) fn lost(&mut self, peer: NodeId) {
         if let Some(contact) = self.followers.get_mut(&peer) {
             *contact = Contact::Missed(self.view.clock.now());
         }
         self.add(EventKind::Lost, peer, None);
     }
 
-    pub(super) fn tick(&mut self, now: Moment, status: &Status) {
+    pub(crate) fn tick(&mut self, now: Moment, status: &Status) {
         let before = self.last_tick.replace(now).unwrap_or(now);
         if now.since(before) > STANDSTILL.max(status.election_timeout) {
             self.add(EventKind::StoodStill, NodeId(0), Some(before));
             // The silence was this node's own.
             self.followers.retain(|_, contact| matches!(contact, Contact::Missed(_)));
         }
-        self.log_disk(status.disk_hangs(now) && !self.view.findings.is_directory_lost());
+        self.log_disk(status.disk_hangs(now) && !self.view.shared.is_directory_lost());
+        self.log_quota();
         if status.role != RoleKind::Leader {
             return;
         }
@@ -106,6 +111,28 @@ impl Witness {
                 *contact = Contact::Missed(since);
                 self.add(EventKind::Misses, follower.id, Some(since));
             }
+        }
+    }
+
+    fn log_quota(&mut self) {
+        let size = self.view.shared.mark().summary.size_bytes;
+        let quota = self.view.shared.quota_bytes();
+        let (logged_quota, is_full) = &mut self.quota;
+        if std::mem::replace(logged_quota, quota) != quota {
+            log::info!("quota: {}, the lowest of the members", in_words(quota));
+        }
+        // A store may cross its quota with every write, so the log waits for some room.
+        if !*is_full && size >= quota {
+            *is_full = true;
+            log::warn!(
+                "quota: the store has {} of data, and its quota is {} (storage.quota_bytes): writes \
+                 that add data are refused. Delete keys, or raise the quota",
+                in_words(size),
+                in_words(quota)
+            );
+        } else if *is_full && size < quota - quota / 32 {
+            *is_full = false;
+            log::info!("quota: the store has room again");
         }
     }
 
@@ -122,7 +149,7 @@ impl Witness {
     }
 
     /// Records a note of the core, together with what this node knew at the time.
-    pub(super) fn note(&mut self, note: &Note) {
+    pub(crate) fn note(&mut self, note: &Note) {
         log_note(note);
         let now = self.view.clock.now();
         let mut event = Event::of(note);
