@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_core::wire::client::{AccessOp, ErrorCode, Op};
+use quorate_protocol::wire::client::{AccessOp, ErrorCode, Op};
 use sha2::{Digest, Sha256};
 
 use crate::{Client, Error, Grant, Mode, Token, Tokens, answers};

@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use quorate_core::client::{Dial, Home, Verdict};
-use quorate_core::wire::client::{Hello, Introduction, Op, encode_request};
 use quorate_net::tls::Security;
+use quorate_protocol::client::{Dial, Home, Verdict};
+use quorate_protocol::wire::client::{Hello, Introduction, Op, encode_request};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::socket::{Event, Socket};

@@ -1,6 +1,6 @@
 //! The result types of the client's calls.
 
-use quorate_core::wire::client::{KeyValue, Success};
+use quorate_protocol::wire::client::{KeyValue, Success};
 
 use crate::txn::Committed;
 
@@ -129,14 +129,14 @@ reading! {
         DeletedRange { revision, index, deleted }, DeletedRange;
     committed: Success::Transaction { revision, index, succeeded, results } =>
         Committed { revision, index, succeeded, results }, Committed;
-    lease: Success::Lease(lease) => lease, quorate_core::wire::client::Lease;
-    leases: Success::Leases(leases) => leases, Vec<quorate_core::wire::client::Lease>;
+    lease: Success::Lease(lease) => lease, quorate_protocol::wire::client::Lease;
+    leases: Success::Leases(leases) => leases, Vec<quorate_protocol::wire::client::Lease>;
     revoked: Success::Delete { deleted, .. } => deleted, u64;
     compacted: Success::Compact { oldest, .. } => oldest, u64;
-    resolved: Success::Resolved(resolved) => *resolved, quorate_core::wire::client::Resolved;
-    status: Success::Status(status) => *status, quorate_core::wire::client::Status;
-    tokens: Success::Tokens(tokens) => tokens, quorate_core::wire::client::Tokens;
-    members: Success::Members(members) => members, Vec<quorate_core::wire::client::MemberInfo>;
+    resolved: Success::Resolved(resolved) => *resolved, quorate_protocol::wire::client::Resolved;
+    status: Success::Status(status) => *status, quorate_protocol::wire::client::Status;
+    tokens: Success::Tokens(tokens) => tokens, quorate_protocol::wire::client::Tokens;
+    members: Success::Members(members) => members, Vec<quorate_protocol::wire::client::MemberInfo>;
 }
 
 /// Estimates an entry's memory, including its share of the reply buffer that it points into.

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use futures_util::future::join_all;
-use quorate_core::client::Learning;
-use quorate_core::kv::backup::Head;
-use quorate_core::wire::client::Hello;
 use quorate_net::tls;
+use quorate_protocol::client::Learning;
+use quorate_protocol::wire::client::Hello;
+use quorate_state::kv::backup::Head;
 use tokio::sync::oneshot;
 
 use crate::admission::Question;

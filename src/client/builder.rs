@@ -6,10 +6,10 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorate_core::client::{Config, Home, Learning, Resume, Session};
-use quorate_core::types::Moment;
-use quorate_core::wire::client::{ErrorCode, Op, Relay};
 use quorate_net::tls::{Pair, Security};
+use quorate_protocol::client::{Config, Home, Learning, Resume, Session};
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{ErrorCode, Op, Relay};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 

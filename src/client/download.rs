@@ -6,11 +6,11 @@
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::time::Duration;
 
-use quorate_core::kv::Outline;
-use quorate_core::kv::backup::{Head, Reader};
-use quorate_core::wire::client::Consistency;
 use quorate_net::Stream;
 use quorate_net::tls::{self, Security};
+use quorate_protocol::wire::client::Consistency;
+use quorate_state::kv::Outline;
+use quorate_state::kv::backup::{Head, Reader};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::runtime;

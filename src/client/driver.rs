@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::client::{Action, Outcome, Resume, Session};
-use quorate_core::types::{Moment, NodeId, StoreId};
-use quorate_core::wire::client::{Limits, Op, Success};
+use quorate_protocol::client::{Action, Outcome, Resume, Session};
+use quorate_protocol::types::{Moment, NodeId, StoreId};
+use quorate_protocol::wire::client::{Limits, Op, Success};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 

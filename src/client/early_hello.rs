@@ -5,7 +5,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use quorate_core::client::Config;
+use quorate_protocol::client::Config;
 use tokio_tungstenite::tungstenite::http::header::{AUTHORIZATION, USER_AGENT};
 use tokio_tungstenite::tungstenite::http::{HeaderMap, HeaderValue};
 
@@ -77,8 +77,8 @@ impl EarlyHello {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::client::Resume;
-    use quorate_core::wire::client::Relay;
+    use quorate_protocol::client::Resume;
+    use quorate_protocol::wire::client::Relay;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The errors of a call. Each says whether the call may have been executed.
 
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{ErrorCode, Failure, Leader, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{ErrorCode, Failure, Leader, Success};
 
 /// Why `resolve` fails if the session has ended, or too many newer writes have been sent.
 pub(crate) const FORGOTTEN: &str =

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::wire::client::{LeaseOp, Op, Put, Success};
+use quorate_protocol::wire::client::{LeaseOp, Op, Put, Success};
 
 use crate::{Client, Error};
 

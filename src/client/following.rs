@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::wire::client::{Event, EventKind, Events, KeyRange, KeyValue, Watch};
+use quorate_protocol::wire::client::{Event, EventKind, Events, KeyRange, KeyValue, Watch};
 
 use crate::watching::{Watching, watched};
 use crate::{Client, Error};

@@ -7,9 +7,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::client::{Config, Outcome};
-use quorate_core::types::StoreId;
-use quorate_core::wire::client::{
+use quorate_protocol::client::{Config, Outcome};
+use quorate_protocol::types::StoreId;
+use quorate_protocol::wire::client::{
     Append, Begin, CompareAndSwap, Consistency, Delete, DeleteRange, ErrorCode, Expect, Get,
     Increment, KeyRange, MemberInfo, Op, Put, Range, Status, Success, Transaction, Watch,
 };

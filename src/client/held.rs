@@ -3,7 +3,7 @@
 use std::future::Future;
 
 use bytes::Bytes;
-use quorate_core::wire::client::{EventKind, Watch, Watched};
+use quorate_protocol::wire::client::{EventKind, Watch, Watched};
 
 use crate::lease::{Lease, Lost, Validity};
 use crate::runtime::{sleep, timeout};

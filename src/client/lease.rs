@@ -7,7 +7,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::wire::client::{ErrorCode, Event, EventKind, LeaseOp, Op, Put};
+use quorate_protocol::wire::client::{ErrorCode, Event, EventKind, LeaseOp, Op, Put};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;

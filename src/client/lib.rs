@@ -78,7 +78,7 @@
 //! * [`Error::Unknown`]: a write was sent, but no reply came before the deadline, its session
 //!   expired, or a sessionless connection was lost. It may have been executed, or may still be.
 //!
-//! The rules for ids, retries and failover are in [`quorate_core::client`]. This crate adds the
+//! The rules for ids, retries and failover are in [`quorate_protocol::client`]. This crate adds the
 //! socket, the clock and the result types.
 
 mod access;
@@ -147,16 +147,16 @@ pub use outcomes::{Outcomes, Tagged};
 pub use pages::Pages;
 pub use present::Present;
 pub use queue::{Queue, Queued, Taken};
-pub use quorate_core::client::Resume;
-pub use quorate_core::types::NodeId;
-pub use quorate_core::wire::client::{
+pub use quorate_net::tls::Security;
+pub use quorate_protocol::client::Resume;
+pub use quorate_protocol::types::NodeId;
+pub use quorate_protocol::wire::client::{
     AccessOp, Admin, Append, Compare, CompareAndSwap, Conflict, Consistency, Delete, DeleteRange,
     ErrorCode, Event, EventKind, Events, Expect, Failure, Get, Grant, Increment, KeyRange,
     KeyValue, Leader, Lease as LeaseInfo, LeaseOp, Limits, MemberInfo, MemberLevel, Mode, Op,
     PeerStatus, Put, Range, Relation, Resolved, Role, RoundTrip, StateHash, Status, Success,
     Successor, Target, Token, TokenHash, Tokens, Transaction, Watch, Watched, Welcome,
 };
-pub use quorate_net::tls::Security;
 pub use store::{Scan, Store};
 pub use txn::{Committed, Txn};
 pub use view::View;

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::gateway::is_line_key;
-use quorate_core::wire::client::{Events, KeyRange, KeyValue, Range, Watch, Watched};
+use quorate_protocol::wire::client::is_line_key;
+use quorate_protocol::wire::client::{Events, KeyRange, KeyValue, Range, Watch, Watched};
 
 use crate::held::Held;
 use crate::lease::is_gone;

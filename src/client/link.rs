@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
-use quorate_core::client::{Dial, Verdict};
-use quorate_core::wire::client::{
+use quorate_net::tls::Security;
+use quorate_protocol::client::{Dial, Verdict};
+use quorate_protocol::wire::client::{
     Hello, Introduction, Op, Replies, Success, decode_success, encode_answer, encode_request,
 };
-use quorate_net::tls::Security;
 
 use crate::admission::{Admission, Question};
 use crate::early_hello::EarlyHello;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::wire::client::{Admin, Op};
+use quorate_protocol::wire::client::{Admin, Op};
 use tokio::time::Instant;
 
 use crate::runtime::sleep;

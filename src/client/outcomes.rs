@@ -1,7 +1,7 @@
 //! Delivering a call's outcome, either to its future or to a shared queue.
 
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::Success;
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::Success;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::error::{Error, result, stopped};

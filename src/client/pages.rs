@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use quorate_core::types::StoreId;
-use quorate_core::wire::client::{Consistency, ErrorCode, KeyValue, Range, Watch};
+use quorate_protocol::types::StoreId;
+use quorate_protocol::wire::client::{Consistency, ErrorCode, KeyValue, Range, Watch};
 
 use crate::answers::memory_of;
 use crate::watching::watched;

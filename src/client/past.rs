@@ -1,7 +1,7 @@
 //! Calls about the past: old revisions, compaction, and writes with an unknown outcome.
 
 use bytes::Bytes;
-use quorate_core::wire::client::{Get, KeyRange, Op, Range, Resolved};
+use quorate_protocol::wire::client::{Get, KeyRange, Op, Range, Resolved};
 
 use crate::{Client, Error, Found, Read, answers};
 

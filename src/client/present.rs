@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     Event, EventKind, Events, KeyRange, KeyValue, Range, Watch, Watched,
 };
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::wire::client::{KeyRange, KeyValue, Range, Watch};
+use quorate_protocol::wire::client::{KeyRange, KeyValue, Range, Watch};
 
 use crate::held::{Held, LockError};
 use crate::pages::Pages;

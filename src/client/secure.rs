@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_core::wire::client::ErrorCode;
 use quorate_net::secrets;
 use quorate_net::tls::{Files, Keyring, Pair, Role, Security};
+use quorate_protocol::wire::client::ErrorCode;
 
 use crate::Error;
 

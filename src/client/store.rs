@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, try_unfold};
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     Delete, Expect, Get, KeyRange, KeyValue, Op, Put, Range, Transaction, Watch,
 };
 

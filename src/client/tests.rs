@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{
     Decoded, Failure, OpResult, Request, Requests, Welcome, encode_reply, encode_result,
 };
 use tokio::net::{TcpListener, TcpStream};

@@ -8,12 +8,12 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::wire::client::{
+use quorate_net::secrets;
+use quorate_protocol::wire::client::{
     Decoded, ErrorCode, Failure, Hello, Limits, MAX_DEPTH, Op, RawReply, Replies, Request,
     Requests, encode_answer, encode_request,
 };
-use quorate_core::wire::scan::value_len;
-use quorate_net::secrets;
+use quorate_protocol::wire::scan::value_len;
 
 use crate::Error;
 

@@ -1,7 +1,7 @@
 //! A builder for transactions.
 
 use bytes::Bytes;
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     Append, Compare, Delete, DeleteRange, Get, Increment, KeyRange, KeyValue, Op, Put, Range,
     Relation, Success, Target, Transaction,
 };

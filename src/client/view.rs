@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::wire::client::{Events, KeyRange, KeyValue};
+use quorate_protocol::wire::client::{Events, KeyRange, KeyValue};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

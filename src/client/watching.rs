@@ -11,9 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use quorate_core::client::{Config, Watcher, WatcherAction};
-use quorate_core::types::Moment;
-use quorate_core::wire::client::{Begin, Events, KeyRange, Watched};
+use quorate_protocol::client::{Config, Watcher, WatcherAction};
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{Begin, Events, KeyRange, Watched};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 

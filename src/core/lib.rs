@@ -19,7 +19,8 @@
 //! * [`levels`]: which commands may enter the log while members run different versions.
 //! * [`order`]: keeps a connection's writes in order when some are refused.
 //!
-//! The crate uses no clock, disk, socket or thread. Time is an argument, the disk is a trait, and
+//! `quorate-protocol`, `quorate-raft` and `quorate-state` hold some of these, so that they build in
+//! parallel and a client needs no Raft. The core uses no clock, disk, socket or thread. Time is an argument, the disk is a trait, and
 //! random numbers come from a seed.
 //!
 //! `docs/glossary.md` defines the words. The [`store`] module and [`store::LogStore`] use one of
@@ -27,23 +28,20 @@
 
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 
+pub use quorate_protocol::{client, membership, store, types};
+pub use quorate_raft as raft;
+pub use quorate_state::{kv, watch};
+
 pub mod capacity;
-pub mod client;
 pub mod floor;
 pub mod forward;
 pub mod founding;
 pub mod fs;
 pub mod gateway;
 pub mod health;
-pub mod kv;
 pub mod levels;
-pub mod membership;
 pub mod order;
-pub mod raft;
 pub mod replica;
-pub mod store;
 pub mod tunnel;
-pub mod types;
 pub mod wal;
-pub mod watch;
 pub mod wire;

@@ -44,7 +44,7 @@
 //!
 //! 1. Add its name and a one-sentence description to a list in `bugs/names/`.
 //! 2. Add the faulty code, guarded by `mutant!(Name)`, to the source file's diff. For
-//!    `src/core/raft/leader/mod.rs` that is `bugs/core/raft/leader/mod.diff`. `bin/sim/plant.rs` describes
+//!    `src/raft/leader/mod.rs` that is `bugs/raft/leader/mod.diff`. `bin/sim/plant.rs` describes
 //!    the format.
 //! 3. Check that the bug is found, and record the result. A test fails until you have done so.
 //!

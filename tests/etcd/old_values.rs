@@ -101,7 +101,7 @@ async fn no_shared_thread_reads_a_file_for_a_native_read_or_watch() {
         for first in (0..KEYS).step_by(2) {
             let keys = KeyRange::between(format!("k/{first}"), format!("k/{}", first + 2));
             let range = Range { revision: OLD, ..Range::of(keys) };
-            let found = client.call(Op::Range(range.into()), None).await.unwrap();
+            let found = client.call(Op::Range(range), None).await.unwrap();
             let Success::Range { entries, .. } = found else { panic!("{found:?}") };
             lengths.extend(entries.iter().map(|entry| entry.value.len()));
         }

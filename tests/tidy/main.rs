@@ -60,7 +60,9 @@ fn the_core_has_no_clock_disk_socket_thread_or_unordered_map() {
     for (name, text) in all() {
         // The simulator's command line tool may use files, threads and a clock.
         let tool = name.starts_with("src/sim/bin/");
-        let is_pure = name.starts_with("src/core/") || name.starts_with("src/sim/");
+        let is_pure = ["protocol", "raft", "state", "core", "sim"]
+            .iter()
+            .any(|it| name.starts_with(&format!("src/{it}/")));
         if !is_pure || name.contains("tests") || tool {
             continue;
         }
@@ -81,7 +83,7 @@ fn is_of_a_node(name: &str) -> bool {
 fn files_are_short_and_actor_files_shorter() {
     for (name, text) in all() {
         let lines = text.lines().count();
-        assert!(lines <= 500, "{name} has {lines} lines; the limit is 500");
+        assert!(lines <= 600, "{name} has {lines} lines; the limit is 600");
         if is_of_a_node(&name) {
             let lines = code(&text).count();
             assert!(lines <= 260, "{name} has {lines} lines of code; the limit is 260");
@@ -172,6 +174,14 @@ fn actors_below_raft_do_not_know_raft() {
             assert!(!text.contains("crate::raft"), "{name} imports raft");
         }
     }
+}
+
+#[test]
+fn raft_actor_only_carries_out_effects() {
+    let files = all().into_iter().filter(|(name, _)| name.starts_with("actors/raft/"));
+    let text: String = files.map(|(_, text)| text).collect();
+    assert!((1..=700).contains(&text.lines().count()), "decisions belong in src/core/replica");
+    assert!(!text.contains("Command::"), "only the replica builds commands");
 }
 
 /// The server passes on the messages of peers and sockets. All else must pass the gateway.

@@ -9,9 +9,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::client::{Config, Outcome, Session};
-use quorate_core::types::Moment;
-use quorate_core::wire::client::{Consistency, Get, Op, Range, Success};
+use quorate_protocol::client::{Config, Outcome, Session};
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{Consistency, Get, Op, Range, Success};
 
 use crate::link::Credentials;
 use crate::outcomes::Reply;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::client::{Config, Dial, Learning, Session};
-use quorate_core::types::Moment;
-use quorate_core::wire::client::{
+use quorate_protocol::client::{Config, Dial, Learning, Session};
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{
     Hello, MemberInfo, Op, RawReply, Replies, Success, decode_success, encode_request,
 };
 

@@ -51,7 +51,7 @@ fn a_maximum_age_needs_a_recent_confirmation_and_a_recent_leader() {
     assert_eq!(route(&Status { lacks_state: true, ..heard() }, NOW), ReadRoute::Elsewhere);
 }
 
-pub(crate) fn admit(way: Way, has_space_alarm: bool, op: &WriteOp) -> Result<(), Failure> {
+fn admit(way: Way, has_space_alarm: bool, op: &WriteOp) -> Result<(), Failure> {
     let rights = &Rights::Grant(Grant::of(Role::Admin));
     let limits = &Limits::default();
     Admission { way, name: "root", rights, limits, upgrade: None, has_space_alarm }.write(op)
@@ -94,4 +94,27 @@ fn a_leader_takes_neither_its_own_kinds_of_command_nor_unknown_ones_from_another
     for command in [Command::KeepHistory { bytes: 1 }.encode(), Bytes::from_static(b"\xc1")] {
         assert_eq!(check_forwarded(&command).unwrap_err().code, ErrorCode::Unsupported);
     }
+}
+
+#[test]
+fn the_deepest_write_that_passes_the_check_can_be_decoded() {
+    let scan = Step::WholeScan(crate::kv::Scan::from(&crate::wire::client::Range::of("a".into())));
+    let innermost = Transaction { success: vec![scan], ..Transaction::default() };
+    let deepest =
+        (1..MAX_NESTING).fold(WriteOp::Transaction(Box::new(innermost)), |op, _| nested(op));
+    assert_eq!(admit(Way::EtcdGrpc, false, &deepest), Ok(()));
+    let write = Command::Write { session: 0, id: 0, acked: 0, value_bytes: 1, op: deepest.clone() };
+    let command = Command::By { token: 1, command: Box::new(write) };
+    assert_eq!(Command::decode(&command.encode()), Ok(command));
+    let refused = admit(Way::EtcdGrpc, false, &nested(deepest)).unwrap_err();
+    assert_eq!(refused.code, ErrorCode::TooLarge);
+}
+
+#[test]
+fn an_update_cannot_take_the_lease_from_a_place_in_a_line() {
+    let key = Bytes::from("lock/job/0123456789abcdef");
+    let update =
+        |value, lease| WriteOp::Update { key: key.clone(), value, lease, return_previous: false };
+    assert!(admit(Way::EtcdGrpc, false, &update(Some("v".into()), None)).is_ok());
+    assert!(admit(Way::EtcdGrpc, false, &nested(update(None, Some(0)))).is_err());
 }

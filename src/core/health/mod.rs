@@ -26,6 +26,7 @@ mod stopping;
 mod tests;
 mod words;
 
+pub use crate::raft::longest_lag;
 pub use alarms::{Signs, alarms, disables_node};
 pub use clocks::{Offset, Offsets, differing_clocks};
 pub use distance::too_far;
@@ -155,12 +156,6 @@ pub fn assess(reports: &[&Status]) -> Health {
 #[must_use]
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
-}
-
-/// How long a member may lack an entry and still count as healthy.
-#[must_use]
-pub fn longest_lag(election_timeout: Duration) -> Duration {
-    election_timeout * 4
 }
 
 /// A node's election timeout, or the default if its version does not report one.

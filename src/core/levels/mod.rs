@@ -27,30 +27,12 @@ use crate::raft::Status;
 use crate::types::{Index, Membership, NodeId, StoreId};
 use crate::wire::client::{ErrorCode, Failure, MemberLevel};
 
-mod needs;
 #[cfg(test)]
 mod tests;
 
-pub use needs::{of_command, of_op, of_read, of_write};
-
-/// The level of version 0.1.0.
-pub const V0_1: u64 = 0;
-
-/// The level of version 0.2.0: random numbers for sessions and stores, leases, a shared history,
-/// `resolve` and tokens.
-pub const V0_2: u64 = 1;
-
-/// The level of the writes that only etcd's API has: updates, comparisons of ranges, comparisons
-/// in advance, and whole ranges in transactions.
-pub const V0_3: u64 = 2;
-
-/// The level of version 0.4.0: transactions that check in the log that an old revision can be read,
-/// those without a limit on the keys that they remove or attach to a lease, a history by age, times
-/// in the history, copies of another store, and leases that end with their last key.
-pub const V0_4: u64 = 3;
-
-/// The level of this version.
-pub const LEVEL: u64 = V0_4;
+pub use quorate_state::levels::{
+    LEVEL, V0_1, V0_2, V0_3, V0_4, of_command, of_op, of_read, of_write,
+};
 
 /// What one node knows of the members' levels.
 #[derive(Clone, Debug, Default)]

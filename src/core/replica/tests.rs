@@ -1,1 +1,170 @@
+//! The decisions that no simulated run reaches. The simulator checks the others.
 
+use super::*;
+use crate::capacity::{Capacities, Capacity, Policy};
+use crate::floor::{Floor, PATIENCE};
+use crate::kv::{Command, DEFAULT_CLOCK_INTERVAL, ReadOp, StateMachine, WriteOp};
+use crate::levels::Levels;
+use crate::raft::Boot;
+use crate::types::{Entry, Member, Membership, NodeId, Payload, Position, Term};
+
+struct Plain;
+
+impl Host for Plain {
+    type Reply = u64;
+    type Question = ReadOp;
+    type Connection = ();
+
+    fn connection_of(_: &u64) -> Option<&()> {
+        None
+    }
+    fn number_and_window((): &()) -> (u64, u64) {
+        (0, 0)
+    }
+    fn has_ended((): &()) -> bool {
+        false
+    }
+    fn unix_us(&self) -> u64 {
+        1 << 50
+    }
+    fn draw(&mut self) -> u64 {
+        crate::kv::drawn(7)
+    }
+    fn disk_shortage(&self) -> Option<String> {
+        None
+    }
+    fn awaited_at_first_start(&self) -> Option<String> {
+        None
+    }
+    fn conditions(&mut self) -> Conditions {
+        Conditions::default()
+    }
+    fn observe(&mut self, _: Observation<'_, u64>) {}
+}
+
+impl Asked for ReadOp {
+    fn read(&self) -> Option<&ReadOp> {
+        Some(self)
+    }
+}
+
+/// A cluster of one node, whose disk and state machine answer at once.
+struct Solo {
+    replica: Replica<Plain>,
+    shared: Arc<Shared>,
+    state: StateMachine,
+    answers: Vec<(u64, Outcome)>,
+}
+
+const NOW: Moment = Moment(10_000_000);
+
+fn put() -> bytes::Bytes {
+    let op = WriteOp::Put { key: "a".into(), value: "1".into(), lease: 0, return_previous: false };
+    Command::Write { session: 0, id: 0, acked: 0, value_bytes: 10, op }.encode()
+}
+
+impl Solo {
+    /// A leader whose log began with these commands.
+    fn leader(old: &[bytes::Bytes], starts_times: bool) -> Self {
+        let id = NodeId(1);
+        let members = Membership::of(vec![Member::voter(id, "", "")]);
+        let mut boot = Boot::first(members.clone());
+        boot.entries.extend((2..).zip(old).map(|(index, command)| Entry {
+            term: Term(1),
+            index: Index(index),
+            payload: Payload::Command(command.clone()),
+        }));
+        let node = Node::new(raft::Config::new(id, 1), boot, Moment(0));
+        let all = 1 << 30;
+        let own = Capacity { quota_bytes: all, history_memory_bytes: all, history_disk_bytes: all };
+        let policy = Policy { has_own_quota: false, has_own_history: false, recent_ms: 0 };
+        let levels = Levels::at_start(id, &members, |_| true);
+        let shared = Arc::new(Shared::new(node.status(), levels, Capacities::new(id, own, policy)));
+        let config = Config {
+            history_bytes: all,
+            starts_times,
+            retains: true,
+            clock_interval: DEFAULT_CLOCK_INTERVAL,
+            held_bytes: 1_000,
+            tickets_after: 0,
+        };
+        let replica = Replica::new(node, config, Arc::clone(&shared), Plain);
+        let mut solo = Self { replica, shared, state: StateMachine::new(), answers: Vec::new() };
+        (0..3).for_each(|_| solo.run(Input::Tick));
+        assert!(solo.state.store().is_known(), "it leads, and has named its store");
+        solo
+    }
+
+    fn run(&mut self, input: Input<Plain>) {
+        let mut inputs = vec![input];
+        while !inputs.is_empty() {
+            inputs.drain(..).for_each(|input| self.replica.step(NOW, input));
+            let effects = self.replica.drain(NOW);
+            self.answers.extend(effects.answers);
+            let synced = effects.persists.iter().map(|it| raft::Input::Persisted { seq: it.seq });
+            inputs.extend(synced.map(Input::Raft));
+            if let Some(apply) = effects.apply {
+                apply.entries.iter().for_each(|entry| drop(self.state.apply(entry)));
+                self.shared.set_mark(Mark::of(&self.state, Floor::default()));
+                inputs.push(Input::Applied(Applied::of(&self.state, 0)));
+            }
+        }
+    }
+
+    fn put(&mut self) {
+        self.run(Input::Propose(vec![Proposal { command: put(), reply: 1, place: None }]));
+    }
+
+    fn codes(&self) -> Vec<Option<ErrorCode>> {
+        self.answers.iter().map(|(_, it)| it.result.as_ref().err().map(|it| it.code)).collect()
+    }
+}
+
+#[test]
+fn only_a_store_that_an_older_version_has_written_gets_no_times_unasked() {
+    let has_times = |old: &[bytes::Bytes], starts_times| {
+        let mut solo = Solo::leader(old, starts_times);
+        solo.put();
+        solo.shared.mark().history.has_times
+    };
+    assert!(has_times(&[], false));
+    assert!(!has_times(&[put()], false));
+    assert!(has_times(&[put()], true));
+}
+
+#[test]
+fn a_node_that_is_stopping_refuses_writes_and_operations() {
+    let mut solo = Solo::leader(&[], false);
+    solo.run(Input::Stop { steps_down: false });
+    solo.put();
+    solo.run(Input::Operate(Operation::Checkpoint, 2));
+    assert_eq!(solo.codes(), [Some(ErrorCode::NoLeader); 2]);
+    assert_eq!(solo.state.revision(), 1);
+}
+
+#[test]
+fn a_checkpoint_is_answered_when_it_is_durable_and_refused_without_a_directory() {
+    let mut solo = Solo::leader(&[], false);
+    solo.run(Input::Operate(Operation::Checkpoint, 1));
+    assert_eq!(solo.codes(), []);
+    let (position, rest) = (solo.state.position(), Duration::ZERO);
+    solo.run(raft::Input::Captured { position, rest, state_bytes: 0 }.into());
+    solo.shared.set_directory_lost(true);
+    solo.run(Input::Operate(Operation::Checkpoint, 2));
+    assert_eq!(solo.codes(), [None, Some(ErrorCode::Unsupported)]);
+}
+
+#[test]
+fn a_read_below_the_floor_waits_for_it_but_not_for_ever() {
+    let Solo { shared, state, .. } = Solo::leader(&[], false);
+    let later = Position { term: Term(9), index: Index(9) };
+    shared.set_mark(Mark::of(&state, Floor::at_start(Some(later), &Boot::default())));
+    let mut reads = Reads::default();
+    for now in [NOW, NOW + PATIENCE] {
+        assert_eq!(reads.ask(&shared, now, vec![(Index(0), ReadOp::Tokens)]), []);
+    }
+    assert_eq!(reads.ready(&shared, NOW), []);
+    assert_eq!(reads.overdue(NOW + PATIENCE).count(), 1);
+    shared.set_mark(Mark::of(&state, Floor::default()));
+    assert_eq!(reads.ready(&shared, NOW + PATIENCE), [ReadOp::Tokens]);
+}

@@ -1,11 +1,10 @@
 //! The MessagePack protocols: between clients and nodes ([`client`]), and among nodes ([`peer`]).
 
+use quorate_protocol::wire::whole;
+pub use quorate_protocol::wire::{client, pack, scan};
+
 mod append;
-pub mod client;
 pub mod forward;
-pub mod pack;
 pub mod peer;
-pub mod scan;
 #[cfg(test)]
 mod tests;
-pub(crate) mod whole;

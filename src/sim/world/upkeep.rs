@@ -1,5 +1,5 @@
 //! Checkpoints, log trimming and installing snapshots. This simulates the storage of
-//! `StateMachineActor`, whose writes are sequential and atomic.
+//! checkpoints, whose writes are sequential and atomic.
 
 use std::time::Duration;
 

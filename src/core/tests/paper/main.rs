@@ -3,7 +3,7 @@
 //! *Consensus: Bridging Theory and Practice*, 2014 ("dissertation §...").
 //!
 //! Each test's comment cites its source. Text in quotation marks is the author's wording; the rest
-//! is paraphrase. If Quorate deviates on purpose (see the table in `raft/mod.rs`), the comment says
+//! is paraphrase. If Quorate deviates on purpose (see the table in `src/raft/lib.rs`), the comment says
 //! "Here:" and the test checks what holds instead.
 //!
 //! The servers are real nodes, alone or a few; every message is delivered by hand.

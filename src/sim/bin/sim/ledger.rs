@@ -37,7 +37,17 @@ pub(crate) fn commit() -> String {
         Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     };
     let hash = git(&["rev-parse", "--short", "HEAD"]).unwrap_or_default();
-    let changed = git(&["status", "--porcelain", "--", "src/core", "src/etcd", "src/sim"])
-        .unwrap_or_default();
+    let changed = git(&[
+        "status",
+        "--porcelain",
+        "--",
+        "src/protocol",
+        "src/raft",
+        "src/state",
+        "src/core",
+        "src/etcd",
+        "src/sim",
+    ])
+    .unwrap_or_default();
     if changed.is_empty() { hash } else { format!("{hash}+") }
 }

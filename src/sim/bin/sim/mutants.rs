@@ -18,6 +18,9 @@ use crate::{ledger, replay};
 /// The most seeds that are tried on one bug.
 const SEEDS: u64 = 4_000;
 
+/// The packages whose tests may find a bug.
+const CORE: [&str; 4] = ["quorate-protocol", "quorate-raft", "quorate-state", "quorate-core"];
+
 /// The options of the hunt, which `sim --hunt` and `sim --record` pass to the copy.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -141,7 +144,8 @@ impl Hunt<'_> {
     fn by_tests(&self, chosen: &[&str], expected: Option<Finder<'_>>) -> Option<Finding> {
         let failures = |bug: &str| {
             let mut tests = Command::new("cargo");
-            tests.args(["test", "--no-fail-fast", "-p", "quorate-core"]).args(chosen);
+            let packages = CORE.iter().flat_map(|package| ["-p", package]);
+            tests.args(["test", "--no-fail-fast"]).args(packages).args(chosen);
             // Do not save failures caused by a planted bug as regression cases.
             tests.env("QUORATE_MUTANT", bug).env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
             let output = tests.current_dir(ledger::project(".")).output().ok()?;

@@ -1,7 +1,7 @@
 //! Adds the planted bugs to a copy of the sources.
 //!
 //! Each `.diff` in `bugs/` adds switchable bugs to one source file. For example,
-//! `bugs/core/raft/leader/mod.diff` changes `src/core/raft/leader/mod.rs`. The format is a diff without
+//! `bugs/raft/leader/mod.diff` changes `src/raft/leader/mod.rs`. The format is a diff without
 //! line numbers:
 //!
 //! ```text
@@ -70,7 +70,7 @@ pub(crate) fn plant(root: &Path, to: &Path) -> Result<(), String> {
     }
     let switch = read(&root.join(BUGS).join("mutant.rs"))?;
     let bugs: String = all_bugs().map(|(name, what)| format!("    {name}: {what:?},\n")).collect();
-    let place = to.join("src/core/mutant.rs");
+    let place = to.join("src/protocol/mutant.rs");
     write(&place, &[switch, format!("\nmutants! {{\n{bugs}}}\n").into_bytes()].concat())?;
     copied.insert(place);
     for name in COPIED {

@@ -1,0 +1,494 @@
+//! A client's session without I/O: ids, retries, failover.
+//!
+//! Used by `quorate-client`'s driver task and by the simulator. The driver reports events
+//! ([`Session::connected`], [`Session::frame`], [`Session::disconnected`], [`Session::tick`]),
+//! submits calls ([`Session::submit`]), and gets its actions from [`Session::poll`]. **After each
+//! event, carry out actions until `poll` returns `None`, then wait no later than
+//! [`Session::wake_at`].** Submit all available calls before polling, so that they are sent in one
+//! message.
+//!
+//! ```text
+//!            submit ──► fresh ──── id given, sent ───► waiting ──── answered ───► Complete
+//!                         ▲                              │ │ │
+//!                         └── read, lost or refused ─────┘ │ └── deadline ─────► Complete: Unknown
+//!                       resend ◄─ write, lost or refused ──┘
+//!                         └──────── same id ───────────► waiting
+//! ```
+//!
+//! # Guarantees
+//! * Ids strictly increase. A write keeps its id on every node until it is answered, so it is
+//!   executed at most once. A retried read gets a new id.
+//! * Each call completes exactly once, no later than its deadline.
+//! * [`Outcome::NotExecuted`] and [`Outcome::Unreachable`] are final. A write that was sent and has
+//!   no definite reply is [`Outcome::Unknown`].
+//! * A sessionless client never resends a lost write.
+//! * A session's requests go only to the store in which the session was created. The driver keeps
+//!   nodes of other clusters away with [`Home`].
+//! * Writes take effect in order of submission. The exception is a write that
+//!   ends as [`Outcome::Unknown`], which may still be executed after newer ones. It is resent only
+//!   by [`Session::resolve`].
+//!
+//! # Decisions
+//! * A write that times out is not resent. Its id is withheld from `acked`, so that the cluster
+//!   remembers its outcome until a late reply arrives or the window needs the slot.
+//! * A refused write is not resent shortly before its deadline, because a late reply would turn a
+//!   certain "not executed" into "unknown".
+//! * Refused or lost writes are resent before new ones, together and in id order. The client first
+//!   waits for the replies to later writes, which the node refuses too.
+//! * The window spans from the oldest unanswered write to the newest write. A node that keeps the
+//!   replies of the last `window` writes can therefore answer every retry.
+//! * Before changing its node or session, the client waits briefly for outstanding replies, so that
+//!   fewer writes are in doubt.
+//! * After an `overloaded` refusal, the client limits its bytes in flight to the amount that the
+//!   node accepted, then raises the limit slowly.
+//! * All calls share one backoff, so an overloaded or leaderless node gets no requests during it.
+//!
+//! This module has no socket, clock or true randomness: jitter comes from a seed.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::types::Moment;
+use crate::wire::client::{ErrorCode, Failure, Limits, Op, Relay, Success, Welcome};
+use book::Book;
+use link::Link;
+use route::Route;
+
+pub use dialing::{Dial, Learning};
+pub use home::{Home, Verdict};
+pub use watching::{Watcher, WatcherAction};
+
+mod book;
+mod dialing;
+mod home;
+mod known_store;
+mod link;
+mod patience;
+mod probing;
+mod replies;
+mod room;
+mod route;
+mod stores;
+#[cfg(test)]
+mod tests;
+mod unfinished;
+mod watching;
+
+/// How long an earlier failure is still mentioned in a call's error.
+const CAUSE_AGE: Duration = Duration::from_secs(3);
+
+/// How a session behaves. All durations are measured on the caller's clock.
+#[derive(Clone)]
+pub struct Config {
+    /// Client addresses of nodes, `host:port`, tried in turn. At least one.
+    pub endpoints: Vec<String>,
+    /// Stay on the given endpoints, and return `not_leader` instead of following redirects.
+    pub pinned: bool,
+    /// When the client adds the members' addresses to its endpoints. Never if it is pinned.
+    pub learning: Learning,
+    /// When a follower should serve the connection instead of redirecting it. Ignored if pinned.
+    /// With this, the client also looks for the nearest node, and asks others about a silent one.
+    pub relay: Option<Relay>,
+    /// Connect without a session, so a write that may have been executed is never resent.
+    pub sessionless: bool,
+    /// A session to resume instead of making one.
+    pub resume: Option<Resume>,
+    /// Microseconds since 1970. A program that resumes a session starts its ids here, so that they
+    /// differ from those of the session's earlier users.
+    pub wall_clock: Option<u64>,
+    /// The most unanswered writes, and the most unanswered calls in total. The node's limit applies
+    /// if it is lower.
+    pub window: u64,
+    /// How many calls may wait to be sent; more are refused as overloaded.
+    pub queue: usize,
+    /// The longest message, in bytes. The node's limit applies if it is lower, as it is by default.
+    pub request_bytes: u64,
+    /// A bearer token for `hello`.
+    pub token: Option<String>,
+    /// The client's `name/version`, for the node's log.
+    pub client_name: Option<String>,
+    /// How long a connection may be silent while a reply is outstanding, before it is closed.
+    pub silence: Duration,
+    /// How long to wait for outstanding replies before leaving a node.
+    pub drain: Duration,
+    /// The first pause after a refusal; it doubles with each further one.
+    pub backoff_min: Duration,
+    /// The longest pause.
+    pub backoff_max: Duration,
+    /// The seed for the jitter of pauses.
+    pub seed: u64,
+}
+
+impl Config {
+    /// Whether the client learns at least as much as `least`.
+    #[must_use]
+    pub fn learns(&self, least: Learning) -> bool {
+        !self.pinned && self.learning >= least
+    }
+}
+
+/// Leaves out the token.
+impl std::fmt::Debug for Config {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("Config")
+            .field("endpoints", &self.endpoints)
+            .field("pinned", &self.pinned)
+            .field("sessionless", &self.sessionless)
+            .field("resume", &self.resume)
+            .field("window", &self.window)
+            .field("client_name", &self.client_name)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        let limits = Limits::default();
+        Self {
+            endpoints: Vec::new(),
+            pinned: false,
+            learning: Learning::Always,
+            relay: None,
+            sessionless: false,
+            resume: None,
+            wall_clock: None,
+            window: limits.window,
+            queue: 65_536,
+            request_bytes: u64::MAX,
+            token: None,
+            client_name: None,
+            silence: Duration::from_secs(2),
+            drain: Duration::from_millis(300),
+            backoff_min: Duration::from_millis(20),
+            backoff_max: Duration::from_millis(500),
+            seed: 0,
+        }
+    }
+}
+
+/// Identifies a session that an earlier process created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Resume {
+    /// The session's number.
+    pub session: u64,
+    /// An id above all ids used in the session. The node reports one too, and the higher is used.
+    pub next_id: u64,
+}
+
+/// The outcome of a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The call was executed, once.
+    Done(Success),
+    /// The call was not executed and never will be. This includes all failed reads.
+    NotExecuted(Failure),
+    /// No node could be reached in time. The call was not executed and never will be.
+    Unreachable {
+        /// Why no node could be reached.
+        reason: String,
+    },
+    /// A write that was sent and may have been executed, or not.
+    Unknown {
+        /// The write's session, or 0 for a sessionless client.
+        session: u64,
+        /// The write's request id in that session.
+        id: u64,
+        /// Why no reply arrived.
+        reason: String,
+    },
+}
+
+/// An action for the driver. Actions must be carried out in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Open a connection, then call [`Session::connected_to`] or [`Session::disconnected`].
+    Connect(Dial),
+    /// Close the connection, or stop opening it. Report no more events from it.
+    Disconnect,
+    /// Send a binary message.
+    Send(Bytes),
+    /// Open a second connection, then call [`Session::probe_connected`] or [`Session::probe_lost`].
+    Probe(Dial),
+    /// Send a binary message on the second connection. Pass replies to [`Session::probe_frame`].
+    SendProbe(Bytes),
+    /// Close the second connection, or stop opening it. Report no more events from it.
+    EndProbe,
+    /// A call has ended.
+    Complete {
+        /// The token that [`Session::submit`] returned.
+        token: u64,
+        /// The call's outcome.
+        outcome: Outcome,
+    },
+}
+
+/// A client's session.
+#[derive(Debug)]
+pub struct Session {
+    config: Config,
+    now: Moment,
+    book: Book,
+    link: Link,
+    route: Route,
+    dialing: dialing::Dialing,
+    patience: patience::Patience,
+    probing: probing::Probing,
+    /// The session's number once it is created, or 0 for a sessionless client.
+    session: Option<u64>,
+    /// The reply to the latest `hello`.
+    welcome: Option<Welcome>,
+    store: stores::Store,
+    unfinished: unfinished::Unfinished,
+    /// Whether the session comes from another program and has not been taken over yet.
+    inherits: bool,
+    /// Nothing is sent before this time.
+    pause_until: Moment,
+    /// When the current silence began: at the node's last message, or at the first request since.
+    heard: Moment,
+    /// When the client last sent something that keeps the session alive.
+    alive: Moment,
+    /// Set after `bye` or a rejected `hello`. The client stays disconnected until the next call.
+    ended: bool,
+    /// Whether the last `hello` resumed the session while no call was waiting.
+    resumed_idle: bool,
+    /// The latest refusal or lost connection, used to explain a timeout.
+    trouble: Option<Trouble>,
+    /// An earlier failure and its time, which may explain a timeout better than `trouble` does.
+    cause: Option<(Moment, String)>,
+    actions: VecDeque<Action>,
+}
+
+/// Why calls are making no progress.
+#[derive(Clone, Debug)]
+enum Trouble {
+    /// A node refused.
+    Refused(Failure),
+    /// A connection was lost, or could not be made.
+    Lost(String),
+}
+
+impl Session {
+    /// A session that begins at `now` and connects at once.
+    ///
+    /// # Panics
+    /// When there is no endpoint.
+    #[must_use]
+    pub fn new(config: Config, now: Moment) -> Self {
+        assert!(!config.endpoints.is_empty(), "a client needs an endpoint");
+        let session =
+            if config.sessionless { Some(0) } else { config.resume.map(|old| old.session) };
+        let next_id = config.resume.map_or(1, |old| old.next_id.max(1));
+        Self {
+            book: Book::new(next_id),
+            link: Link::Idle { until: now },
+            route: Route::new(&config),
+            dialing: dialing::Dialing::default(),
+            patience: patience::Patience::default(),
+            probing: probing::Probing::default(),
+            session,
+            welcome: None,
+            store: stores::Store::default(),
+            unfinished: unfinished::Unfinished::default(),
+            inherits: config.resume.is_some(),
+            pause_until: now,
+            heard: now,
+            alive: now,
+            ended: false,
+            resumed_idle: false,
+            trouble: None,
+            cause: None,
+            actions: VecDeque::new(),
+            config,
+            now,
+        }
+    }
+
+    /// Submits a call that must end by `deadline`. Returns the token that identifies its
+    /// completion.
+    pub fn submit(&mut self, now: Moment, op: Op, deadline: Moment) -> u64 {
+        self.advance(now);
+        self.ended = false;
+        let refusal = self.refusal(&op);
+        let token = self.book.add(op, self.now, deadline);
+        if let Some(failure) = refusal {
+            self.finish(token, Outcome::NotExecuted(failure));
+        }
+        token
+    }
+
+    /// Reports that the connection to the preferred address is established.
+    pub fn connected(&mut self, now: Moment) {
+        self.connected_to(now, &self.here());
+    }
+
+    /// Reports that the connection is established, and which address won the race.
+    pub fn connected_to(&mut self, now: Moment, address: &str) {
+        self.advance(now);
+        self.greet(address, None);
+    }
+
+    /// Like [`Self::connected_to`], if the connection took `opening`, perhaps in an earlier race.
+    pub fn connected_after(&mut self, now: Moment, address: &str, opening: Duration) {
+        self.advance(now);
+        self.greet(address, Some(opening));
+    }
+
+    /// Reports that a part of a long message has arrived.
+    pub fn arriving(&mut self, now: Moment) {
+        self.heard = self.now.max(now);
+        self.advance(now);
+    }
+
+    /// Handles a binary message from the node.
+    pub fn frame(&mut self, now: Moment, frame: &Bytes) {
+        self.now = self.now.max(now);
+        self.hear();
+        self.patience.has_signs |= frame.is_empty();
+        self.receive(frame);
+        self.advance(now);
+    }
+
+    /// Reports that the connection was lost or could not be opened.
+    pub fn disconnected(&mut self, now: Moment, reason: &str) {
+        self.now = self.now.max(now);
+        self.lose(reason);
+        self.advance(now);
+    }
+
+    /// Advances the time. Call this at [`Session::wake_at`]; extra calls are harmless.
+    pub fn tick(&mut self, now: Moment) {
+        self.advance(now);
+    }
+
+    /// The next thing to do; `None` until the next event.
+    pub fn poll(&mut self) -> Option<Action> {
+        if self.actions.is_empty() {
+            self.open();
+            self.flush();
+        }
+        self.actions.pop_front()
+    }
+
+    /// When [`Session::tick`] is due, if nothing else happens before.
+    #[must_use]
+    pub fn wake_at(&self) -> Option<Moment> {
+        let by_link = match &self.link {
+            Link::Idle { until } => self.is_wanted().then_some(*until),
+            Link::Connecting { .. } | Link::Greeting { .. } => Some(self.heard + self.silence()),
+            Link::Open { leaving: Some(leaving), .. } => Some(leaving.until),
+            Link::Open { leaving: None, .. } => {
+                let paused = self.book.has_unsent() && self.pause_until > self.now;
+                let resume = paused.then_some(self.pause_until);
+                let silent = self.book.owes().then(|| self.heard + self.silence());
+                let ping = self.ping_at();
+                [resume, silent, ping, self.question_at()].into_iter().flatten().min()
+            }
+        };
+        [by_link, self.probe_at(), self.book.first_deadline()].into_iter().flatten().min()
+    }
+
+    /// The session's number once it is created, or 0 for a sessionless client.
+    #[must_use]
+    pub fn session(&self) -> Option<u64> {
+        self.session
+    }
+
+    /// An id above all ids used so far, for [`Resume`].
+    #[must_use]
+    pub fn next_id(&self) -> u64 {
+        self.book.next_id()
+    }
+
+    /// The reply to the latest `hello`.
+    #[must_use]
+    pub fn welcome(&self) -> Option<&Welcome> {
+        self.welcome.as_ref()
+    }
+
+    /// The address that the client is connected or connecting to.
+    #[must_use]
+    pub fn address(&self) -> Option<&str> {
+        self.link.address()
+    }
+
+    /// A copy of [`Self::address`], or an empty string.
+    fn here(&self) -> String {
+        self.address().unwrap_or_default().to_owned()
+    }
+
+    fn limits(&self) -> Limits {
+        self.welcome.as_ref().map(|welcome| welcome.limits).unwrap_or_default()
+    }
+
+    fn finish(&mut self, token: u64, outcome: Outcome) {
+        self.book.remove(token);
+        self.complete(token, outcome);
+    }
+
+    fn complete(&mut self, token: u64, outcome: Outcome) {
+        // No caller waits for the session's internal write.
+        if token != book::FIRST {
+            self.actions.push_back(Action::Complete { token, outcome });
+        }
+    }
+
+    /// Ends a call as unknown; its id is held back from `acked`.
+    fn give_up(&mut self, token: u64, reason: &str) {
+        let Some(id) = self.book.call(token).and_then(|call| call.id()) else { return };
+        self.keep_unfinished(token, id);
+        self.book.give_up(token);
+        let session = self.session.unwrap_or(0);
+        let outcome = Outcome::Unknown { session, id, reason: reason.to_owned() };
+        self.complete(token, outcome);
+    }
+
+    /// Handles the deadlines, silence checks and pings that are due by `now`.
+    fn advance(&mut self, now: Moment) {
+        self.now = self.now.max(now);
+        while let Some(token) = self.book.due(self.now) {
+            self.expire_call(token);
+        }
+        self.check_link();
+        self.check_probe();
+        self.keep_alive();
+    }
+
+    fn expire_call(&mut self, token: u64) {
+        let mut reason = match &self.trouble {
+            Some(Trouble::Refused(failure))
+                if matches!(failure.code, ErrorCode::NotLeader | ErrorCode::NoLeader) =>
+            {
+                format!("no leader was reached before the deadline; {}", failure.message)
+            }
+            Some(Trouble::Refused(failure)) => format!("the deadline has passed; {failure}"),
+            Some(Trouble::Lost(reason)) => format!("the deadline has passed; {reason}"),
+            None => "the deadline has passed without an answer".to_owned(),
+        };
+        let explains_little = self.trouble.as_ref().is_some_and(|trouble| match trouble {
+            Trouble::Refused(failure) => failure.code == ErrorCode::NotLeader,
+            Trouble::Lost(_) => true,
+        });
+        if let Some((when, cause)) = &self.cause
+            && explains_little
+            && self.now.since(*when) < CAUSE_AGE
+            && !reason.contains(cause)
+        {
+            reason = format!("{reason}; before that: {cause}");
+        }
+        if self.book.in_doubt(token) {
+            return self.give_up(token, &reason);
+        }
+        let outcome = match &self.trouble {
+            Some(Trouble::Refused(failure)) if failure.code.is_refusal() => {
+                Outcome::NotExecuted(Failure { message: reason, ..failure.clone() })
+            }
+            _ if self.book.awaits(token) => {
+                Outcome::NotExecuted(Failure::new(ErrorCode::Timeout, reason))
+            }
+            _ => Outcome::Unreachable { reason },
+        };
+        self.finish(token, outcome);
+    }
+}

@@ -1,0 +1,16 @@
+//! Internal to Quorate: what its clients and its nodes have in common. It performs no I/O.
+//!
+//! * [`types`]: ids, log entries, time and the membership.
+//! * [`wire`]: the MessagePack protocol between clients and nodes.
+//! * [`client`]: a client's session: ids, retries, failover.
+//! * [`store`]: what a node needs of its disk.
+
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
+
+pub mod client;
+pub mod membership;
+pub mod quorum;
+pub mod random;
+pub mod store;
+pub mod types;
+pub mod wire;

@@ -1,0 +1,249 @@
+//! What a node needs of its disk: the log, the free space, and its memory of the other members.
+
+use std::{fmt, io};
+
+use crate::types::{Entry, HardState, Index, NodeId, Position};
+
+/// Storage for a node's log and hard state, owned by one LogStoreActor or one simulated node.
+///
+/// Changes are staged in memory until `sync` makes them durable together, in order. After an error
+/// the log is unusable and the process must exit. Never retry a sync: the kernel may have dropped
+/// the pages that it failed to write.
+pub trait LogStore: Send {
+    /// Stages entries after the last one.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    ///
+    /// # Panics
+    /// When `entries` do not follow the last entry without a gap.
+    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError>;
+
+    /// Stages the removal of the entry at `from` and of all after it.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn truncate_from(&mut self, from: Index) -> Result<(), StoreError>;
+
+    /// Stages a new term and vote.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn save_hard_state(&mut self, hard_state: HardState) -> Result<(), StoreError>;
+
+    /// Stages the removal of all entries, after a snapshot was installed. The next entry follows
+    /// `base`. The term and vote do not change.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn reset(&mut self, base: Position) -> Result<(), StoreError>;
+
+    /// Drops entries up to and including `through`, which a durable checkpoint covers. Some of them
+    /// may be kept. The change is not staged, and is crash-safe. The disk space may only be freed
+    /// by [`LogStore::reclaim`].
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn trim(&mut self, through: Index) -> Result<(), StoreError>;
+
+    /// Frees up to `most` bytes of trimmed files, and returns whether more remain. Removing a large
+    /// file is slow and would delay syncs, so the caller works in small steps. Set `all` if the
+    /// disk is short of space, to free the files that are kept for reuse too.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn reclaim(&mut self, _most: u64, _all: bool) -> Result<bool, StoreError> {
+        Ok(false)
+    }
+
+    /// Reads the entries in `(after, to]`, which must be durable and safe from truncation. Returns
+    /// at least one entry, and at most `entries` entries and about `bytes` bytes. Returns `None` if
+    /// the range is empty or starts before the log does.
+    ///
+    /// # Errors
+    /// If the read fails or finds damage. The log remains usable.
+    fn fetch(
+        &mut self,
+        after: Index,
+        to: Index,
+        entries: usize,
+        bytes: usize,
+    ) -> Result<Option<Fetched>, StoreError>;
+
+    /// Makes all staged changes durable with one write and one `fdatasync`. Does nothing if no
+    /// change is staged.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn make_durable(&mut self) -> Result<(), StoreError>;
+
+    /// Records on disk that the last batch is durable. Replies need not wait for this. It lets
+    /// recovery distinguish damage from an incomplete write.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn vouch(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// Calls [`LogStore::make_durable`] and then [`LogStore::vouch`].
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn sync(&mut self) -> Result<(), StoreError> {
+        self.make_durable()?;
+        self.vouch()
+    }
+
+    /// The index of the last entry, staged ones included; 0 when there is none.
+    fn last_index(&self) -> Index;
+
+    /// The bytes that the log occupies on disk.
+    fn bytes(&self) -> u64;
+
+    /// The number of `fdatasync` calls since the log was opened.
+    fn syncs(&self) -> u64;
+}
+
+/// Entries that were read back from the disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fetched {
+    /// The entry before the first of them.
+    pub prev: Position,
+    /// The entries, without a gap.
+    pub entries: Vec<Entry>,
+}
+
+/// Why the log could not be read or written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum StoreError {
+    /// An I/O operation failed.
+    Io {
+        /// The operation: `open`, `write`, `sync`, ...
+        action: &'static str,
+        /// The file.
+        path: String,
+        /// The operating system's error message.
+        error: String,
+        /// The disk has no free space or no free inode (`ENOSPC`).
+        full: bool,
+    },
+    /// Data before the log's tail differs from what was written.
+    Damaged {
+        /// The file.
+        path: String,
+        /// The byte offset of the damage; 0 if unknown.
+        offset: u64,
+        /// A description of the damage.
+        what: String,
+    },
+    /// The files belong to another node, cluster or incarnation, or have an unsupported format.
+    Foreign {
+        /// The file.
+        path: String,
+        /// The owner or format that was found, and the one that was expected.
+        what: String,
+    },
+}
+
+impl fmt::Display for StoreError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StoreError::Io { action, path, error, .. } => {
+                write!(f, "cannot {action} {path}: {error}")
+            }
+            StoreError::Damaged { path, offset: 0, what } => write!(f, "{path} is damaged: {what}"),
+            StoreError::Damaged { path, offset, what } => {
+                write!(f, "{path} is damaged at byte {offset}: {what}")
+            }
+            StoreError::Foreign { path, what } => write!(f, "{path} does not belong here: {what}"),
+        }
+    }
+}
+
+impl std::error::Error for StoreError {}
+
+/// How many files a file system can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Inodes {
+    /// How many more files can be created.
+    pub free: u64,
+    /// The used and the free ones together.
+    pub total: u64,
+}
+
+/// Measures the space left for a node's data.
+pub trait FreeSpace: fmt::Debug + Send + Sync {
+    /// The bytes that can still be written.
+    ///
+    /// # Errors
+    /// If the operating system cannot report them.
+    fn free_bytes(&self) -> io::Result<u64>;
+
+    /// Reserves space so that the node can start on a full disk. Does nothing if the reserve exists
+    /// already, or would need more than `spare` bytes.
+    fn keep_reserve(&self, _spare: u64) {}
+
+    /// The inodes, or `None` if the file system does not count them or cannot be asked.
+    fn inodes(&self) -> Option<Inodes> {
+        None
+    }
+
+    /// Reserves inodes for the time when there are none left, unless that needs more than `spare`.
+    fn keep_inodes(&self, _spare: u64) {}
+
+    /// How many damaged checkpoints are kept beside the data.
+    fn damaged_checkpoints(&self) -> u64 {
+        0
+    }
+
+    /// The data's location, for messages.
+    fn place(&self) -> String;
+}
+
+/// What this node remembers of the other members' disks.
+pub trait Incarnations: Send {
+    /// The member's incarnation on first contact. `added` is the index of the entry that added the
+    /// member: a node that is removed and added again counts as a new member.
+    fn known(&self, node: NodeId, added: Index) -> Option<u64>;
+
+    /// Whether the node was ever seen with this incarnation, in any membership.
+    fn met(&self, node: NodeId, incarnation: u64) -> bool;
+
+    /// Durably records a member's incarnation.
+    ///
+    /// # Errors
+    /// On a disk error, which is fatal.
+    fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()>;
+
+    /// The members' common level, as last recorded. A store
+    /// that does not outlive its process need not keep it.
+    fn level(&self) -> u64 {
+        0
+    }
+
+    /// Returns the write that makes versions below this level refuse the disk.
+    fn require_level(&mut self, _level: u64) -> DeferredWrite {
+        Box::new(|| Ok(()))
+    }
+
+    /// Returns the write that durably records the members' common level.
+    fn remember_level(&mut self, _level: u64) -> DeferredWrite {
+        Box::new(|| Ok(()))
+    }
+}
+
+/// A write that the caller runs after it has unlocked the [`Incarnations`]. A disk that hangs then
+/// holds up no handshake.
+pub type DeferredWrite = Box<dyn FnOnce() -> io::Result<()> + Send>;
+
+/// A request for a new admin token, which somebody has put into a node's data directory.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct TokenRequest {
+    /// The new token's name.
+    pub name: String,
+    /// The hash of its secret.
+    pub hash: crate::wire::client::TokenHash,
+    /// The name of the lost token, to revoke it.
+    pub revoke: Option<String>,
+}

@@ -1,0 +1,28 @@
+//! The keys of waiting lines: places in locks and elections, and claims on queue items.
+
+/// The number of hexadecimal digits in the `PLACE` part of a key.
+const PLACE_DIGITS: usize = 16;
+
+/// The number of decimal digits in the `ITEM` part of a key.
+const ITEM_DIGITS: usize = 19;
+
+/// Whether a key is `lock/NAME/PLACE`, `election/NAME/PLACE` or `queue/NAME/ITEM/taker`, exactly
+/// as the clients write them. All other keys under these prefixes are ordinary keys.
+#[must_use]
+pub fn is_line_key(key: &[u8]) -> bool {
+    if let Some(rest) = key.strip_prefix(b"lock/").or_else(|| key.strip_prefix(b"election/")) {
+        return ends_in_number(
+            rest,
+            PLACE_DIGITS,
+            |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'),
+        );
+    }
+    let item = key.strip_prefix(b"queue/").and_then(|rest| rest.strip_suffix(b"/taker"));
+    item.is_some_and(|item| ends_in_number(item, ITEM_DIGITS, u8::is_ascii_digit))
+}
+
+/// Whether the text ends in a slash and exactly that many digits.
+fn ends_in_number(text: &[u8], digits: usize, is_digit: fn(&u8) -> bool) -> bool {
+    let end = text.len().checked_sub(digits + 1).and_then(|start| text.get(start..));
+    matches!(end, Some([b'/', number @ ..]) if number.iter().all(is_digit))
+}

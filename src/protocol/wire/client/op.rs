@@ -1,0 +1,187 @@
+//! The name and basic properties of each operation.
+//!
+//! # To add an operation
+//!
+//! Use `increment` as a model: `git grep -il increment` lists its files. Start with step 1, and the
+//! compiler will point out most of the Rust code to change. It cannot do so for decoding,
+//! `any_success`, `reply_bytes`, `QUICK`, the simulator's workload, or steps 7 and 10.
+//!
+//! 1. **Protocol.** Add variants to `Op` and `Success` in `wire/client/mod.rs`. In `wire/client/`,
+//!    extend this file, `encode/`, `decode/arguments/` and `replies/`. A new result of a
+//!    write also needs a case in `any_success` (`replies/resolve.rs`), which `resolve` uses.
+//!    To allow the operation in transactions, extend `names.rs` and `decode/multi_key.rs`.
+//! 2. **State machine.** In `src/state/kv/`, define a write in `command/` and execute it in `data/`.
+//!    Store its reply in `src/state/kv/record.rs`, and hash that in `src/state/kv/digest.rs`. If the
+//!    reply contains keys or values, count them in `reply_bytes` (`src/state/kv/sessions/`). A read
+//!    goes in `read/` instead.
+//! 3. **Admission.** Extend `wire/client/rights/` and `src/state/kv/rights.rs`, and for leases
+//!    `src/state/kv/state/authorize.rs`. Say in `src/core/gateway/admission.rs` what a write stores,
+//!    and in `src/core/gateway/lines.rs` if it can create a key.
+//! 4. **Upgrades.** A new write raises `LEVEL` in `src/state/levels.rs`, and gets that level there.
+//!    Otherwise older nodes would stop at its log entry.
+//! 5. **Node.** Route the request in `actors/client_session/requests.rs`, and decide in
+//!    `actors/access/audit.rs` whether it belongs in the audit log. Unless it waits by design, add
+//!    it to `QUICK` in `actors/metrics/requests.rs`.
+//! 6. **Rust client and command line.** Extend `src/client/answers.rs`, `src/client/handle.rs`,
+//!    `src/client/store.rs` and `src/client/txn.rs`; then `src/cli/args/` and `src/cli/data/`.
+//! 7. **Python and JavaScript clients.** Under `clients/`, extend `quorate/client.py`,
+//!    `quorate/sync/client.py`, `txn.py`, `store.js` and `txn.js`. Add a read to `READS` in
+//!    `calls.py` and `call.js`. Add cases to `clients/scenarios.json` and to
+//!    `src/core/tests/vectors.rs`, which generates `clients/vectors.json`.
+//! 8. **Simulator.** Send the operation in `src/sim/habits.rs`, and model it in `src/sim/oracle/mod.rs`
+//!    (from the documentation, not from the code) and in `src/sim/history/`.
+//! 9. **Cluster tests.** Extend `tests/harness/history.rs` and `tests/second_opinion`.
+//! 10. **Documentation.** Describe the operation in `docs/protocol.md`; a test checks for it.
+//!
+//! An operation on several keys, such as a rename, should follow `delete_range` instead.
+//! [`Op::key`] and `WriteOp::key` return `None` for it. Name all its keys in `rights/`, and save
+//! them in `write_within` (`src/state/kv/data/transaction.rs`), or a failed transaction will not
+//! restore them.
+
+use bytes::Bytes;
+
+use super::{AccessOp, Admin, Consistency, ErrorCode, LeaseOp, Op, WatchOp};
+
+macro_rules! names {
+    ($($op:pat => $name:literal,)*) => {
+        impl Op {
+            /// The wire names of all operations in this version.
+            pub const NAMES: &[&str] = &[$($name,)*];
+
+            /// The operation's name on the wire.
+            #[must_use]
+            pub fn name(&self) -> &'static str {
+                match self { $($op => $name,)* }
+            }
+        }
+    };
+}
+
+names! {
+    Op::Hello(_) => "hello",
+    Op::Ping => "ping",
+    Op::Bye => "bye",
+    Op::Put(_) => "put",
+    Op::Append(_) => "append",
+    Op::Get(_) => "get",
+    Op::Delete(_) => "delete",
+    Op::CompareAndSwap(_) => "compare_and_swap",
+    Op::Increment(_) => "increment",
+    Op::Range(_) => "range",
+    Op::DeleteRange(_) => "delete_range",
+    Op::Transaction(_) => "transaction",
+    Op::Lease(LeaseOp::Grant { .. }) => "lease_grant",
+    Op::Lease(LeaseOp::KeepAlive(_)) => "lease_keep_alive",
+    Op::Lease(LeaseOp::Revoke(_)) => "lease_revoke",
+    Op::Lease(LeaseOp::EndWhenEmpty(_)) => "lease_end_when_empty",
+    Op::Lease(LeaseOp::Info(_)) => "lease_info",
+    Op::Lease(LeaseOp::List(_)) => "leases",
+    Op::Resolve { .. } => "resolve",
+    Op::Compact { .. } => "compact",
+    Op::Status => "status",
+    Op::Members => "members",
+    Op::Admin(Admin::AddMember { .. }) => "add_member",
+    Op::Admin(Admin::PromoteMember { .. }) => "promote_member",
+    Op::Admin(Admin::RemoveMember { .. }) => "remove_member",
+    Op::Admin(Admin::MoveMember { .. }) => "move_member",
+    Op::Admin(Admin::TransferLeadership { .. }) => "transfer_leadership",
+    Op::Admin(Admin::Snapshot) => "snapshot",
+    Op::Tokens => "tokens",
+    Op::Access(AccessOp::Create { .. }) => "token_create",
+    Op::Access(AccessOp::Revoke(_)) => "token_revoke",
+    Op::Access(AccessOp::Set(_)) => "access",
+    Op::Watch(WatchOp::Begin(_)) => "watch",
+    Op::Watch(WatchOp::End(_)) => "unwatch",
+}
+
+impl Op {
+    /// Whether the operation is a write, which goes through the log and runs at most once in a
+    /// session.
+    #[must_use]
+    pub fn is_write(&self) -> bool {
+        match self {
+            Op::Put(_)
+            | Op::Append(_)
+            | Op::Delete(_)
+            | Op::CompareAndSwap(_)
+            | Op::Increment(_)
+            | Op::DeleteRange(_)
+            | Op::Transaction(_)
+            | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_) | LeaseOp::EndWhenEmpty(_))
+            | Op::Compact { .. }
+            | Op::Access(_) => true,
+            Op::Hello(_)
+            | Op::Ping
+            | Op::Bye
+            | Op::Get(_)
+            | Op::Range(_)
+            | Op::Lease(LeaseOp::KeepAlive(_) | LeaseOp::Info(_) | LeaseOp::List(_))
+            | Op::Resolve { .. }
+            | Op::Status
+            | Op::Members
+            | Op::Admin(_)
+            | Op::Tokens
+            | Op::Watch(_) => false,
+        }
+    }
+
+    /// The key, if the operation reads or writes a single key.
+    #[must_use]
+    pub fn key(&self) -> Option<&Bytes> {
+        match self {
+            Op::Put(put) => Some(&put.key),
+            Op::Append(append) => Some(&append.key),
+            Op::Get(get) => Some(&get.key),
+            Op::Delete(delete) => Some(&delete.key),
+            Op::CompareAndSwap(swap) => Some(&swap.key),
+            Op::Increment(increment) => Some(&increment.key),
+            Op::Range(_) | Op::DeleteRange(_) | Op::Transaction(_) => None,
+            Op::Hello(_) | Op::Ping | Op::Bye | Op::Status | Op::Members | Op::Admin(_) => None,
+            Op::Watch(_) | Op::Lease(_) | Op::Resolve { .. } | Op::Compact { .. } => None,
+            Op::Tokens | Op::Access(_) => None,
+        }
+    }
+
+    /// The value that a single-key operation writes or appends, if any.
+    #[must_use]
+    pub fn value(&self) -> Option<&Bytes> {
+        match self {
+            Op::Put(put) => Some(&put.value),
+            Op::Append(append) => Some(&append.value),
+            Op::CompareAndSwap(swap) => swap.value.as_ref(),
+            Op::Get(_) | Op::Delete(_) | Op::Increment(_) => None,
+            Op::Range(_) | Op::DeleteRange(_) | Op::Transaction(_) => None,
+            Op::Hello(_) | Op::Ping | Op::Bye | Op::Status | Op::Members | Op::Admin(_) => None,
+            Op::Watch(_) | Op::Lease(_) | Op::Resolve { .. } | Op::Compact { .. } => None,
+            Op::Tokens | Op::Access(_) => None,
+        }
+    }
+}
+
+impl Consistency {
+    /// The name used on the wire.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Consistency::Linearizable => "linearizable",
+            Consistency::Lease => "lease",
+            Consistency::Stale => "stale",
+        }
+    }
+
+    /// Parses the name of a consistency level.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        [Consistency::Linearizable, Consistency::Lease, Consistency::Stale]
+            .into_iter()
+            .find(|known| known.as_str() == text)
+    }
+}
+
+impl ErrorCode {
+    /// Whether this attempt was certainly not executed, and a retry may succeed.
+    #[must_use]
+    pub fn is_refusal(self) -> bool {
+        matches!(self, ErrorCode::NotLeader | ErrorCode::NoLeader | ErrorCode::Overloaded)
+    }
+}

@@ -1,0 +1,182 @@
+//! The rights that each operation needs. A node checks a write in the form that it has in the log
+//! (`src/state/kv/rights.rs`), and a test there shows that both forms need the same.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+
+use super::{
+    AccessOp, Append, CompareAndSwap, Delete, DeleteRange, ErrorCode, Failure, Grant, Increment,
+    KeyRange, Lease, LeaseOp, Op, Put, Role, WatchOp, Watched,
+};
+
+mod held;
+mod ranges;
+
+pub use held::Rights;
+pub use ranges::{KeySet, RoleKeys};
+
+/// How many bytes of a key appear in error messages and logs.
+const SHOWN_BYTES: usize = 64;
+
+/// A right that an operation needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// The right to read these keys.
+    Read(KeyRange),
+    /// The right to write these keys.
+    Write(KeyRange),
+    /// The right to read this key.
+    ReadKey(Bytes),
+    /// The right to write this key.
+    WriteKey(Bytes),
+    /// At least this role, regardless of keys.
+    Role(Role),
+}
+
+/// Lists the rights that an operation and its nested operations need.
+#[must_use]
+pub fn needs(op: &Op) -> Vec<Need> {
+    match op {
+        Op::Hello(_)
+        | Op::Ping
+        | Op::Bye
+        | Op::Status
+        | Op::Members
+        | Op::Watch(WatchOp::End(_)) => vec![],
+        Op::Put(Put { key, return_previous, .. }) | Op::Delete(Delete { key, return_previous }) => {
+            of_key(key, *return_previous)
+        }
+        Op::Append(Append { key, .. }) => of_key(key, false),
+        Op::CompareAndSwap(CompareAndSwap { key, .. }) | Op::Increment(Increment { key, .. }) => {
+            of_key(key, true)
+        }
+        Op::DeleteRange(DeleteRange { keys, return_previous }) => {
+            let read = return_previous.then(|| Need::Read(keys.clone()));
+            [Need::Write(keys.clone())].into_iter().chain(read).collect()
+        }
+        Op::Transaction(it) => {
+            let compared = it.compare.iter().map(|compare| Need::ReadKey(compare.key.clone()));
+            compared.chain(it.success.iter().chain(&it.failure).flat_map(needs)).collect()
+        }
+        Op::Get(get) => vec![Need::ReadKey(get.key.clone())],
+        Op::Range(range) => vec![Need::Read(range.keys.clone())],
+        Op::Watch(WatchOp::Begin(begin)) => vec![of_watch(&begin.watch.keys)],
+        Op::Lease(LeaseOp::Info(_)) => vec![Need::Role(Role::Reader)],
+        Op::Lease(LeaseOp::List(_)) => vec![Need::Read(KeyRange::all())],
+        // Whether the lease or the write is the caller's own is checked later, against the state.
+        Op::Lease(_) | Op::Resolve { .. } => vec![Need::Role(Role::Writer)],
+        Op::Compact { .. } | Op::Admin(_) => vec![Need::Role(Role::Operator)],
+        Op::Tokens | Op::Access(_) => vec![Need::Role(Role::Admin)],
+    }
+}
+
+fn of_key(key: &Bytes, also_reads: bool) -> Vec<Need> {
+    let read = also_reads.then(|| Need::ReadKey(key.clone()));
+    [Need::WriteKey(key.clone())].into_iter().chain(read).collect()
+}
+
+fn of_watch(keys: &Watched) -> Need {
+    match keys {
+        Watched::Key(key) => Need::ReadKey(key.clone()),
+        Watched::Prefix(prefix) => Need::Read(KeyRange::Prefix(prefix.clone())),
+        Watched::Range { start, end } => Need::Read(KeyRange::between(start.clone(), end.clone())),
+    }
+}
+
+fn denied(caller: &str, need: &Need) -> Failure {
+    let what = match need {
+        Need::ReadKey(key) => format!("read {}", shown(key)),
+        Need::WriteKey(key) => format!("write {}", shown(key)),
+        Need::Read(keys) => format!("read {}", shown_range(keys)),
+        Need::Write(keys) => format!("write {}", shown_range(keys)),
+        Need::Role(role) => format!("do what is reserved for {}s", role.as_str()),
+    };
+    Failure::new(ErrorCode::PermissionDenied, format!("{caller} may not {what}"))
+}
+
+impl Grant {
+    /// Whether this grant satisfies `need`.
+    #[must_use]
+    pub fn meets(&self, need: &Need) -> bool {
+        match need {
+            Need::ReadKey(key) => self.has_key(key),
+            Need::WriteKey(key) => self.role >= Role::Writer && self.has_key(key),
+            Need::Read(keys) => self.has(keys),
+            Need::Write(keys) => self.role >= Role::Writer && self.has(keys),
+            Need::Role(role) => self.role >= *role,
+        }
+    }
+
+    /// Checks that this grant allows `op`. `name` is the token's name, for the error message.
+    ///
+    /// # Errors
+    /// `permission_denied`, naming the missing right.
+    pub fn permits(&self, name: &str, op: &Op) -> Result<(), Failure> {
+        self.check(name, || needs(op))
+    }
+
+    fn check(&self, name: &str, needs: impl FnOnce() -> Vec<Need>) -> Result<(), Failure> {
+        if *self == Self::all() {
+            return Ok(());
+        }
+        match needs().into_iter().find(|need| !self.meets(need)) {
+            None => Ok(()),
+            Some(need) => Err(denied(&self.named(name), &need)),
+        }
+    }
+
+    /// Removes the keys that this grant does not cover from a lease reply. Returns true if it
+    /// covers all of them, which is required to renew the lease.
+    pub fn restrict(&self, lease: &mut Lease) -> bool {
+        let Some(keys) = &mut lease.keys else { return true };
+        let all = keys.len();
+        keys.retain(|key| self.has_key(key));
+        keys.len() == all
+    }
+
+    /// Describes a token for messages, for example `token "app" (writer of "app/")`.
+    #[must_use]
+    pub fn named(&self, name: &str) -> String {
+        let prefixes: Vec<String> = self.prefixes.iter().map(|prefix| shown(prefix)).collect();
+        let of = if prefixes.is_empty() { "all keys".to_owned() } else { prefixes.join(", ") };
+        format!("token {name:?} ({} of {of})", self.role.as_str())
+    }
+}
+
+/// Summarizes a token operation for the audit log, without the token's hash.
+#[must_use]
+pub fn told(op: &AccessOp) -> String {
+    match op {
+        AccessOp::Create { token, .. } => {
+            format!("token_create {}", token.grant.named(&token.name))
+        }
+        AccessOp::Revoke(name) => format!("token_revoke {name:?}"),
+        AccessOp::Set(mode) => format!("access {}", mode.as_str()),
+    }
+}
+
+/// Formats a key range for messages.
+#[must_use]
+pub fn shown_range(keys: &KeyRange) -> String {
+    match keys {
+        KeyRange::Prefix(key) if key.is_empty() => "all keys".to_owned(),
+        KeyRange::Prefix(key) => shown(key),
+        KeyRange::Between { start, end } if end.is_empty() => {
+            format!("all keys from {} on", shown(start))
+        }
+        KeyRange::Between { start, end } => format!("{} to {}", shown(start), shown(end)),
+    }
+}
+
+/// Formats a key for messages and logs: quoted, escaped and truncated.
+#[must_use]
+pub fn shown(key: &[u8]) -> String {
+    let head = key.get(..SHOWN_BYTES).unwrap_or(key);
+    let text: Cow<'_, str> = String::from_utf8_lossy(head);
+    let rest = if head.len() < key.len() { ".." } else { "" };
+    format!("\"{}{rest}\"", text.escape_debug())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,140 @@
+//! The leader's rounds of heartbeats and their replies, on which reads and check-quorum rely.
+
+use super::progress::Progress;
+use crate::message::Message;
+use crate::node::{Node, Role};
+use crate::notes::Note;
+use crate::types::{Index, Moment, NodeId};
+
+/// The most rounds whose sending times a leader keeps. Times older than an election timeout are
+/// dropped too. A reply to a forgotten round gives no read lease.
+const ROUNDS_KNOWN: usize = 1 << 14;
+
+impl Node {
+    /// Sends heartbeats if they are due. They keep followers from campaigning, and the replies show
+    /// where each log ends, which reveals lost appends.
+    pub(super) fn beat_when_due(&mut self, now: Moment) {
+        let interval = self.config.heartbeat;
+        let last = self.log.last().index;
+        if let Role::Leader(leader) = &mut self.role
+            && now >= leader.heartbeat_due
+        {
+            leader.heartbeat_due = now + interval;
+            leader.ends = [leader.ends[1], last];
+            self.beat(now);
+            self.ask_for_bids();
+            self.trim_kept_entries(now);
+        }
+    }
+
+    /// Sends one round of heartbeats to all other members.
+    pub(crate) fn beat(&mut self, now: Moment) {
+        let term = self.term();
+        let commit = self.commit;
+        let kept_behind = self.kept_after(now).min(self.log.last().index);
+        let Role::Leader(leader) = &mut self.role else { return };
+        leader.round += 1;
+        let round = leader.round;
+        // A read lease counts from now: no follower can have received this round earlier.
+        leader.sent.push_back((round, now));
+        let known = now - self.config.election_timeout;
+        while leader.sent.len() > ROUNDS_KNOWN
+            || leader.sent.front().is_some_and(|(_, sent)| *sent < known)
+        {
+            leader.sent.pop_front();
+        }
+        for (peer, progress) in &leader.progress {
+            // A heartbeat has no `prev` to check, so it may commit only entries that are known to
+            // match. The follower's later entries may differ from the leader's.
+            let commit = commit.min(progress.match_index);
+            self.out
+                .messages
+                .push((*peer, Message::Heartbeat { term, commit, round, kept_behind }));
+        }
+        self.send_fast_heartbeats(now);
+    }
+
+    /// Handles the reply to a heartbeat: the follower knew no newer leader when the round began. A
+    /// majority of such replies confirms the reads that arrived before the round (dissertation
+    /// §6.4). The read lease counts from when the round was sent, not from now.
+    pub(crate) fn heartbeat_answered(
+        &mut self,
+        now: Moment,
+        from: NodeId,
+        round: u64,
+        last: Index,
+    ) {
+        if !self.lost_its_log(from, last) {
+            self.round_answered(now, from, round, Some(last));
+        }
+        if round == 0 {
+            self.bytes_reported(now, from);
+        }
+    }
+
+    /// Counts a reply to a round. `last` is where the follower's log ended after the appends that
+    /// were sent before the round, if the reply shows that.
+    pub(crate) fn round_answered(
+        &mut self,
+        now: Moment,
+        from: NodeId,
+        round: u64,
+        last: Option<Index>,
+    ) {
+        let timeout = self.patience();
+        let Role::Leader(leader) = &self.role else { return };
+        let newest = leader.round;
+        // A round that is too old to be found gives no read lease.
+        let place = leader.sent.binary_search_by_key(&round, |(number, _)| *number);
+        let sent = place.ok().and_then(|place| leader.sent.get(place)).map(|(_, sent)| *sent);
+        if let Some(progress) = self.contacted(now, from) {
+            if round > newest {
+                self.note(Note::Dropped { from, what: "an answer to a round that has not begun" });
+                return;
+            }
+            progress.acked_sent = progress.acked_sent.max(sent.unwrap_or_default());
+            progress.acked_round = progress.acked_round.max(round);
+            if let Some(last) = last {
+                progress.detect_loss(round, last, now, timeout);
+            }
+            self.confirm_reads(now);
+        }
+    }
+
+    /// Sends the commit index to the followers that have the whole log, once that is committed.
+    ///
+    /// After the last of a series of writes, their watches would otherwise wait for the next
+    /// heartbeat. This repeats the latest one with the new commit index. It starts no round, and so
+    /// confirms no new read and extends no read lease.
+    pub(super) fn announce_commit(&mut self, now: Moment) {
+        let Some(pause) = self.config.announce_pause else { return };
+        let commit = self.commit;
+        let is_due =
+            |progress: &Progress| awaits(progress, commit) && now >= progress.announce_from;
+        let Role::Leader(leader) = &self.role else { return };
+        if commit < self.log.last().index || !leader.progress.values().any(is_due) {
+            return;
+        }
+        let term = self.term();
+        let round = leader.round;
+        let kept_behind = self.kept_after(now).min(commit);
+        let Role::Leader(leader) = &mut self.role else { return };
+        for (peer, progress) in leader.progress.iter_mut().filter(|(_, it)| is_due(it)) {
+            progress.announced = commit;
+            progress.announce_from = now + pause;
+            self.out
+                .messages
+                .push((*peer, Message::Heartbeat { term, commit, round, kept_behind }));
+        }
+    }
+
+    /// Whether an announcement to this follower waits for its pause to end.
+    pub(crate) fn owes_announcement(&self, progress: &Progress) -> bool {
+        self.config.announce_pause.is_some() && awaits(progress, self.commit)
+    }
+}
+
+/// A heartbeat may commit only entries that are known to match.
+fn awaits(progress: &Progress, commit: Index) -> bool {
+    progress.connected && progress.match_index >= commit && progress.announced < commit
+}

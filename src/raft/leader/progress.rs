@@ -1,0 +1,245 @@
+//! The leader's view of one follower, and the flow control for appends to it.
+//!
+//! ```text
+//!              accepted                       rejected, lost, disconnected
+//!   Probe ───────────────────► Replicate ───────────────────────────────► Probe
+//!   one append, then wait      many appends in flight, bounded
+//!     │  ▲
+//!     │  └── installed, or accepted after all
+//!     ▼ its next entry is compacted
+//!   Snapshot: no appends; a snapshot is on its way
+//! ```
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::keeping_up::KeepingUp;
+use crate::types::{Index, Moment};
+
+/// How the leader replicates to a follower.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProgressState {
+    /// The point where the logs match is unknown, so one append is sent at a time.
+    Probe,
+    /// The logs match, so appends are pipelined.
+    Replicate,
+    /// The follower's next entry is compacted, so it needs a snapshot.
+    Snapshot,
+}
+
+impl ProgressState {
+    /// The name shown in status output.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            ProgressState::Probe => "probe",
+            ProgressState::Replicate => "replicate",
+            ProgressState::Snapshot => "snapshot",
+        }
+    }
+}
+
+/// An append in flight.
+#[derive(Clone, Debug)]
+pub(crate) struct Flight {
+    pub(crate) last: Index,
+    bytes: usize,
+    /// The newest heartbeat round when the append was sent. If the reply to a later round shows
+    /// that the follower lacks these entries, the append was lost.
+    pub(crate) round: u64,
+    sent: Moment,
+    /// When a reply first showed that the follower has these entries.
+    delivered: Option<Moment>,
+}
+
+/// The replication state of one follower.
+#[derive(Clone, Debug)]
+pub(crate) struct Progress {
+    pub(crate) state: ProgressState,
+    /// The highest index known to be durable on the follower. Never decreases.
+    pub(crate) match_index: Index,
+    /// The next entry to send.
+    pub(crate) next_index: Index,
+    pub(crate) connected: bool,
+    pub(crate) last_contact: Moment,
+    /// The newest heartbeat round that the follower answered in this term.
+    pub(crate) acked_round: u64,
+    pub(crate) flights: VecDeque<Flight>,
+    flight_bytes: usize,
+    /// In `Probe`, the append in flight, if any.
+    pub(crate) probe: Option<Flight>,
+    /// The follower reported that it has lost its state.
+    pub(crate) wants_snapshot: bool,
+    /// The last index of the snapshot being sent. The entries after it are kept.
+    pub(crate) snapshot: Option<Index>,
+    /// The follower has reconnected and has not yet accepted an append or a snapshot. Only then may
+    /// a snapshot replace a long log. Otherwise heavy writes would cause one snapshot after
+    /// another, and each would end the watches on a follower that is only slow.
+    pub(crate) reconnected: bool,
+    /// The snapshot is optional: the log has the missing entries, but the state is smaller.
+    pub(crate) snapshot_is_optional: bool,
+    /// The pending disk read for this follower: the index that it starts after, and when it began.
+    pub(crate) fetching: Option<(Index, Moment)>,
+    /// Since when a learner has been caught up.
+    pub(crate) caught_up: Option<Moment>,
+    /// The sending time of the newest round that the follower answered.
+    pub(crate) acked_sent: Moment,
+    /// When an append last went out.
+    appended_at: Moment,
+    /// The commit index that was last announced.
+    pub(crate) announced: Index,
+    /// The earliest time of the next announcement.
+    pub(super) announce_from: Moment,
+    pub(crate) keeping_up: KeepingUp,
+}
+
+impl Progress {
+    /// A follower of a new leader whose last entry is `last`.
+    pub(crate) fn new(last: Index, now: Moment, connected: bool) -> Self {
+        Self {
+            state: ProgressState::Probe,
+            match_index: Index(0),
+            next_index: last.next(),
+            connected,
+            last_contact: now,
+            acked_round: 0,
+            flights: VecDeque::new(),
+            flight_bytes: 0,
+            probe: None,
+            wants_snapshot: false,
+            snapshot: None,
+            reconnected: false,
+            snapshot_is_optional: false,
+            fetching: None,
+            caught_up: None,
+            acked_sent: Moment(0),
+            appended_at: Moment(0),
+            announced: Index(0),
+            announce_from: Moment(0),
+            keeping_up: KeepingUp::default(),
+        }
+    }
+
+    /// Whether the follower needs a snapshot.
+    pub(crate) fn needs_snapshot(&self) -> bool {
+        self.wants_snapshot || self.state == ProgressState::Snapshot
+    }
+
+    /// The index up to which this follower does not need the log. It is 0 while a snapshot is
+    /// needed but not started, because the snapshot's last index is not known yet.
+    pub(crate) fn holds(&self) -> Index {
+        match self.snapshot {
+            // The follower may refuse the snapshot and need the log after all.
+            Some(_) if self.snapshot_is_optional => self.match_index,
+            Some(snapshot) => snapshot,
+            None if self.needs_snapshot() => Index(0),
+            None => self.match_index,
+        }
+    }
+
+    /// Records that the follower has a snapshot up to `index`, and resumes sending the log.
+    pub(crate) fn snapshot_installed(&mut self, index: Index) {
+        self.wants_snapshot = false;
+        self.snapshot = None;
+        self.reconnected = false;
+        self.snapshot_is_optional = false;
+        if self.state == ProgressState::Snapshot {
+            self.probe_from(index.next());
+        }
+    }
+
+    /// Whether an append may go out now.
+    pub(crate) fn may_send(&self, max_flights: usize, max_bytes: usize) -> bool {
+        let open = match self.state {
+            ProgressState::Probe => self.probe.is_none(),
+            ProgressState::Replicate => {
+                self.flights.len() < max_flights && self.flight_bytes < max_bytes
+            }
+            ProgressState::Snapshot => false,
+        };
+        self.connected && open
+    }
+
+    /// Whether to delay the next append to collect more entries. The delay ends `pause` after the
+    /// previous append, or when a full batch of `most` entries is ready.
+    pub(crate) fn may_wait(&self, now: Moment, pause: Duration, last: Index, most: usize) -> bool {
+        let waiting = last.0.saturating_sub(self.next_index.previous().0);
+        self.state == ProgressState::Replicate
+            && waiting < most as u64
+            && now.since(self.appended_at) < pause
+    }
+
+    /// Records that an append up to `last` was sent.
+    pub(crate) fn sent(&mut self, last: Index, bytes: usize, round: u64, now: Moment) {
+        let flight = Flight { last, bytes, round, sent: now, delivered: None };
+        self.appended_at = now;
+        match self.state {
+            ProgressState::Probe => self.probe = Some(flight),
+            ProgressState::Replicate => {
+                self.next_index = last.next();
+                self.flight_bytes += bytes;
+                self.flights.push_back(flight);
+            }
+            ProgressState::Snapshot => {}
+        }
+    }
+
+    /// Records that the follower has all entries up to `index`.
+    pub(crate) fn accepted(&mut self, index: Index) {
+        self.reconnected = false;
+        self.match_index = self.match_index.max(index);
+        self.next_index = self.next_index.max(self.match_index.next());
+        while self.flights.front().is_some_and(|flight| flight.last <= self.match_index) {
+            let flight = self.flights.pop_front().expect("the front was just looked at");
+            self.flight_bytes -= flight.bytes;
+        }
+        self.probe = None;
+        if self.state == ProgressState::Probe {
+            self.state = ProgressState::Replicate;
+            self.next_index = self.match_index.next();
+        }
+    }
+
+    /// Returns to probing from `next`, but never at or below the match index.
+    pub(crate) fn probe_from(&mut self, next: Index) {
+        self.state = ProgressState::Probe;
+        self.next_index = next.max(self.match_index.next());
+        self.flights.clear();
+        self.flight_bytes = 0;
+        self.probe = None;
+    }
+
+    /// Whether a rejection of the append after `prev` is current. A stale one must change nothing.
+    /// Index 0 always matches, so a rejection at 0 refers to an append from an older term.
+    pub(crate) fn is_current_rejection(&self, prev: Index) -> bool {
+        match self.state {
+            _ if prev == Index(0) => false,
+            ProgressState::Probe => self.probe.is_some() && prev == self.next_index.previous(),
+            ProgressState::Replicate => prev > self.match_index,
+            ProgressState::Snapshot => false,
+        }
+    }
+
+    /// Whether at least `bytes` are in flight, some of them since `sent_before`.
+    pub(super) fn is_backed_up(&self, bytes: usize, sent_before: Moment) -> bool {
+        let oldest = self.probe.as_ref().or(self.flights.front());
+        oldest.is_some_and(|it| it.sent <= sent_before && self.flight_bytes.max(it.bytes) >= bytes)
+    }
+
+    /// Handles the reply to heartbeat `round` from a follower whose log ends at `last`. An append
+    /// sent before that round counts as lost if its entries are missing, or if they have been there
+    /// for `timeout` without an acknowledgement. Its time on the link does not count.
+    pub(crate) fn detect_loss(&mut self, round: u64, last: Index, now: Moment, timeout: Duration) {
+        let oldest = self.probe.as_mut().or(self.flights.front_mut());
+        let Some(flight) = oldest.filter(|flight| flight.round < round) else { return };
+        let delivered = *flight.delivered.get_or_insert(now);
+        if last >= flight.last && now.since(delivered) < timeout {
+            return;
+        }
+        match self.state {
+            ProgressState::Probe => self.probe = None,
+            ProgressState::Replicate => self.probe_from(self.match_index.next()),
+            ProgressState::Snapshot => {}
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! A delay that all nodes share stops nothing, and a node that fails alone gives way.
+
+use std::time::Duration;
+
+use super::harness::Cluster;
+use crate::types::NodeId;
+use crate::{Inability, Input};
+
+const DELAYS_MS: [u64; 3] = [300, 1_000, 3_000];
+
+fn slow_down(cluster: &mut Cluster, ids: &[u64], ms: u64) {
+    ids.iter().for_each(|id| cluster.disk_delay(*id, Some(ms)));
+}
+
+fn inability(cluster: &Cluster, id: u64) -> Option<Inability> {
+    cluster.node(id).status().inability
+}
+
+fn writes(cluster: &mut Cluster, ms: u64) {
+    let leader = cluster.leader().unwrap_or_else(|| panic!("no leader: {}", cluster.picture()));
+    let ticket = cluster.propose(leader);
+    cluster.run_until(ms, "an answer", |cluster| cluster.outcome(ticket).is_some());
+    cluster.assert_done(ticket);
+}
+
+#[test]
+fn a_leader_stays_when_all_disks_become_slow() {
+    for ms in DELAYS_MS {
+        let mut cluster = Cluster::new(3);
+        cluster.elect_node(1);
+        cluster.run(200);
+        let term = cluster.node(1).term();
+        slow_down(&mut cluster, &[1, 2, 3], ms);
+        for _ in 0..100 {
+            cluster.propose(1);
+            cluster.run(110);
+            assert_eq!([1, 2, 3].map(|id| inability(&cluster, id)), [None; 3], "{ms} ms");
+        }
+        writes(&mut cluster, ms * 3);
+        let status = cluster.node(1).status();
+        assert_eq!((status.term, status.leader), (term, Some(NodeId(1))), "{ms} ms");
+        assert!(status.write_delay >= Duration::from_millis(ms));
+        assert!(status.followers.iter().all(|it| it.keeps_up), "{ms} ms");
+    }
+}
+
+#[test]
+fn a_leader_is_elected_although_votes_take_longer_than_the_timeout() {
+    for (size, slow) in [(3, &[1, 2, 3][..]), (3, &[2, 3]), (5, &[1, 2, 3, 4, 5])] {
+        for (seed, ms) in (0..12).zip(DELAYS_MS.into_iter().cycle()) {
+            let mut cluster = Cluster::with(size, seed, |_| {});
+            slow_down(&mut cluster, slow, ms);
+            cluster.run_until(2_000 + ms * 6, "a leader", |cluster| cluster.leader().is_some());
+            writes(&mut cluster, ms * 4);
+        }
+    }
+}
+
+#[test]
+fn leadership_is_handed_over_on_slow_disks() {
+    for ms in DELAYS_MS {
+        let mut cluster = Cluster::new(3);
+        cluster.elect_node(1);
+        slow_down(&mut cluster, &[1, 2, 3], ms);
+        writes(&mut cluster, ms * 4);
+        writes(&mut cluster, ms * 4);
+        let ticket = cluster.ticket();
+        cluster.feed(1, Input::TransferLeadership { ticket, to: Some(NodeId(2)) });
+        cluster.run_until(ms * 4, "the new leader", |cluster| cluster.leader() == Some(2));
+        writes(&mut cluster, ms * 4);
+    }
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_gives_way_to_slow_disks_too() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect_node(1);
+    cluster.run(200);
+    slow_down(&mut cluster, &[2, 3], 1_000);
+    cluster.disk_delay(1, None);
+    cluster.propose(1);
+    cluster.run(3_900);
+    assert!(cluster.is_leader(1));
+    cluster.run(300);
+    assert!(!cluster.is_leader(1));
+    cluster.run_until(8_000, "another leader", |cluster| cluster.leader().is_some());
+    cluster.run(1_500);
+    assert_eq!(inability(&cluster, 1), Some(Inability::DiskHangs));
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_stays_if_the_others_cannot_do_without_it() {
+    for size in [1, 2, 3] {
+        let mut cluster = Cluster::new(size);
+        cluster.elect_node(1);
+        if size == 3 {
+            cluster.crash(3, 0);
+        }
+        cluster.run(1_000);
+        cluster.disk_delay(1, None);
+        let ticket = cluster.propose(1);
+        cluster.run(5_000);
+        assert_eq!(inability(&cluster, 1), None);
+        cluster.disk_delay(1, Some(1));
+        cluster.run(100);
+        cluster.assert_done(ticket);
+    }
+}
+
+#[test]
+fn a_follower_whose_disk_hangs_cannot_serve_until_it_answers_again() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect_node(1);
+    cluster.run(200);
+    cluster.disk_delay(3, None);
+    cluster.propose(1);
+    cluster.run(990);
+    assert_eq!(inability(&cluster, 3), None);
+    cluster.run(2_000);
+    assert_eq!(inability(&cluster, 3), Some(Inability::DiskHangs));
+    cluster.disk_delay(3, Some(1));
+    cluster.run(50);
+    assert_eq!(inability(&cluster, 3), None);
+}
+
+#[test]
+fn a_node_that_is_cut_off_cannot_serve_after_three_seconds() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect_node(1);
+    cluster.run(200);
+    cluster.isolate(3);
+    cluster.run(2_850);
+    assert_eq!(inability(&cluster, 3), None);
+    cluster.run(700);
+    assert_eq!([1, 3].map(|id| inability(&cluster, id)), [None, Some(Inability::CutOff)]);
+    cluster.heal();
+    cluster.run(200);
+    assert_eq!(inability(&cluster, 3), None);
+}

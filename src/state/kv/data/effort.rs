@@ -1,0 +1,69 @@
+//! Foresees whether a command takes long, so that a node can serve reads from a copy meanwhile. The
+//! answer changes no result, so replicas and versions need not agree on it.
+
+use super::Data;
+use crate::kv::allowance::Allowance;
+use crate::kv::command::Command;
+use crate::kv::command::write::{Step, WriteOp};
+use crate::kv::copy::{CopyOp, CopyStep};
+use crate::wire::client::KeyRange;
+
+/// A command that may visit this many keys takes long: about a millisecond.
+const BRIEF_KEYS: u64 = 1_024;
+
+impl Data {
+    /// Whether `command` may take long if it is executed now, at `clock_ms` of the cluster's clock.
+    pub(in crate::kv) fn takes_long(&self, command: &Command, clock_ms: u64) -> bool {
+        match command {
+            Command::By { command, .. } => self.takes_long(command, clock_ms),
+            Command::Clock { advance_ms, .. } => {
+                self.leases.may_end_by(clock_ms.saturating_add(*advance_ms))
+            }
+            Command::Write { op, .. } => {
+                let allowance = Allowance::of(BRIEF_KEYS);
+                self.visit(op, &allowance);
+                allowance.is_spent()
+            }
+            Command::Retain(_) => true,
+            Command::OpenSession { .. }
+            | Command::KeepAlive { .. }
+            | Command::CloseSession { .. }
+            | Command::NameStore { .. }
+            | Command::KeepHistory { .. }
+            | Command::Time { .. }
+            | Command::Resolve { .. } => false,
+        }
+    }
+
+    fn visit(&self, op: &WriteOp, allowance: &Allowance) {
+        allowance.spend(1);
+        if let WriteOp::DeleteRange { keys, .. } = op {
+            self.visit_range(keys, allowance);
+        } else if let WriteOp::RevokeLease { lease } = op {
+            allowance.spend(self.leases.key_count(*lease));
+        } else if let WriteOp::Copy(op) = op {
+            let is_brief =
+                matches!(**op, CopyOp::Step(_, CopyStep::Changes { .. } | CopyStep::Seen { .. }));
+            allowance.spend(if is_brief { op.versions().len() as u64 } else { BRIEF_KEYS });
+        } else if let WriteOp::Transaction(transaction) = op {
+            for compare in transaction.upfront.iter().flatten() {
+                self.visit_range(&compare.keys, allowance);
+            }
+            for step in transaction.success.iter().chain(&transaction.failure) {
+                match step {
+                    Step::Write(op) => self.visit(op, allowance),
+                    Step::Scan(scan) | Step::WholeScan(scan) => {
+                        self.visit_range(&scan.keys, allowance);
+                    }
+                    Step::Get(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => {
+                        allowance.spend(1);
+                    }
+                }
+            }
+        }
+    }
+
+    fn visit_range(&self, keys: &KeyRange, allowance: &Allowance) {
+        allowance.limit(self.map.slots_between(keys.start(), keys.end().as_deref())).for_each(drop);
+    }
+}

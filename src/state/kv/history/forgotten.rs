@@ -1,0 +1,157 @@
+//! A summary of the removals that the history has evicted. A write shows in its key's revision for as
+//! long as the key exists, so together they tell whether a range of keys has changed.
+//!
+//! The summary lists ranges of keys, each with the newest revision at which a key in it was removed.
+//! When there are too many, the neighbours with the longest common prefixes are merged. It may then
+//! report a removal where there was none, but it never misses one.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use super::History;
+
+/// The most ranges. They are part of each checkpoint's header.
+const MOST_RANGES: usize = 2_048;
+/// Longer keys are cut to this length, which keeps their order.
+const KEY_BYTES: usize = 128;
+
+/// The evicted removals. Replicas that were loaded at different times may differ in them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Stored", into = "Stored")]
+pub(in crate::kv) struct Forgotten {
+    /// Removals up to this revision are not listed.
+    after: u64,
+    /// The last key and the newest revision of each range, by its first key. None overlap.
+    ranges: OrdMap<Bytes, (Bytes, u64)>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Stored(u64, Vec<(Bytes, (Bytes, u64))>);
+
+impl From<Stored> for Forgotten {
+    fn from(Stored(after, ranges): Stored) -> Self {
+        Self { after, ranges: ranges.into_iter().collect() }
+    }
+}
+
+impl From<Forgotten> for Stored {
+    fn from(Forgotten { after, ranges }: Forgotten) -> Self {
+        Self(after, ranges.into_iter().collect())
+    }
+}
+
+impl Forgotten {
+    /// A summary that begins after `revision`.
+    pub(super) fn after(revision: u64) -> Self {
+        Self { after: revision, ranges: OrdMap::new() }
+    }
+
+    /// Revisions must not fall.
+    pub(super) fn add(&mut self, key: &[u8], revision: u64) {
+        if revision <= self.after {
+            return;
+        }
+        let key = cut(key);
+        match self.ranges.get_prev_mut(key) {
+            Some((_, (last, newest))) if *key <= **last => *newest = revision,
+            Some(_) | None => {
+                let key = Bytes::copy_from_slice(key);
+                self.ranges.insert(key.clone(), (key, revision));
+            }
+        }
+        if self.ranges.len() > MOST_RANGES {
+            self.halve();
+        }
+    }
+
+    fn halve(&mut self) {
+        let ranges: Vec<_> = std::mem::take(&mut self.ranges).into_iter().collect();
+        let pairs = ranges.iter().zip(ranges.iter().skip(1));
+        let shared = pairs.map(|((_, (last, _)), (first, _))| common_prefix(last, first));
+        let mut gaps: Vec<(usize, usize)> = shared.zip(1..).collect();
+        gaps.sort_unstable();
+        let mut starts: Vec<usize> = gaps.iter().take(MOST_RANGES / 2).map(|(_, at)| *at).collect();
+        starts.extend([0, ranges.len()]);
+        starts.sort_unstable();
+        for (start, end) in starts.iter().zip(starts.iter().skip(1)) {
+            let merged = ranges.get(*start..*end).unwrap_or_default();
+            let newest = merged.iter().map(|(_, (_, revision))| *revision).max().unwrap_or(0);
+            if let Some(((first, _), (_, (last, _)))) = merged.first().zip(merged.last()) {
+                self.ranges.insert(first.clone(), (last.clone(), newest));
+            }
+        }
+    }
+
+    /// No listed key of `[start, end)` was removed after this revision.
+    fn newest(&self, start: &[u8], end: Option<&[u8]>) -> u64 {
+        let start = cut(start);
+        let before = self.ranges.get_prev(start).filter(|(_, (last, _))| *start <= **last);
+        let later = self.ranges.range::<_, [u8]>((Bound::Excluded(start), Bound::Unbounded));
+        // A key that was cut is never greater than it was.
+        let is_within = |(first, _): &(&Bytes, _)| end.is_none_or(|end| ***first < *end);
+        let found = before.into_iter().chain(later.take_while(is_within));
+        found.map(|(_, (_, revision))| *revision).fold(self.after, u64::max)
+    }
+}
+
+impl History {
+    /// No key of `[start, end)` was removed after this revision, up to revision `to`.
+    pub(in crate::kv) fn newest_removal(&self, start: &[u8], end: Option<&[u8]>, to: u64) -> u64 {
+        // The oldest retained chunk may begin within a revision that is no longer complete.
+        let retained = self.removals(start, end).map(|(_, revision)| revision);
+        let incomplete = retained.filter(|revision| *revision <= to);
+        incomplete.fold(self.forgotten.newest(start, end), u64::max)
+    }
+
+    /// Earlier revisions may belong to the store that this one was restored from.
+    pub(in crate::kv) fn begun_after_revision(&self) -> u64 {
+        self.begun_after
+    }
+}
+
+fn cut(key: &[u8]) -> &[u8] {
+    key.get(..KEY_BYTES).unwrap_or(key)
+}
+
+fn common_prefix(one: &[u8], other: &[u8]) -> usize {
+    one.iter().zip(other).take_while(|(one, other)| one == other).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_protocol::random::Random;
+
+    #[test]
+    fn no_removal_is_missed_however_many_there_are() {
+        let mut random = Random::new(50);
+        let mut forgotten = Forgotten::default();
+        let key = |random: &mut Random| {
+            let padding = usize::try_from(random.below(3)).unwrap() * 63;
+            format!("{}/{}{}", random.below(40), "x".repeat(padding), random.below(9_000))
+        };
+        let removed: Vec<(String, u64)> = (1..20_000).map(|at| (key(&mut random), at)).collect();
+        removed.iter().for_each(|(key, revision)| forgotten.add(key.as_bytes(), *revision));
+        assert!(forgotten.ranges.len() <= MOST_RANGES);
+        for (key, revision) in removed {
+            let next = format!("{key}\0");
+            assert!(forgotten.newest(key.as_bytes(), Some(next.as_bytes())) >= revision, "{key}");
+        }
+    }
+
+    #[test]
+    fn many_removals_under_some_prefixes_leave_those_between_them_quiet() {
+        let mut random = Random::new(50);
+        let mut forgotten = Forgotten::default();
+        for revision in 1..100_000 {
+            let key = format!("/pods/n{}/{:x}", 2 * random.below(5), random.below(u64::MAX));
+            forgotten.add(key.as_bytes(), revision);
+        }
+        assert_eq!(forgotten.newest(b"/pods/n3/", Some(b"/pods/n30")), 0);
+        assert_eq!(forgotten.newest(b"/config", Some(b"/config\0")), 0);
+        assert!(forgotten.newest(b"/pods/n4/", Some(b"/pods/n40")) > 99_000);
+    }
+}

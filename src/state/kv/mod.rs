@@ -1,0 +1,132 @@
+//! The replicated state machine, which applies the log's commands to keys, leases and sessions.
+//!
+//! ```text
+//!   committed entry ──► StateMachine::apply ──► OpResult for the waiting client
+//!                           │ clone
+//!                           ▼
+//!                        records ──► checkpoint, snapshot or backup ──► Builder
+//! ```
+//!
+//! A [`StateMachine`] executes the [`Command`] of each committed entry once, in log order. Its
+//! owner (an actor, a simulated node or a test) calls it, and it does no I/O of its own. The node that
+//! receives a request encodes it with [`Command::encode`], Raft replicates the opaque bytes, and
+//! every replica decodes them here.
+//!
+//! # Files
+//!
+//! Each row imports only from itself and the rows below it. Start reading at `state/mod.rs`.
+//!
+//! | file or folder | contents |
+//! |---|---|
+//! | `snapshot/` | converts a state to records and back: snapshots, checkpoints and backups |
+//! | `read/` | reads for clients, also at an old revision; lists for operators |
+//! | `state/` | applies entries; checks each command's token |
+//! | `sessions/` | the cluster clock and session expiry; at-most-once execution |
+//! | `data/` | keys and leases; executes writes, ranges and transactions |
+//! | `changes.rs` | tracks which records changed since the last checkpoint |
+//! | `history/` | recent changes to keys, for watches and old revisions; their times |
+//! | `item.rs`, `digest.rs` | one key's value and revisions; the state hash |
+//! | `value/` | a value, which is in memory or in a file |
+//! | `record.rs` | the stored form of each part of the state |
+//! | `command/` | the commands in the log and their encoding; writes that must not enter the log |
+//! | `copy/` | the commands that copy another store with its revisions |
+//! | `access.rs`, `users/` | the table of tokens; etcd's users and roles |
+//! | `pacemaker.rs` | decides when the leader advances the cluster clock |
+//! | `allowance.rs`, `keyed/` | bounds the work of a read; a map that is cheap to clone |
+//!
+//! # What it promises
+//!
+//! * **Determinism.** The state depends only on the log: not on a local clock, randomness or
+//!   configuration. Limits that affect a result are part of the command, so replicas with different
+//!   settings reach the same result.
+//! * **At most once** (dissertation §6.3). Within a session, each write id is executed at most
+//!   once. A retry gets the original reply, with its revision and index, or `stale_request` if that
+//!   reply is no longer cached. A write in an ended session gets `session_expired`. Failures that
+//!   depend on the data (`bad_request` for an increment, `too_large` for an append) are cached and
+//!   repeated like any other reply. A different write under a used id gets `bad_request`.
+//! * **One cluster clock.** Sessions and leases expire through `Clock` entries in the log, never by
+//!   a node's own clock; see [`Pacemaker`].
+//! * **Cheap clones.** A clone is a point-in-time copy that costs one reference count per thousand
+//!   keys. Entries applied later do not affect it. While the clone exists, shared memory is copied
+//!   on write.
+//! * **A state hash.** [`StateMachine::hash`] takes constant time, whatever the size of the state.
+//!   Replicas at the same applied index have the same hash, so a difference indicates a fault.
+//!
+//! # Revisions
+//!
+//! An empty store is at revision 1. Each write raises the revision by one, and all keys that it
+//! writes get that revision. A successful put, append or increment always counts as a write:
+//! `mod_revision` and `version` rise even if the value stays the same. Deleting a missing key, a
+//! compare-and-swap that does not match, and a refused command write nothing.
+//!
+//! # What it leaves out, and what that costs
+//!
+//! * **Unlimited history.** The [`History`] keeps only recent changes, for reads at an
+//!   old revision and for [watches](crate::watch).
+//! * **Deletes of large ranges.** A `delete_range` is one log entry, and nothing else is applied
+//!   while it runs. So it may remove at most 10,000 keys. etcd's clients do not delete in parts, so
+//!   their transactions can lift that limit.
+//! * **Request limits.** The lengths of keys and values are checked before a command is proposed.
+//!   The exception is the result of an append, whose length is known only here.
+//! * **A size limit for cached replies.** The session's window limits only their number. Their size
+//!   is included in [`Summary::state_bytes`].
+
+mod access;
+mod allowance;
+mod changes;
+mod command;
+pub mod copy;
+mod data;
+mod digest;
+mod history;
+mod item;
+mod keyed;
+mod pacemaker;
+mod read;
+mod record;
+mod rights;
+mod sessions;
+mod snapshot;
+mod state;
+pub mod users;
+mod value;
+
+pub use access::{Access, StoredToken};
+pub use changes::Changes;
+pub use command::write::{
+    COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction, WriteOp,
+};
+pub use command::{Command, CommandError, Retention, drawn};
+pub use data::ranges::Page;
+pub use history::retention::Reach;
+pub use history::times::{RevisionAt, Stamp, due_time};
+pub use history::{History, KeyChange};
+pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
+pub use read::Summary;
+pub use read::counts::{Counts, KnownCount};
+pub use read::found::Found;
+pub use read::locks::{Contender, Line, LineKind};
+pub use read::op::ReadOp;
+pub use read::overview::Holder;
+pub use read::selection::{Order, Selection};
+pub use read::usage::{Folder, Folders};
+pub use record::{Record, RecordError};
+pub use record::{decode_reply, encode_reply};
+pub use sessions::request_hash::{is_reused_id, lease_of_attempt};
+pub use snapshot::assembler::Assembler;
+pub use snapshot::builder::Builder;
+pub use snapshot::checkpoint::{Change, Changed, CheckpointStore};
+pub use snapshot::outline::Outline;
+pub use snapshot::restored::{Jump, first_revision, longest_jump};
+pub use snapshot::versions::Versions;
+pub use snapshot::{Chunk, backup};
+pub use state::StateMachine;
+pub use state::authorize::newest_access;
+pub use value::files::{Damage, LargeValues, Place, Usage, ValueFile, ValueStore, Writer};
+pub use value::loan::Loan;
+pub use value::memory::MemoryFiles;
+pub use value::spill::{Replaced, Spill};
+pub use value::{Lost, Value};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,125 @@
+//! Finds the locks and elections among the keys with a lease, by the form of their keys.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::kv::StateMachine;
+use crate::kv::item::Item;
+use crate::wire::client::is_line_key;
+use crate::wire::client::rights::Rights;
+use crate::wire::client::{EventKind, KeyValue};
+
+/// The most waiters that are listed for one line.
+const WAITERS: usize = 20;
+/// The most bytes that are listed of a contender's value.
+const VALUE_BYTES: usize = 256;
+
+/// What a line is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LineKind {
+    /// `lock/NAME/PLACE`.
+    Lock,
+    /// `election/NAME/PLACE`.
+    Election,
+    /// `NAME/LEASE`, with the lease in hexadecimal. etcd's locks and elections look alike.
+    Etcd,
+}
+
+impl LineKind {
+    /// The kind and name of the line in which this key is a place, if it is one.
+    #[must_use]
+    pub fn of(key: &[u8], lease: u64) -> Option<(Self, &[u8])> {
+        let slash = key.iter().rposition(|byte| *byte == b'/').filter(|_| lease != 0)?;
+        let (name, place) = key.split_at(slash);
+        let native = |start: &[u8]| name.strip_prefix(start).filter(|_| is_line_key(key));
+        let lock = native(b"lock/").map(|name| (Self::Lock, name));
+        lock.or_else(|| native(b"election/").map(|name| (Self::Election, name)))
+            .or_else(|| (place == format!("/{lease:x}").as_bytes()).then_some((Self::Etcd, name)))
+    }
+}
+
+/// The holder of a lock or a leadership, or a client that waits for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Contender {
+    /// Its key, with the start of its value.
+    pub entry: KeyValue,
+    /// The revision since which it holds or waits. Once the history has lost the departure of the
+    /// previous holder, it is the revision at which this one joined the line.
+    pub since: u64,
+}
+
+/// One lock or election.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Line {
+    /// What it is for.
+    pub kind: LineKind,
+    /// Its name.
+    pub name: Bytes,
+    /// The first in the line. Only the clients know whether a lock has more slots.
+    pub holder: Contender,
+    /// The next in the line.
+    pub waiters: Vec<Contender>,
+    /// How many wait.
+    pub waiting: usize,
+}
+
+/// The places of a line in order, and the revision since which the first one holds.
+#[derive(Default)]
+struct Places<'a> {
+    all: Vec<(&'a Bytes, &'a Item)>,
+    since: u64,
+}
+
+impl StateMachine {
+    /// Lists the `most` lines that are held longest, and counts the others. Only names that begin
+    /// with `prefix`, and keys that `rights` may read, are considered. It takes linear time.
+    #[must_use]
+    pub fn lines(&self, prefix: &[u8], most: usize, rights: &Rights) -> (Vec<Line>, usize) {
+        let mut lines = self.places(prefix, rights);
+        let removals = self.history().from(0).filter(|it| it.kind() == EventKind::Delete);
+        for (change, left) in removals.filter_map(|change| Some((change, change.before()?))) {
+            if let Some(line) = LineKind::of(change.key(), left.lease)
+                && let Some(places) = lines.get_mut(&line)
+                && places.all.first().is_some_and(|it| left.create_revision < it.1.create_revision)
+            {
+                places.since = places.since.max(change.revision());
+            }
+        }
+        let mut lines: Vec<_> = lines.into_iter().collect();
+        lines.sort_by_key(|(_, places)| places.since);
+        let omitted = lines.len().saturating_sub(most);
+        let listed = lines.into_iter().take(most).filter_map(|((kind, name), places)| {
+            let mut all = places.all.iter().map(|(key, item)| contender(key, item));
+            let holder = Contender { since: places.since, ..all.next()? };
+            let name = Bytes::copy_from_slice(name);
+            let waiters = all.take(WAITERS).collect();
+            Some(Line { kind, name, holder, waiters, waiting: places.all.len() - 1 })
+        });
+        (listed.collect(), omitted)
+    }
+
+    fn places(&self, prefix: &[u8], rights: &Rights) -> BTreeMap<(LineKind, &[u8]), Places<'_>> {
+        let mut lines: BTreeMap<_, Places<'_>> = BTreeMap::new();
+        for (lease, _) in self.lease_times() {
+            for key in self.data.leases.keys_of(lease).filter(|key| rights.may_read(key)) {
+                let line = LineKind::of(key, lease).filter(|(_, name)| name.starts_with(prefix));
+                if let Some((line, item)) = line.zip(self.data.map().get(key)) {
+                    lines.entry(line).or_default().all.push((key, item));
+                }
+            }
+        }
+        for places in lines.values_mut() {
+            places.all.sort_by_key(|(_, item)| item.create_revision);
+            places.since = places.all.first().map_or(0, |(_, item)| item.create_revision);
+        }
+        lines
+    }
+}
+
+fn contender(key: &Bytes, item: &Item) -> Contender {
+    let value = item.value.read().unwrap_or_default();
+    let mut entry = KeyValue { value, ..item.entry_without_value(key.clone()) };
+    entry.value.truncate(VALUE_BYTES);
+    Contender { entry, since: item.create_revision }
+}

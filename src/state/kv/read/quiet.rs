@@ -1,0 +1,38 @@
+//! Proves that some keys have not changed, although the history no longer reaches back that far. A
+//! watch of such keys loses no event if it goes on at the oldest retained revision.
+
+use super::past::Past;
+use crate::kv::allowance::Allowance;
+use crate::kv::state::StateMachine;
+
+impl StateMachine {
+    /// A revision from which no key of `[start, end)` has changed, up to the oldest retained one. It
+    /// is the lowest that can be proved. This visits all keys of the range.
+    #[must_use]
+    pub fn quiet_from(&self, start: &[u8], end: Option<&[u8]>) -> u64 {
+        let to = self.history().oldest() - 1;
+        self.quiet_within(start, end, to + 1, to).unwrap_or(to + 1)
+    }
+
+    /// Like [`quiet_from`](Self::quiet_from), up to revision `to`, which must be readable or just
+    /// before the oldest. Gives up at the first change from revision `from` on.
+    pub(crate) fn quiet_within(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        from: u64,
+        to: u64,
+    ) -> Option<u64> {
+        let history = self.history();
+        let past = Past::new(&self.data, history, to);
+        // A key that exists was not removed since it was last written.
+        let is_one_key = end.and_then(|end| end.strip_suffix(&[0])) == Some(start);
+        let exists = is_one_key && past.get(start).is_some();
+        let removed = if exists { 0 } else { history.newest_removal(start, end, to) };
+        let allowance = Allowance::unlimited();
+        let written =
+            past.entries(start, end, false, &allowance).map(|(_, item)| item.mod_revision);
+        let mut changes = [removed, history.begun_after_revision()].into_iter().chain(written);
+        changes.try_fold(0, |quiet, changed| (changed < from).then(|| quiet.max(changed + 1)))
+    }
+}
