@@ -179,8 +179,11 @@ impl RaftActor {
         if reads.is_empty() {
             return;
         }
+        let mut batch = None;
         for (_, question) in &reads {
-            if let Question::Read { asked: Some(asked), .. } = question {
+            if let Question::Read { asked: Some(asked), .. } = question
+                && batch.replace(*asked) != Some(*asked)
+            {
                 self.metrics.confirm_seconds.observe(now.since(*asked).as_secs_f64());
             }
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_core::kv::{LargeValues, Loan};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::tasks;
 
@@ -23,8 +23,13 @@ pub async fn load(values: Option<LargeValues>) -> Loan {
     }
 }
 
+/// Waits until this thread may start other work in the pool that reads values.
+pub async fn turn() -> Option<OwnedSemaphorePermit> {
+    TURNS.with(Arc::clone).acquire_owned().await.ok()
+}
+
 async fn read(values: LargeValues) -> Loan {
-    let turn = TURNS.with(Arc::clone).acquire_owned().await;
+    let turn = turn().await;
     let reading = tasks::spawn_blocking(move || {
         let _held = turn;
         values.lend()

@@ -22,6 +22,8 @@ pub(super) struct Consensus<H: Host> {
     pub(super) host: H,
     /// The time of the current step or drain.
     pub(super) now: Moment,
+    /// Whether the levels take this node for a current leader, once the store has its number.
+    followed: Option<bool>,
     /// The writes that wait for the directory; `None` while the node takes part.
     secluded: Option<Vec<Persist>>,
     /// Writes that were refused without Raft. They are answered after Raft's refusals, so that a
@@ -32,13 +34,31 @@ pub(super) struct Consensus<H: Host> {
 impl<H: Host> Consensus<H> {
     pub(super) fn new(node: Node, shared: Arc<Shared>, host: H, tickets_after: u64) -> Self {
         let tickets = Tickets::after(tickets_after);
-        Self { node, tickets, shared, host, now: Moment(0), secluded: None, refused: Vec::new() }
+        Self {
+            node,
+            tickets,
+            shared,
+            host,
+            now: Moment(0),
+            followed: None,
+            secluded: None,
+            refused: Vec::new(),
+        }
     }
 
     /// Call it first in each step and drain.
     pub(super) fn begin(&mut self, now: Moment) {
         self.now = now;
-        self.shared.follow_state(self.node.has_applied_earlier_terms());
+        self.follow_state();
+    }
+
+    /// The levels are locked only if something has changed, since client threads need them too.
+    fn follow_state(&mut self) {
+        let is_current = self.node.has_applied_earlier_terms();
+        if self.followed != Some(is_current) {
+            let is_store_known = self.shared.follow_state(is_current);
+            self.followed = is_store_known.then_some(is_current);
+        }
     }
 
     pub(super) fn step(&mut self, input: Input) {
@@ -128,7 +148,7 @@ impl<H: Host> Consensus<H> {
         if raft.membership.is_some() || !raft.notes.is_empty() {
             self.publish_status();
         }
-        self.shared.follow_state(self.node.has_applied_earlier_terms());
+        self.follow_state();
         if let Some(held) = &mut self.secluded {
             raft.persist.iter().for_each(|it| self.host.observe(Observation::HoldsBack(it)));
             held.extend(raft.persist.take());

@@ -167,7 +167,9 @@ impl Shared {
 
     /// Call it before anything is answered from a new state.
     pub fn set_mark(&self, mark: Mark) {
-        *lock(&self.mark) = mark;
+        let mut known = lock(&self.mark);
+        // A snapshot does not say which level its entries have needed.
+        *known = Mark { used_level: mark.used_level.max(known.used_level), ..mark };
     }
 
     pub(super) fn set_read_index(&self, index: Index) {
@@ -264,12 +266,11 @@ impl Shared {
         Err(Failure::new(ErrorCode::Unsupported, text))
     }
 
-    /// See [`Levels::follow`].
-    pub(super) fn follow_state(&self, is_current: bool) {
-        if !self.allows_everything() {
-            let store = self.mark().store;
-            self.levels(|levels| levels.follow(store, is_current));
-        }
+    /// See [`Levels::follow`]. Returns whether the store has its number.
+    pub(super) fn follow_state(&self, is_current: bool) -> bool {
+        let store = self.mark().store;
+        self.levels(|levels| levels.follow(store, is_current));
+        store.is_known()
     }
 
     pub(super) fn follow_members(&self) {

@@ -16,10 +16,10 @@ impl Host for Plain {
     type Connection = ();
 
     fn connection_of(_: &u64) -> Option<&()> {
-        None
+        Some(&())
     }
     fn number_and_window((): &()) -> (u64, u64) {
-        (0, 0)
+        (1, 10)
     }
     fn has_ended((): &()) -> bool {
         false
@@ -167,4 +167,17 @@ fn a_read_below_the_floor_waits_for_it_but_not_for_ever() {
     assert_eq!(reads.overdue(NOW + PATIENCE).count(), 1);
     shared.set_mark(Mark::of(&state, Floor::default()));
     assert_eq!(reads.ready(&shared, NOW + PATIENCE), [ReadOp::Tokens]);
+}
+
+#[test]
+fn only_a_write_that_will_be_resent_holds_up_later_ones() {
+    let write = |id| {
+        let place = Some(crate::order::Place { id, acked: 0, in_session: true });
+        Proposal { command: put(), reply: id, place }
+    };
+    for (code, holds_up) in [(ErrorCode::Overloaded, true), (ErrorCode::Unsupported, false)] {
+        let mut tickets = tickets::Tickets::<Plain>::after(0);
+        tickets.check_order(&write(1), NOW, Err(Failure::new(code, ""))).unwrap_err();
+        assert_eq!(tickets.check_order(&write(2), NOW, Ok(())).is_err(), holds_up, "{code:?}");
+    }
 }

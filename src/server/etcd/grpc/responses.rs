@@ -69,8 +69,8 @@ impl<'a> Responses<'a> {
         backlog.count_sent(message.length());
         // A response with a turn counts towards that budget, until only its last piece is left.
         let queued = (!message.has_turn()).then(|| backlog.add(message.length()));
-        self.is_mid_message = true;
         let mut piece = message.piece().await.unwrap_or_default();
+        self.is_mid_message = true;
         while message.length() > 0 {
             self.queue(Piece::new(length.take(), piece, None))?;
             match patience {

@@ -51,7 +51,11 @@ impl Outgoing {
         let budgets = &call.gateway().budgets;
         let (held, outgoing) = if message.shared.iter().any(|it| takes_long(it, encoding)) {
             let budgets = Arc::clone(budgets);
-            let prepare = move || Self::of_events(encoding, message, &budgets);
+            let turn = Box::pin(quorate_actors::runtime::values::turn()).await;
+            let prepare = move || {
+                let _held = turn;
+                Self::of_events(encoding, message, &budgets)
+            };
             Box::pin(elsewhere(prepare)).await?
         } else {
             Self::of_events(encoding, message, budgets)

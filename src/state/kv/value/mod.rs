@@ -228,7 +228,9 @@ impl Large {
     fn read_or_exit(&self) -> Arc<[u8]> {
         self.read().unwrap_or_else(|Lost| {
             let place = self.copies().place.clone();
-            place.expect("a value that is needed is missing from its file").fail()
+            let place = place.expect("a value that is needed is missing from its file");
+            // The failure may be that of another reader's loan.
+            self.read_from(&place).unwrap_or_else(|_| place.fail())
         })
     }
 

@@ -65,7 +65,13 @@ pub fn needs(op: &Op) -> Vec<Need> {
         Op::Lease(LeaseOp::Info(_)) => vec![Need::Role(Role::Reader)],
         Op::Lease(LeaseOp::List(_)) => vec![Need::Read(KeyRange::all())],
         // Whether the lease or the write is the caller's own is checked later, against the state.
-        Op::Lease(_) | Op::Resolve { .. } => vec![Need::Role(Role::Writer)],
+        Op::Lease(
+            LeaseOp::Grant { .. }
+            | LeaseOp::Revoke(_)
+            | LeaseOp::EndWhenEmpty(_)
+            | LeaseOp::KeepAlive(_),
+        )
+        | Op::Resolve { .. } => vec![Need::Role(Role::Writer)],
         Op::Compact { .. } | Op::Admin(_) => vec![Need::Role(Role::Operator)],
         Op::Tokens | Op::Access(_) => vec![Need::Role(Role::Admin)],
     }
