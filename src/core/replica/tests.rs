@@ -54,6 +54,7 @@ struct Solo {
     shared: Arc<Shared>,
     state: StateMachine,
     answers: Vec<(u64, Outcome)>,
+    now: Moment,
 }
 
 const NOW: Moment = Moment(10_000_000);
@@ -89,8 +90,17 @@ impl Solo {
             tickets_after: 0,
         };
         let replica = Replica::new(node, config, Arc::clone(&shared), Plain);
-        let mut solo = Self { replica, shared, state: StateMachine::new(), answers: Vec::new() };
-        (0..3).for_each(|_| solo.run(Input::Tick));
+        let mut solo = Self {
+            replica,
+            shared,
+            state: StateMachine::new(),
+            answers: Vec::new(),
+            now: Moment(0),
+        };
+        for _ in 0..200 {
+            solo.now = solo.now + Duration::from_millis(10);
+            solo.run(Input::Tick);
+        }
         assert!(solo.state.store().is_known(), "it leads, and has named its store");
         solo
     }
@@ -98,8 +108,8 @@ impl Solo {
     fn run(&mut self, input: Input<Plain>) {
         let mut inputs = vec![input];
         while !inputs.is_empty() {
-            inputs.drain(..).for_each(|input| self.replica.step(NOW, input));
-            let effects = self.replica.drain(NOW);
+            inputs.drain(..).for_each(|input| self.replica.step(self.now, input));
+            let effects = self.replica.drain(self.now);
             self.answers.extend(effects.answers);
             let synced = effects.persists.iter().map(|it| raft::Input::Persisted { seq: it.seq });
             inputs.extend(synced.map(Input::Raft));

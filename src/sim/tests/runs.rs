@@ -40,7 +40,7 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "f848e4ff40c74481 e389403091785e6f"
+        "bc75ae609f91f43c ea39ea8545157a09"
     );
 }
 

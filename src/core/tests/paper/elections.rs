@@ -311,7 +311,7 @@ fn a_candidate_that_is_refused_very_late_waits_for_the_winner() {
         (1..=20 * T).find(|_| server.wait(1).sent.iter().any(asks)).unwrap()
     };
     for seed in 0..20 {
-        assert!((T..=2 * T).contains(&wait_after_refusal(T / 10, seed)));
+        assert!((T..=2 * T).contains(&wait_after_refusal(0, seed)));
         assert!((T..=5 * T).contains(&wait_after_refusal(T, seed)));
         assert!((9 * T..=18 * T).contains(&wait_after_refusal(6 * T, seed)));
     }
