@@ -38,24 +38,34 @@ impl World {
         true
     }
 
+    /// The floor of a running node. Older versions have none.
+    fn floor(&self, node: NodeId) -> Floor {
+        let process = self.machine(node).process.as_ref().filter(|_| self.level(node) >= V0_4);
+        process.map(|process| process.floor).unwrap_or_default()
+    }
+
+    /// Call it when a node's state or its version has changed.
+    pub(super) fn set_mark(&self, node: NodeId) {
+        if let Some(process) = &self.machine(node).process {
+            process.shared.set_mark(Mark::of(&process.state, self.floor(node)));
+        }
+    }
+
     /// Publishes and records a new state, before anything is answered from it.
     pub(super) fn show_state(&mut self, node: NodeId) {
+        self.set_mark(node);
         let Some(process) = &self.machine(node).process else { return };
-        process.shared.set_mark(Mark::of(&process.state, process.floor));
         let record = (self.now, process.state.position());
         if self.serves(node) && self.level(node) >= V0_4 {
             self.machine_mut(node).floor_file.0.push(record);
         }
     }
 
-    /// Has a node that starts apply its log up to its floor. Older versions have none.
+    /// Has a node that starts apply its log up to its floor.
     pub(super) fn replay_to_floor(&mut self, node: NodeId) {
-        if self.level(node) < V0_4 {
-            self.machine_mut(node).process.iter_mut().for_each(|it| it.floor = Floor::default());
-        }
         self.show_state(node);
         let Some(process) = &self.machine(node).process else { return };
-        let floor = process.floor;
+        let floor = self.floor(node);
         if floor.is_reached_by(process.state.position()) {
             return;
         }

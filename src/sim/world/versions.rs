@@ -70,6 +70,7 @@ impl World {
         if self.versions.old.remove(&node) {
             self.observer.tell(self.now, &Fact::Version { node, level: LEVEL });
             self.exchange_levels(node, node);
+            self.set_mark(node);
         }
     }
 
