@@ -42,8 +42,8 @@ export class KeyStore {
     // A URL leaves out its scheme's own port, but the client needs one.
     const url = new URL(`${location.protocol}//${this.nodes.host}`);
     const here = `${url.hostname}:${url.port || (tls ? 443 : 80)}${url.pathname}`;
-    // The client dials all its addresses if the first is slow. Stale reads must come from the page's
-    // node, and a page that came through a proxy has an origin that the members refuse.
+    // The client dials all its addresses if the first is slow. Stale reads must come from the
+    // page's node, and a page that came through a proxy has an origin that the members refuse.
     const members = this.scene.members.map((member) => member.client);
     const addresses = sessionless || !members.includes(url.host) ? [here] : [here, ...members];
     return openSession(addresses, { sessionless, tls, token: this.nodes.token || undefined });
