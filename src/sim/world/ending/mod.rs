@@ -225,7 +225,10 @@ impl World {
 
     fn nobody_waits(&self, core: &[NodeId]) -> bool {
         core.iter().all(|id| {
-            self.machine(*id).process.as_ref().is_none_or(|process| process.replica.waiting() == 0)
+            self.machine(*id)
+                .process
+                .as_ref()
+                .is_none_or(|process| process.replica.waiting() == 0 && process.work.is_empty())
         })
     }
 
