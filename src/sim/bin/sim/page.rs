@@ -97,9 +97,10 @@ fn hunt(hunt: &Hunt) -> String {
     )
 }
 
-/// The violations of the newest campaign. Earlier ones are counted in the totals.
+/// The violations of all campaigns on the newest commit. Earlier ones are counted in the totals.
 fn open_violations(ledger: &Ledger) -> u64 {
-    ledger.campaigns.last().map_or(0, |campaign| campaign.violations)
+    let newest = ledger.campaigns.last().map(|campaign| &campaign.commit);
+    sum(ledger, |it| if Some(&it.commit) == newest { it.violations } else { 0 })
 }
 
 /// A column of a table: its title, and its figure for some runs.
