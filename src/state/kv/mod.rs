@@ -27,7 +27,7 @@
 //! | `history/` | recent changes to keys, for watches and old revisions; their times |
 //! | `item.rs`, `digest.rs` | one key's value and revisions; the state hash |
 //! | `value/` | a value, which is in memory or in a file |
-//! | `record.rs` | the stored form of each part of the state |
+//! | `record/` | the stored form of each part of the state |
 //! | `command/` | the commands in the log and their encoding; writes that must not enter the log |
 //! | `copy/` | the commands that copy another store with its revisions |
 //! | `access.rs`, `users/` | the table of tokens; etcd's users and roles |

@@ -11,9 +11,9 @@
 //!    write also needs a case in `any_success` (`replies/resolve.rs`), which `resolve` uses.
 //!    To allow the operation in transactions, extend `names.rs` and `decode/multi_key.rs`.
 //! 2. **State machine.** In `src/state/kv/`, define a write in `command/` and execute it in `data/`.
-//!    Store its reply in `src/state/kv/record.rs`, and hash that in `src/state/kv/digest.rs`. If the
-//!    reply contains keys or values, count them in `reply_bytes` (`src/state/kv/sessions/`). A read
-//!    goes in `read/` instead.
+//!    Store its reply in `src/state/kv/record/replies.rs`, and hash that in
+//!    `src/state/kv/digest.rs`. If the reply contains keys or values, count them in `reply_bytes`
+//!    (`src/state/kv/sessions/`). A read goes in `read/` instead.
 //! 3. **Admission.** Extend `wire/client/rights/` and `src/state/kv/rights.rs`, and for leases
 //!    `src/state/kv/state/authorize.rs`. Say in `src/core/gateway/admission.rs` what a write stores,
 //!    and in `src/core/gateway/lines.rs` if it can create a key.
