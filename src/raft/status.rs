@@ -37,6 +37,9 @@ pub struct Status {
     pub durable_index: Index,
     /// Since when the disk has had pending writes without completing one; `None` if it has none.
     pub disk_silent_since: Option<Moment>,
+    /// Whether the node leads, and its disk has lacked committed entries for longer than a
+    /// follower's may.
+    pub disk_lags: bool,
     /// How long the latest entry took until this node could apply it, or the latest election took.
     /// Zero if that was less than half an election timeout.
     pub write_delay: Duration,
@@ -128,12 +131,13 @@ pub struct Follower {
 const NEWEST: usize = 14;
 
 impl Status {
-    /// Whether the node's disk has been silent for far longer than it or the others usually need.
+    /// Whether the node has waited for its disk far longer than it or the others usually need.
     /// New writes stop reaching such a node, even though it hears the leader.
     #[must_use]
     pub fn disk_hangs(&self, now: Moment) -> bool {
         let longest = HANGS + self.write_delay * 2;
         self.inability == Some(Inability::DiskHangs)
+            || self.disk_lags
             || self.disk_silent_since.is_some_and(|since| now.since(since) >= longest)
     }
 
@@ -175,6 +179,7 @@ impl Status {
             newest_terms: node.log.newest_terms(NEWEST),
             durable_index: node.log.durable(),
             disk_silent_since: node.disk.silent_since(),
+            disk_lags: matches!(&node.role, Role::Leader(it) if it.own_disk.is_overdue()),
             write_delay: node.slowness.write_delay,
             inability: node.inability(node.last_drain),
             membership: node.membership.clone(),

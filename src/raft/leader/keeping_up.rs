@@ -67,7 +67,7 @@ impl KeepingUp {
 }
 
 impl Node {
-    /// A leader compares what each follower has stored with its own log.
+    /// A leader compares what each follower and its own disk have stored with its log.
     pub(super) fn check_follower_pace(&mut self, now: Moment) {
         let ends = Ends { commit: self.commit, last: self.log.last().index };
         let longest = longest_lag(self.config.election_timeout) + self.slowness.write_delay * 2;
@@ -75,6 +75,9 @@ impl Node {
         for progress in leader.progress.values_mut() {
             progress.keeping_up.sample(now, progress.match_index, ends, longest);
         }
+        // Followers can commit without the leader's disk, which is late only for what they commit.
+        let committed = Ends { last: self.commit, ..ends };
+        leader.own_disk.sample(now, self.log.durable(), committed, longest);
     }
 }
 

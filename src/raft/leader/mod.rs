@@ -18,6 +18,7 @@ use super::notes::{Note, StepDownReason};
 use super::reads::Reads;
 use super::status::Follower;
 use crate::types::{Entry, Index, Moment, NodeId, Payload, Ticket};
+use keeping_up::KeepingUp;
 use progress::Progress;
 use repeats::{Proposal, Repeats};
 
@@ -26,6 +27,8 @@ use repeats::{Proposal, Repeats};
 pub(super) struct Leader {
     /// The progress of every other member, including learners.
     pub(super) progress: BTreeMap<NodeId, Progress>,
+    /// Whether this node's disk stores the committed entries in time.
+    pub(super) own_disk: KeepingUp,
     /// The index of this term's no-op; until it is committed, no read is served.
     pub(super) term_start: Index,
     /// The requests that wait for entries of this term, ordered by index.
@@ -88,6 +91,7 @@ impl Node {
         });
         self.role = Role::Leader(Box::new(Leader {
             progress: progress.collect(),
+            own_disk: KeepingUp::default(),
             term_start: last.next(),
             waiting: VecDeque::new(),
             uncommitted_bytes: 0,
