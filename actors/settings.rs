@@ -108,21 +108,24 @@ pub struct Room {
     pub capacity: Capacity,
     /// How it combines the members' reports.
     pub policy: Policy,
+    /// Measures the process again. `None` for a node that shares it with another program.
+    pub measure: Option<fn() -> Memory>,
+}
+
+/// A measurement of the node's process.
+#[derive(Clone, Copy, Debug)]
+pub struct Memory {
+    /// What it uses, apart from what the kernel can drop.
+    pub used_bytes: u64,
+    /// What it may use now; `None` if the configuration says that.
+    pub limit_bytes: Option<u64>,
 }
 
 /// No limits.
 impl Default for Room {
     fn default() -> Self {
-        let all = u64::MAX;
-        Self {
-            memory_bytes: all,
-            capacity: Capacity {
-                quota_bytes: all,
-                history_memory_bytes: all,
-                history_disk_bytes: all,
-            },
-            policy: Policy { has_own_quota: true, has_own_history: true, recent_ms: 0 },
-        }
+        let capacity = Capacity::UNLIMITED;
+        Self { memory_bytes: u64::MAX, capacity, policy: Policy::UNLIMITED, measure: None }
     }
 }
 

@@ -10,11 +10,15 @@ use quorate::cli::args::{parsing, values};
 use quorate::cli::shared::output::exit;
 use quorate::cli::shared::say::say;
 
-/// A put allocates and frees about a dozen times on each node, often in batches that overflow
-/// glibc's caches (docs/benchmarks.md).
 #[cfg(all(unix, feature = "jemalloc"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+/// glibc does not reuse memory that one thread has allocated and another has freed, so the quota
+/// would not keep a node within its limit (docs/benchmarks.md).
+#[cfg(not(all(unix, feature = "jemalloc")))]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     cli::locks::lock::become_job_if_asked();

@@ -47,6 +47,12 @@ pub(crate) fn describe(op: &WriteOp) -> Option<String> {
     match op {
         WriteOp::Access(access) => Some(told(access)),
         WriteOp::Compact { revision } => Some(format!("compact {revision}")),
+        WriteOp::SetQuota { prefix, bytes: 0 } => {
+            Some(format!("quota remove {}", prefix.escape_ascii()))
+        }
+        WriteOp::SetQuota { prefix, bytes } => {
+            Some(format!("quota set {} {bytes}", prefix.escape_ascii()))
+        }
         WriteOp::Copy(op) => match &**op {
             CopyOp::Begin(begin) => Some(format!("migrate from cluster {:x}", begin.source)),
             CopyOp::Step(..) => op.finishes().then(|| "migrate --finish".to_owned()),

@@ -53,6 +53,7 @@ impl Activity {
             WriteOp::EndLeaseWhenEmpty { .. } => Self::named("lease_end_when_empty"),
             WriteOp::Compact { .. } => Self::named("compact"),
             WriteOp::Access(_) | WriteOp::Users(_) => Self::named("access"),
+            WriteOp::SetQuota { .. } => Self::named("quota"),
             WriteOp::Copy(_) => Self::named("migrate"),
         };
         Self { is_write: true, ..activity }

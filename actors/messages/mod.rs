@@ -269,4 +269,4 @@ pub struct LookUp {
 /// The first reply of each write that was looked up, if it has one.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct LookedUp(pub Vec<Option<reply::Outcome>>);
+pub struct LookedUp(pub Vec<quorate_core::replica::Lookup>);

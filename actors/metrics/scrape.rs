@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::UNIX_EPOCH;
 
+use bytes::Bytes;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
@@ -13,6 +14,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 use quorate_core::health::{Condition, Health};
+use quorate_core::kv::Quota;
 use quorate_core::types::Index;
 use quorate_core::wire::client::{ALARMS, Status};
 
@@ -95,6 +97,13 @@ impl Scrape<'_> {
         self.one("store_size_bytes", help, self.status.size_bytes);
         let help = "Writes that add data are refused at this size";
         self.one("store_quota_bytes", help, self.status.quota_bytes);
+        let parts = self.status.size_parts.iter().map(|(part, bytes)| (part, *bytes as f64));
+        self.each("store_part_bytes", "The parts of that size", "part", parts);
+        let quotas = self.view.state.read().quotas().map(named).collect::<Vec<_>>();
+        let sizes = quotas.iter().map(|(prefix, quota)| (prefix, quota.size_bytes as f64));
+        self.each("prefix_size_bytes", "The size under a prefix with a quota", "prefix", sizes);
+        let limits = quotas.iter().map(|(prefix, quota)| (prefix, quota.quota_bytes as f64));
+        self.each("prefix_quota_bytes", "The quota of a prefix", "prefix", limits);
         let help = "The memory that the node may use";
         self.one("memory_limit_bytes", help, self.view.memory_bytes());
     }
@@ -170,6 +179,16 @@ impl Scrape<'_> {
             gauges.get_or_create(&vec![(label, key.to_string())]).set(value);
         }
     }
+}
+
+/// A quota with its prefix as a label. The encoder writes labels as they are, so what could end one
+/// is written as in a URL.
+fn named((prefix, quota): (&Bytes, &Quota)) -> (String, Quota) {
+    let written = |byte: &u8| match byte {
+        b'"' | b'\\' | b'%' | ..b' ' | 0x7f.. => format!("%{byte:02X}"),
+        _ => char::from(*byte).to_string(),
+    };
+    (prefix.iter().map(written).collect(), *quota)
 }
 
 /// Uses the standard Prometheus names for process metrics.

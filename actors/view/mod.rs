@@ -47,7 +47,7 @@ use forwarded::Forwarded;
 use links::{ReturnPaths, RoundTrips};
 pub use members::Standing;
 use pulse::Pulses;
-use space::Space;
+use space::{MemoryGauge, Space};
 use state::SharedState;
 
 /// The value of [`Transfers::receiving`] while no snapshot is being received.
@@ -121,7 +121,7 @@ struct Identity {
     cluster: String,
     cluster_id: ClusterId,
     version: String,
-    memory_bytes: u64,
+    memory: MemoryGauge,
 }
 
 impl View {
@@ -148,7 +148,7 @@ impl View {
                 cluster: settings.cluster.clone(),
                 cluster_id: settings.cluster_id,
                 version: settings.version.clone(),
-                memory_bytes: settings.room.memory_bytes,
+                memory: MemoryGauge::new(settings.room),
             },
         }
     }
@@ -176,11 +176,6 @@ impl View {
     /// The binary's version.
     pub fn version(&self) -> &str {
         &self.identity.version
-    }
-
-    /// How much memory this node may use.
-    pub(crate) fn memory_bytes(&self) -> u64 {
-        self.identity.memory_bytes
     }
 
     /// This node's id.

@@ -54,6 +54,12 @@ impl View {
             snapshot_bytes: self.space.checkpoint_bytes.load(Ordering::Relaxed),
             state_bytes: summary.state_bytes,
             size_bytes: summary.size_bytes,
+            size_parts: summary
+                .account
+                .parts()
+                .map(|(part, bytes)| (part.to_owned(), bytes))
+                .into(),
+            prefixes_near_quota: summary.prefixes_near_quota,
             quota_bytes: self.shared.quota_bytes(),
             oldest_revision: history.oldest.min(summary.revision),
             history_ms: history.seconds * 1_000,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use quorate_core::capacity::in_words;
 use quorate_core::raft::{Message, Note, RoleKind, Status, StepDownReason};
+use quorate_core::space::way_out;
 use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::client::DISK_HANGS;
 
@@ -115,7 +116,8 @@ impl Witness {
     }
 
     fn log_quota(&mut self) {
-        let size = self.view.shared.mark().summary.size_bytes;
+        let account = self.view.shared.mark().summary.account;
+        let size = account.total();
         let quota = self.view.shared.quota_bytes();
         let (logged_quota, is_full) = &mut self.quota;
         if std::mem::replace(logged_quota, quota) != quota {
@@ -126,9 +128,10 @@ impl Witness {
             *is_full = true;
             log::warn!(
                 "quota: the store has {} of data, and its quota is {} (storage.quota_bytes): writes \
-                 that add data are refused. Delete keys, or raise the quota",
+                 that add data are refused. To make room, {}; or raise the quota",
                 in_words(size),
-                in_words(quota)
+                in_words(quota),
+                way_out(account.parts())
             );
         } else if *is_full && size < quota - quota / 32 {
             *is_full = false;

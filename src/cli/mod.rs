@@ -18,7 +18,7 @@ use args::{Cli, Command, Common, ConfigCommand, help};
 use cluster::{certs, configuration, launch, members, node, playground, status, tokens, top};
 use data::{bulk, export, history, keys, range, txn, watch};
 use locks::{lease, lock};
-use repair::{backup, bench, doctor, du, fsync, migrate, recover, restore, rollback};
+use repair::{backup, bench, doctor, du, fsync, migrate, quota, recover, restore, rollback};
 use shared::connect::{self, run as block_on};
 use shared::output::{self, Failed, print_line};
 use shared::{access, client_log, config_file, panics, signals};
@@ -96,6 +96,7 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Verify(args) => block_on(bulk::verify(common, &args)),
         Command::Rollback(args) => rollback::rollback(common, &args),
         Command::Du(args) => du::du(common, &args),
+        Command::Quota { command } => quota::quota(common, &command),
         Command::Export(args) => export::export(common, &args),
         Command::Bench(args) => block_on(bench::bench(common, &args)),
         Command::Fsync(args) => fsync::fsync(common, &args),

@@ -6,9 +6,11 @@
 //!
 //! The leader enforces the quota just before it proposes, by the size that it has applied. Writes
 //! that it has accepted by then are executed, so the size can exceed the quota by those.
+//! [`space`](crate::space) says which writes a full store still takes.
 
 use std::collections::BTreeMap;
 
+pub use crate::kv::in_words;
 use crate::kv::{Reach, Retention};
 use crate::types::{Membership, NodeId};
 
@@ -22,6 +24,12 @@ const UNCOMPACTED_MEMORY_BYTES: u64 = 64 << 20;
 /// The most recent history of a store that no client compacts: 13 minutes of 2 MB a second.
 const UNCOMPACTED_RECENT_BYTES: u64 = 1_536 << 20;
 
+/// Half of what a busy node needs without any data.
+const BASE_BYTES: u64 = 48 << 20;
+
+/// The highest limit on the replies that all sessions keep.
+const MOST_REPLY_BYTES: u64 = 256 << 20;
+
 /// What one member can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capacity {
@@ -31,17 +39,49 @@ pub struct Capacity {
     pub history_memory_bytes: u64,
     /// The most disk space for the history.
     pub history_disk_bytes: u64,
+    /// Whether its process has nearly used up its memory, whatever the data's size is.
+    pub lacks_memory: bool,
 }
 
 impl Capacity {
-    /// The three numbers, big-endian.
+    /// No limits.
+    pub const UNLIMITED: Self = Self {
+        quota_bytes: u64::MAX,
+        history_memory_bytes: u64::MAX,
+        history_disk_bytes: u64::MAX,
+        lacks_memory: false,
+    };
+
+    /// The default for a node with this much memory. The data gets half, because a node that receives
+    /// a snapshot holds two states for a while. The history and what is in passing share the rest
+    /// with the allocator's waste.
+    #[must_use]
+    pub fn of_memory(bytes: u64) -> Self {
+        Self {
+            quota_bytes: (bytes / 2).saturating_sub(BASE_BYTES).max(bytes / 8),
+            history_memory_bytes: (bytes / 16).max((bytes / 10).min(UNCOMPACTED_MEMORY_BYTES)),
+            ..Self::UNLIMITED
+        }
+    }
+
+    /// This capacity, after its process was measured to use `used` of `limit` bytes. The shortage
+    /// begins at nine tenths and ends at eight.
+    #[must_use]
+    pub fn measured(self, used: u64, limit: u64) -> Self {
+        let tenths = if self.lacks_memory { 8 } else { 9 };
+        Self { lacks_memory: used >= limit / 10 * tenths, ..self }
+    }
+
+    /// The fields as four numbers, big-endian.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let numbers = [self.quota_bytes, self.history_memory_bytes, self.history_disk_bytes];
+        let Self { quota_bytes, history_memory_bytes, history_disk_bytes, lacks_memory } = *self;
+        let numbers = [quota_bytes, history_memory_bytes, history_disk_bytes, lacks_memory.into()];
         numbers.map(u64::to_be_bytes).concat()
     }
 
-    /// Decodes the output of [`encode`](Self::encode). A later version may add to it.
+    /// Decodes the output of [`encode`](Self::encode). A later version may add to it, and version
+    /// 0.4.0 leaves the last number out.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut numbers = bytes.as_chunks::<8>().0.iter().map(|number| u64::from_be_bytes(*number));
@@ -49,6 +89,7 @@ impl Capacity {
             quota_bytes: numbers.next()?,
             history_memory_bytes: numbers.next()?,
             history_disk_bytes: numbers.next()?,
+            lacks_memory: numbers.next().is_some_and(|number| number != 0),
         })
     }
 
@@ -57,6 +98,7 @@ impl Capacity {
             quota_bytes: self.quota_bytes.min(other.quota_bytes),
             history_memory_bytes: self.history_memory_bytes.min(other.history_memory_bytes),
             history_disk_bytes: self.history_disk_bytes.min(other.history_disk_bytes),
+            lacks_memory: self.lacks_memory || other.lacks_memory,
         }
     }
 }
@@ -70,6 +112,21 @@ pub struct Policy {
     pub has_own_history: bool,
     /// See [`Retention::recent_ms`].
     pub recent_ms: u64,
+    /// The lowest limit on the replies that all sessions keep, however small the quota is.
+    pub least_reply_bytes: u64,
+}
+
+impl Policy {
+    /// A node's default for [`Self::least_reply_bytes`]: five full windows of small replies.
+    pub const LEAST_REPLY_BYTES: u64 = 1 << 20;
+
+    /// For a node whose capacity is [unlimited](Capacity::UNLIMITED).
+    pub const UNLIMITED: Self = Self {
+        has_own_quota: true,
+        has_own_history: true,
+        recent_ms: 0,
+        least_reply_bytes: Self::LEAST_REPLY_BYTES,
+    };
 }
 
 /// What one node knows of the members' capacities.
@@ -108,6 +165,21 @@ impl Capacities {
         self.reported.remove(&node);
     }
 
+    /// A member that has nearly used up its memory. A silent one does not count.
+    #[must_use]
+    pub fn lacking_memory(&self, members: &Membership) -> Option<NodeId> {
+        let all = self.reported.iter().chain([(&self.node, &self.own)]);
+        all.filter(|(id, it)| it.lacks_memory && members.member(**id).is_some())
+            .map(|(id, _)| *id)
+            .next()
+    }
+
+    /// The limit on the replies that all sessions keep, in a store with this quota.
+    #[must_use]
+    pub fn reply_bytes(&self, quota_bytes: u64) -> u64 {
+        (quota_bytes / 8).min(MOST_REPLY_BYTES).max(self.policy.least_reply_bytes)
+    }
+
     /// The limits that the cluster should have, given the history as applied here.
     #[must_use]
     pub fn wanted(&self, members: &Membership, history: &Reach) -> Retention {
@@ -128,8 +200,8 @@ impl Capacities {
 
     /// A client that compacts relies on all that it has not compacted, so it gets larger limits.
     fn retention(&self, least: Capacity, is_compacted: bool) -> Retention {
-        let Capacity { quota_bytes, history_memory_bytes, history_disk_bytes } = least;
-        let Policy { has_own_quota, has_own_history, recent_ms } = self.policy;
+        let Capacity { quota_bytes, history_memory_bytes, history_disk_bytes, .. } = least;
+        let Policy { has_own_quota, has_own_history, recent_ms, .. } = self.policy;
         let (recent_bytes, memory_bytes) = match (has_own_history, is_compacted) {
             (true, _) => (0, u64::MAX),
             (false, true) => (quota_bytes.max(UNCOMPACTED_RECENT_BYTES), history_memory_bytes),
@@ -162,43 +234,25 @@ pub fn is_due(wanted: &Retention, size: u64, history: &Reach) -> bool {
         || differs(removal_bytes, wanted.removal_bytes)
 }
 
-/// Why a store of this size refuses writes that add data, if it does.
-#[must_use]
-pub fn quota_shortage(size: u64, quota_bytes: u64) -> Option<String> {
-    (size >= quota_bytes).then(|| {
-        format!(
-            "the store has {} of data and its quota is {} (storage.quota_bytes): nothing was done. \
-             Delete keys, or raise the quota",
-            in_words(size),
-            in_words(quota_bytes)
-        )
-    })
-}
-
-/// A size for people, rounded down.
-#[must_use]
-pub fn in_words(bytes: u64) -> String {
-    match bytes {
-        ..10_240 => format!("{bytes} bytes"),
-        10_240..10_485_760 => format!("{} KiB", bytes >> 10),
-        _ => format!("{} MiB", bytes >> 20),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::types::Member;
 
     const GIB: u64 = 1 << 30;
-    const DEFAULTS: Policy =
-        Policy { has_own_quota: false, has_own_history: false, recent_ms: 900_000 };
+    const DEFAULTS: Policy = Policy {
+        has_own_quota: false,
+        has_own_history: false,
+        recent_ms: 900_000,
+        ..Policy::UNLIMITED
+    };
 
     fn of(quota_bytes: u64) -> Capacity {
         Capacity {
             quota_bytes,
             history_memory_bytes: quota_bytes / 8,
             history_disk_bytes: 99 * GIB,
+            lacks_memory: false,
         }
     }
 
@@ -212,6 +266,22 @@ mod tests {
         known.learn(NodeId(2), Capacity::decode(&of(GIB).encode()).unwrap());
         known.learn(NodeId(9), of(1));
         assert_eq!(known.wanted(&three(), &Reach::default()).quota_bytes, GIB);
+    }
+
+    #[test]
+    fn a_member_lacks_memory_from_nine_tenths_down_to_eight_and_only_while_it_is_heard() {
+        let mut capacity = of(GIB);
+        let mut known = Capacities::new(NodeId(1), capacity, DEFAULTS);
+        let lacking = [89, 90, 80, 79, 95].map(|used| {
+            capacity = capacity.measured(used, 100);
+            known.learn(NodeId(2), Capacity::decode(&capacity.encode()).unwrap());
+            known.lacking_memory(&three()) == Some(NodeId(2))
+        });
+        assert_eq!(lacking, [false, true, true, false, true]);
+        known.forget(NodeId(2));
+        known.learn(NodeId(9), capacity);
+        assert_eq!(known.lacking_memory(&three()), None);
+        assert_eq!(Capacity::decode(&capacity.encode()[..24]), Some(of(GIB)), "version 0.4.0");
     }
 
     #[test]

@@ -42,6 +42,7 @@ pub mod health;
 pub mod levels;
 pub mod order;
 pub mod replica;
+pub mod space;
 pub mod tunnel;
 pub mod wal;
 pub mod wire;

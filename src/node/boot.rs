@@ -39,6 +39,7 @@ pub fn prepare(
     share: Share,
     reread: Option<Reread>,
 ) -> Result<Start, Error> {
+    let measure = memory::gauge(config, share);
     let config = &memory::fitted(config, share);
     // glibc reuses freed memory only within an arena, and hands an exited thread's arena to the
     // next new thread (`arena_thread_freeres`), which here is the state machine's.
@@ -46,6 +47,7 @@ pub fn prepare(
     let loaded =
         std::thread::scope(|scope| scope.spawn(|| load(config, node, joins, reread)).join());
     let mut start = loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    start.settings.room.measure = measure;
     let is_chosen = config.is_set("limits.connections");
     open_files::fit(&mut start.settings, is_chosen, share);
     Ok(start)

@@ -1,11 +1,10 @@
 //! Finds out how much memory the node may use, and fits its quota and its limits into that.
-//!
-//! The data gets half, because a node that receives a snapshot holds two states for a while. The
-//! history and what is in passing share the rest with the allocator's waste.
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
-use quorate_actors::settings::Room;
+use quorate_actors::settings::{Memory, Room};
 use quorate_config::Config;
 use quorate_core::capacity::{Capacity, Policy};
 
@@ -16,8 +15,8 @@ const MIB: u64 = 1 << 20;
 const UNKNOWN_BYTES: u64 = 4 << 30;
 /// The most that an embedded node takes by default.
 const EMBEDDED_BYTES: u64 = 2 << 30;
-/// Half of what a busy node needs without any data.
-const BASE_BYTES: u64 = 48 * MIB;
+/// How long a running node goes by the limit that it has read.
+const LIMIT_KEPT: Duration = Duration::from_secs(2);
 
 /// Returns the configuration with `runtime.memory_bytes` filled in, and with lower defaults where
 /// that memory has no room for the usual ones.
@@ -53,20 +52,46 @@ pub(crate) fn fitted(config: &Config, share: Share) -> Config {
 pub(crate) fn room(config: &Config) -> Room {
     let memory = config.runtime.memory_bytes;
     let has_own_quota = config.storage.quota_bytes > 0;
-    let default_quota = (memory / 2).saturating_sub(BASE_BYTES).max(memory / 8);
+    let default = Capacity::of_memory(memory);
+    let quota_bytes = if has_own_quota { config.storage.quota_bytes } else { default.quota_bytes };
     Room {
         memory_bytes: memory,
-        capacity: Capacity {
-            quota_bytes: if has_own_quota { config.storage.quota_bytes } else { default_quota },
-            history_memory_bytes: (memory / 16).max((memory / 10).min(64 * MIB)),
-            history_disk_bytes: u64::MAX,
-        },
+        capacity: Capacity { quota_bytes, ..default },
+        measure: None,
         policy: Policy {
             has_own_quota,
             has_own_history: config.is_set("storage.history_bytes"),
             recent_ms: config.storage.history_ms,
+            least_reply_bytes: Policy::LEAST_REPLY_BYTES,
         },
     }
+}
+
+/// How a node measures its memory while it runs. `config` must not be [fitted] yet.
+pub(crate) fn gauge(config: &Config, share: Share) -> Option<fn() -> Memory> {
+    match (config.runtime.memory_bytes, share) {
+        (_, Share::Half) => None,
+        (0, Share::All) => {
+            Some(|| Memory { used_bytes: used(), limit_bytes: Some(recent_limit()) })
+        }
+        (_, Share::All) => Some(|| Memory { used_bytes: used(), limit_bytes: None }),
+    }
+}
+
+/// The process's memory apart from mapped files, which the kernel drops before it kills a process
+/// (`RssAnon` in proc_pid_status(5)). It is 0 where the system does not say.
+fn used() -> u64 {
+    kibibytes(&std::fs::read_to_string("/proc/self/status").unwrap_or_default(), "RssAnon:")
+        .unwrap_or(0)
+}
+
+/// The limit takes a dozen files to find out, so it is kept for a while.
+fn recent_limit() -> u64 {
+    thread_local!(static KNOWN: Cell<Option<(Instant, u64)>> = const { Cell::new(None) });
+    let known = KNOWN.get().filter(|(at, _)| at.elapsed() < LIMIT_KEPT);
+    let (at, limit) = known.unwrap_or_else(|| (Instant::now(), available(Path::new("/"))));
+    KNOWN.set(Some((at, limit)));
+    limit
 }
 
 /// The lowest of the machine's memory and the limits of the process's cgroups, below `root`.
@@ -75,13 +100,22 @@ fn available(root: &Path) -> u64 {
     let mounts = read(&root.join("proc/self/mountinfo"));
     let groups = read(&root.join("proc/self/cgroup"));
     let files = groups.lines().flat_map(|group| limit_files(root, group, &mounts));
-    // A file without a limit has `max`, or a number beyond any machine.
-    let limits = files.filter_map(|file| read(&file).trim().parse().ok());
-    limits.fold(machine(&read(&root.join("proc/meminfo"))).unwrap_or(UNKNOWN_BYTES), u64::min)
+    let limits = files.filter_map(|file| limit_in(&read(&file)));
+    let machine = kibibytes(&read(&root.join("proc/meminfo")), "MemTotal:");
+    limits.fold(machine.unwrap_or(UNKNOWN_BYTES), u64::min)
 }
 
-fn machine(meminfo: &str) -> Option<u64> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+/// A file without a limit has `max`, or a number beyond any machine. In version 1, `memory.stat` has
+/// the lowest limit of the parents, also of those that a container cannot see (the kernel's
+/// admin-guide/cgroup-v1/memory, section 5.2).
+fn limit_in(file: &str) -> Option<u64> {
+    let inherited = file.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    inherited.unwrap_or(file).trim().parse().ok()
+}
+
+/// A figure of `/proc/meminfo` or `/proc/self/status`, in bytes.
+fn kibibytes(file: &str, name: &str) -> Option<u64> {
+    let line = file.lines().find_map(|line| line.strip_prefix(name))?;
     Some(line.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10)
 }
 
@@ -91,7 +125,9 @@ fn limit_files(root: &Path, group: &str, mounts: &str) -> Vec<PathBuf> {
     let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
     let (system, names, path) = match group.splitn(3, ':').collect::<Vec<_>>()[..] {
         [_, "", path] => ("cgroup2", &["memory.max", "memory.high"][..], path),
-        [_, list, path] if has_memory(list) => ("cgroup", &["memory.limit_in_bytes"][..], path),
+        [_, list, path] if has_memory(list) => {
+            ("cgroup", &["memory.limit_in_bytes", "memory.stat"][..], path)
+        }
         _ => return Vec::new(),
     };
     let folders = mounts.lines().filter_map(|mount| {
@@ -143,11 +179,15 @@ mod tests {
     fn a_container_with_cgroups_of_version_1_sees_its_limit_at_the_mount() {
         let mounts = "7 5 0:27 /docker/1f /sys/fs/cgroup/cpu ro - cgroup cgroup rw,cpu\n\
                       8 5 0:28 /docker/1f /sys/fs/cgroup/memory ro - cgroup cgroup rw,memory\n";
-        let found = available_with(&[
-            ("proc/self/mountinfo", mounts),
-            ("proc/self/cgroup", "4:memory:/docker/1f\n1:cpu:/docker/1f\n"),
-            ("sys/fs/cgroup/memory/memory.limit_in_bytes", "268435456\n"),
-        ]);
-        assert_eq!(found, 256 << 20);
+        let with_parent = |stat| {
+            available_with(&[
+                ("proc/self/mountinfo", mounts),
+                ("proc/self/cgroup", "4:memory:/docker/1f\n1:cpu:/docker/1f\n"),
+                ("sys/fs/cgroup/memory/memory.limit_in_bytes", "268435456\n"),
+                ("sys/fs/cgroup/memory/memory.stat", stat),
+            ])
+        };
+        assert_eq!(with_parent("cache 0\n"), 256 << 20);
+        assert_eq!(with_parent("cache 0\nhierarchical_memory_limit 134217728\n"), 128 << 20);
     }
 }

@@ -303,6 +303,12 @@ sometimes! {
     QuotaRefused,
     /// a full store had room again before an operator raised its quota
     QuotaHadRoomAgain,
+    /// a leader barred a write that was out of space, before a later one passed it
+    DeniedWriteBarred,
+    /// a leader limited the bytes of the sessions' replies
+    RepliesLimited,
+    /// the log refused a write because of the quota of a prefix
+    PrefixQuotaRefused,
     /// a leader proposed a retention after an upgrade
     RetainedAfterUpgrade,
     /// a retention let the history grow beyond its size

@@ -265,6 +265,8 @@ pub enum Fact<'a> {
         command: &'a Bytes,
         /// The size of the state that the leader has applied.
         size: u64,
+        /// For a write of one key, the length of that key's value in this state.
+        stored: Option<usize>,
         /// Whether the command is refused because of the quota.
         is_refused: bool,
         /// If so, the last index that this log had, or that any node had applied, at its arrival.

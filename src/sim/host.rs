@@ -176,7 +176,5 @@ impl<R: Address, Q> replica::Host for Host<R, Q> {
 
 /// The capacities of a node that can hold anything.
 pub(crate) fn unlimited(node: NodeId) -> Capacities {
-    let all = u64::MAX;
-    let own = Capacity { quota_bytes: all, history_memory_bytes: all, history_disk_bytes: all };
-    Capacities::new(node, own, Policy { has_own_quota: true, has_own_history: true, recent_ms: 0 })
+    Capacities::new(node, Capacity::UNLIMITED, Policy::UNLIMITED)
 }

@@ -257,6 +257,10 @@ impl Observer {
             (later, Sometimes::RetryAnsweredInALaterTerm),
             (code == Some(ErrorCode::SessionExpired), Sometimes::SessionExpired),
             (opens, Sometimes::SessionsFull),
+            (
+                code == Some(ErrorCode::Overloaded) && newest.op.is_some(),
+                Sometimes::PrefixQuotaRefused,
+            ),
         ];
         for (_, what) in hits.into_iter().filter(|(hit, _)| *hit) {
             self.sometimes(what);

@@ -25,8 +25,11 @@ pub const V0_3: u64 = 2;
 /// in the history, copies of another store, and leases that end with their last key.
 pub const V0_4: u64 = 3;
 
+/// The level of version 0.5.0: quotas of prefixes, and a limit on the bytes of replies.
+pub const V0_5: u64 = 4;
+
 /// The level of this version.
-pub const LEVEL: u64 = V0_4;
+pub const LEVEL: u64 = V0_5;
 
 /// The level that all members need before a client may request this operation.
 #[must_use]
@@ -77,6 +80,7 @@ pub fn of_command(command: &Command) -> u64 {
         Command::NameStore { number: _, revision } => of_optional(*revision != 0, V0_4).max(V0_2),
         Command::KeepHistory { bytes: _ } | Command::Resolve { session: _, id: _ } => V0_2,
         Command::Retain(_) | Command::Time { unix_ms: _ } => V0_4,
+        Command::LimitReplies { bytes: _ } => V0_5,
         Command::By { token: _, command } => of_command(command).max(V0_2),
         Command::Write { session: _, id: _, acked: _, value_bytes: _, op } => of_write(op),
     }
@@ -103,6 +107,7 @@ pub fn of_write(op: &WriteOp) -> u64 {
         WriteOp::Update { key: _, value: _, lease: _, return_previous: _ } => V0_3,
         WriteOp::Users(op) => of_users(op),
         WriteOp::Copy(_) | WriteOp::EndLeaseWhenEmpty { lease: _ } => V0_4,
+        WriteOp::SetQuota { prefix: _, bytes: _ } => V0_5,
         WriteOp::Access(access) => match **access {
             AccessOp::Create { token: _, hash: _ } | AccessOp::Revoke(_) | AccessOp::Set(_) => V0_2,
         },

@@ -21,8 +21,10 @@ use super::View;
 use crate::runtime::tasks;
 
 mod inodes;
+mod memory;
 
 use inodes::InodeGauge;
+pub(crate) use memory::MemoryGauge;
 
 /// The alarm in `status` of a node that refuses writes for lack of space.
 pub use quorate_core::wire::client::LOW_SPACE;
@@ -243,6 +245,7 @@ impl View {
         let view = Arc::clone(self);
         tasks::spawn_thread("space", move || {
             loop {
+                view.measure_memory();
                 view.measure_disk();
                 view.measure_values();
                 // Damage is found only at startup, so the count can only fall.

@@ -38,8 +38,8 @@ const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Care and repair",
         &[
-            "doctor", "du", "rollback", "backup", "restore", "migrate", "recover", "snapshot",
-            "compact", "bench", "fsync",
+            "doctor", "du", "quota", "rollback", "backup", "restore", "migrate", "recover",
+            "snapshot", "compact", "bench", "fsync",
         ],
     ),
     ("Help", &["help", "man", "completions", "version"]),

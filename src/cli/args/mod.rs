@@ -104,6 +104,7 @@ mod operator;
 pub mod parsing;
 pub(crate) mod past_time;
 mod playground;
+mod quota;
 mod range;
 #[cfg(test)]
 mod released;
@@ -122,6 +123,7 @@ pub use operator::{
     RestoreArgs,
 };
 pub use playground::{Chaos, MAX_NODES, PlaygroundArgs};
+pub use quota::QuotaCommand;
 #[cfg(test)]
 pub(crate) use range::TXN_FORMS;
 pub use range::{DuArgs, ListArgs, RangeArgs, TxnArgs};
@@ -245,8 +247,14 @@ pub enum Command {
     Verify(VerifyArgs),
     /// Undo the changes to a prefix, from the history or from a backup
     Rollback(RollbackArgs),
-    /// Show the keys, bytes and history of each prefix, largest first
+    /// Show what takes the space, largest first
     Du(DuArgs),
+    /// Limit the size of the keys under a prefix
+    Quota {
+        /// The subcommand
+        #[command(subcommand)]
+        command: QuotaCommand,
+    },
     /// Print all keys as JSON lines
     Export(ExportArgs),
     /// Measure the cluster's throughput and latency

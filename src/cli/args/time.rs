@@ -27,8 +27,15 @@ pub enum LeaseCommand {
     /// Revoke a lease and remove its keys
     Revoke {
         /// The lease's number, or its hexadecimal id as etcdctl prints it
-        #[arg(value_parser = lease_id)]
-        lease: u64,
+        #[arg(value_parser = lease_id, required_unless_present = "owner")]
+        lease: Option<u64>,
+        /// Revoke all leases of this token or user, as `quorate du` names it; "" for those without
+        /// an owner
+        #[arg(long, value_name = "NAME", conflicts_with = "lease")]
+        owner: Option<String>,
+        /// Do not ask before revoking all leases of an owner
+        #[arg(long, requires = "owner")]
+        yes: bool,
     },
     /// Show a lease and its keys
     Show {

@@ -3,13 +3,19 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::{Client, Error};
 use quorate_core::wire::client::{ErrorCode, Lease, LeaseOp, Op, Success};
 use serde_json::{Value, json};
 
 use crate::cli::args::{Common, LeaseCommand};
+use crate::cli::shared::confirm::confirm;
+use crate::cli::shared::connect::http::{Nodes, percent};
 use crate::cli::shared::connect::short;
 use crate::cli::shared::output::{Failed, escape, exit, print_line, print_list};
+
+/// How many of an owner's leases are revoked at a time.
+const AT_ONCE: usize = 128;
 
 /// Runs `quorate lease`.
 ///
@@ -25,7 +31,10 @@ pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed
             })
         }
         LeaseCommand::Keep { lease, once } => keep(&client, *lease, *once).await,
-        LeaseCommand::Revoke { lease } => revoke(common, &client, *lease).await,
+        LeaseCommand::Revoke { lease: Some(lease), .. } => revoke(common, &client, *lease).await,
+        LeaseCommand::Revoke { owner, yes, .. } => {
+            revoke_all(common, &client, owner.as_deref().unwrap_or_default(), *yes).await
+        }
         LeaseCommand::Show { lease } => show(common, &client, *lease).await,
         LeaseCommand::List => list(common, &client).await,
     };
@@ -67,6 +76,52 @@ async fn revoke(common: &Common, client: &Client, lease: u64) -> Result<(), Fail
         }
         Success::Delete { .. } => Ok(()),
         other => Err(Failed::surprised(&other)),
+    }
+}
+
+/// Revokes the leases that an owner has now. It can be stopped and run again.
+async fn revoke_all(
+    common: &Common,
+    client: &Client,
+    owner: &str,
+    yes: bool,
+) -> Result<(), Failed> {
+    let (leases, keys) = leases_of(common, owner)?;
+    if leases.is_empty() {
+        return Err(Failed::new(exit::NO, "not_found", "this owner has no lease: see quorate du"));
+    }
+    confirm(&format!("Revoke {} leases, and delete their {keys} keys?", leases.len()), yes)?;
+    let revoke = async |lease| match client.call(Op::Lease(LeaseOp::Revoke(lease)), None).await {
+        Ok(Success::Delete { deleted, .. }) => Ok((1, deleted)),
+        Ok(other) => Err(Failed::surprised(&other)),
+        Err(Error::NotExecuted { code: ErrorCode::NotFound, .. }) => Ok((0, 0)),
+        Err(error) => Err(Failed::from(error)),
+    };
+    let mut results = stream::iter(leases).map(|lease| revoke(lease)).buffer_unordered(AT_ONCE);
+    let (mut revoked, mut deleted) = (0_u64, 0);
+    while let Some((leases, keys)) = results.try_next().await? {
+        (revoked, deleted) = (revoked + leases, deleted + keys);
+    }
+    if common.json() {
+        return print_line(json!({"revoked": revoked, "deleted": deleted}));
+    }
+    print_line(format_args!("revoked {revoked} leases with {deleted} keys"))
+}
+
+/// The leases of an owner, and how many keys they have.
+fn leases_of(common: &Common, owner: &str) -> Result<(Vec<u64>, u64), Failed> {
+    let mut nodes = Nodes::new(common)?;
+    let mut leases: Vec<u64> = Vec::new();
+    loop {
+        let (known, after) = (leases.len(), leases.last().copied().unwrap_or(0));
+        let query = format!("/v1/leases?owner={}&after={after}", percent(owner.as_bytes()));
+        let page: Value = nodes.retry(&query)?;
+        let listed = page["leases"].as_array().into_iter().flatten();
+        leases.extend(listed.filter_map(|lease| lease.as_str()?.parse::<u64>().ok()));
+        // A program that still leaks leases must not keep this going.
+        if leases.len() == known || leases.len() as u64 >= page["count"].as_u64().unwrap_or(0) {
+            return Ok((leases, page["keys"].as_u64().unwrap_or(0)));
+        }
     }
 }
 

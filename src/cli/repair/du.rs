@@ -1,4 +1,4 @@
-//! `du`: the keys, bytes and history of each prefix, largest first.
+//! `du`: what counts towards the quota, largest first: keys by prefix, leases and sessions by owner.
 
 use comfy_table::{CellAlignment, Table, presets::NOTHING};
 use indicatif::HumanBytes;
@@ -25,22 +25,54 @@ pub fn du(common: &Common, args: &DuArgs) -> Result<(), Failed> {
         return print_line(answer);
     }
     let mut table = Table::new();
-    table.load_preset(NOTHING).set_header(["BYTES", "KEYS", "HISTORY", "PREFIX"]);
+    table.load_preset(NOTHING).set_header(["SIZE", "BYTES", "KEYS", "HISTORY", "PREFIX"]);
     for row in rows {
         let prefix = decode(row["prefix_base64"].as_str().unwrap_or_default())?;
         let name = if prefix.is_empty() { "(no folder)".to_owned() } else { escape(&prefix) };
         table.add_row(cells(row, name));
     }
-    let total = match answer["omitted"].as_u64() {
-        Some(omitted @ 1..) => format!("(total, with {omitted} smaller prefixes)"),
-        _ => "(total)".to_owned(),
-    };
+    for other in answer["others"].as_array().into_iter().flatten() {
+        table.add_row([
+            size(other, "size_bytes"),
+            "-".into(),
+            "-".into(),
+            "-".into(),
+            holding(other),
+        ]);
+    }
+    let omitted = [("omitted", "prefixes"), ("others_omitted", "owners")].map(|(field, what)| {
+        let count = answer[field].as_u64().filter(|count| *count > 0);
+        count.map(|count| format!(", with {count} smaller {what}")).unwrap_or_default()
+    });
+    let total = format!("(total{})", omitted.concat());
     table.add_row(cells(&answer["total"], total));
-    table.column_iter_mut().take(3).for_each(|it| it.set_cell_alignment(CellAlignment::Right));
+    table.column_iter_mut().take(4).for_each(|it| it.set_cell_alignment(CellAlignment::Right));
     print_line(table.trim_fmt())
 }
 
-fn cells(row: &Value, name: String) -> [String; 4] {
-    let size = |field: &str| HumanBytes(row[field].as_u64().unwrap_or(0)).to_string();
-    [size("bytes"), row["keys"].to_string(), size("history_bytes"), name]
+fn cells(row: &Value, name: String) -> [String; 5] {
+    let keys = row["keys"].to_string();
+    [size(row, "size_bytes"), size(row, "bytes"), keys, size(row, "history_bytes"), name]
+}
+
+/// A node of version 0.4.0 reports no `size_bytes`.
+fn size(row: &Value, field: &str) -> String {
+    row[field].as_u64().map_or("-".to_owned(), |bytes| HumanBytes(bytes).to_string())
+}
+
+/// Names a row that is not about keys.
+fn holding(row: &Value) -> String {
+    let count = &row["count"];
+    let owner = match row["owner"].as_str().unwrap_or_default() {
+        "" => "without an owner".to_owned(),
+        owner => format!("of {}", escape(owner.as_bytes())),
+    };
+    match row["part"].as_str().unwrap_or_default() {
+        "access" => format!("(tokens and users: {count})"),
+        "sessions" => {
+            let largest = &row["largest_session"];
+            format!("(sessions {owner}, with their replies: {count}; the largest is {largest})")
+        }
+        part => format!("({} {owner}: {count})", escape(part.as_bytes())),
+    }
 }

@@ -6,6 +6,7 @@ pub mod doctor;
 pub mod du;
 pub mod fsync;
 pub mod migrate;
+pub mod quota;
 pub mod recover;
 pub mod restore;
 pub mod rollback;

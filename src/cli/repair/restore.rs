@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_core::kv::backup::Head;
 use quorate_core::kv::{Jump, Outline, Record, first_revision, longest_jump};
-use quorate_core::levels::V0_4;
+use quorate_core::levels::{V0_4, V0_5};
 use quorate_core::store::StoreError;
 use quorate_core::types::{ClusterId, HardState, NodeId};
 use quorate_core::wal::Keep;
@@ -235,6 +235,9 @@ fn fill(
     {
         // An older version would take the checkpoint for damaged.
         data.require_level(V0_4)().map_err(|error| nothing_restored(&error))?;
+    }
+    if state.has_quotas() {
+        data.require_level(V0_5)().map_err(|error| nothing_restored(&error))?;
     }
     data.set_initialized().map_err(|error| refused(&error))
 }

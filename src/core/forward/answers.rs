@@ -19,7 +19,15 @@ impl<W> Forwarder<W> {
         let Err(failure) = &answer.result else { return self.finish(now, answer, remote) };
         let is_opening =
             matches!(pending.call, Call::Command { command: Command::OpenSession { .. }, .. });
+        let is_forgotten =
+            failure.code == ErrorCode::StaleRequest && matches!(pending.call, Call::Write { .. });
         match Verdict::of(failure) {
+            // The limit on replies has cut this node's session short, of which the client knows nothing.
+            Verdict::Final if is_forgotten => {
+                let text =
+                    "the write may have taken effect, but the cluster no longer has its reply";
+                self.fail(now, tag, Failure::new(ErrorCode::UnknownOutcome, text));
+            }
             Verdict::Final => self.finish(now, answer, remote),
             Verdict::Unknown if pending.may_send() => pending.due = now + PAUSE,
             Verdict::Unknown => self.fail(now, tag, failure.clone()),

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::gateway::is_out_of_space;
 use crate::kv::{Command, ReadOp, WriteOp};
 use crate::raft::Inability;
 use crate::types::Moment;
@@ -145,7 +144,7 @@ pub(super) enum Verdict {
 impl Verdict {
     pub(super) fn of(failure: &Failure) -> Self {
         match failure.code {
-            ErrorCode::Overloaded if is_out_of_space(failure) => Self::Denied,
+            ErrorCode::Overloaded if failure.is_out_of_space() => Self::Denied,
             ErrorCode::NotLeader | ErrorCode::NoLeader | ErrorCode::Overloaded => Self::Refused,
             ErrorCode::UnknownOutcome | ErrorCode::Timeout => Self::Unknown,
             ErrorCode::SessionExpired

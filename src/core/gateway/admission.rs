@@ -16,8 +16,9 @@ use crate::wire::client::{AccessOp, ErrorCode, Failure, Limits, Op};
 /// beyond it would stop every replica.
 pub const MAX_NESTING: usize = 24;
 
-/// Starts the message of a refusal for lack of space. It is part of the peer protocol.
-const OUT_OF_SPACE: &str = "out of space: ";
+/// By how much a transaction of etcd's API may exceed the limit of a value. Its translation allows
+/// that only to add a little to an existing value, as Kubernetes does before it deletes an object.
+pub const VALUE_MARGIN_BYTES: u64 = 16 << 10;
 
 /// What is known of the members' versions; `None` once they can all read everything.
 pub type Upgrade<'a> = Option<(&'a Levels, &'a Membership)>;
@@ -64,7 +65,11 @@ impl Admission<'_> {
         Rule::ALL.into_iter().try_for_each(|rule| match rule {
             Rule::Rights => self.rights.check(self.name, || op.needs()),
             Rule::Size => {
-                check_sizes(op, self.limits, MAX_NESTING).and_then(|()| require_leases(op))
+                let has_margin = self.way.is_etcd() && matches!(op, WriteOp::Transaction(_));
+                let margin = if has_margin { VALUE_MARGIN_BYTES } else { 0 };
+                let limits =
+                    Limits { value_bytes: self.limits.value_bytes + margin, ..*self.limits };
+                check_sizes(op, &limits, MAX_NESTING).and_then(|()| require_leases(op))
             }
             Rule::Level => self.level(|| of_write(op)),
             Rule::Space if self.has_space_alarm && self.way.is_etcd() => {
@@ -133,6 +138,7 @@ fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failur
         | WriteOp::RevokeLease { .. }
         | WriteOp::EndLeaseWhenEmpty { .. }
         | WriteOp::Compact { .. }
+        | WriteOp::SetQuota { .. }
         | WriteOp::Access(_)
         | WriteOp::Users(_) => return Ok(()),
     };
@@ -141,8 +147,8 @@ fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failur
 }
 
 /// Checks an encoded command just before the leader proposes it, whichever way it came. `shortage`
-/// describes a quota that is reached, or a disk that is low on space. Clients retry these refusals.
-/// A write in a session gets one only after [`Doubts`](super::Doubts) has shown that it is not a retry.
+/// describes a quota or a disk that has no room for what the command adds. A write in a session is
+/// refused only after [`Doubts`](super::Doubts) has shown that it is not a retry.
 pub fn check_proposal(
     command: &Bytes,
     shortage: Option<&str>,
@@ -181,20 +187,14 @@ fn check_space(op: &WriteOp, shortage: &str) -> Result<(), Failure> {
     if !adds_data(op) {
         return Ok(());
     }
-    Err(Failure::new(ErrorCode::Overloaded, format!("{OUT_OF_SPACE}{shortage}")))
-}
-
-/// Whether a write was refused for lack of space.
-#[must_use]
-pub fn is_out_of_space(failure: &Failure) -> bool {
-    failure.code == ErrorCode::Overloaded && failure.message.starts_with(OUT_OF_SPACE)
+    Err(Failure::out_of_space(shortage))
 }
 
 /// Whether a write was refused by [`Rule::Space`] or [`Rule::Level`], which an earlier attempt may
 /// have passed.
 #[must_use]
 pub fn is_lack_of_space_or_level(failure: &Failure) -> bool {
-    failure.code == ErrorCode::Unsupported || is_out_of_space(failure)
+    failure.code == ErrorCode::Unsupported || failure.is_out_of_space()
 }
 
 /// Whether a write can make the state larger. The others free space, or take rights away.
@@ -209,6 +209,7 @@ fn adds_data(op: &WriteOp) -> bool {
         | WriteOp::DeleteRange { .. }
         | WriteOp::RevokeLease { .. }
         | WriteOp::EndLeaseWhenEmpty { .. }
+        | WriteOp::SetQuota { .. }
         | WriteOp::Compact { .. } => false,
         WriteOp::CompareAndSwap { value, .. } => value.is_some(),
         WriteOp::Transaction(transaction) => transaction.writes().any(adds_data),

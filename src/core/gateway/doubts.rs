@@ -1,4 +1,5 @@
-//! Holds a write that the leader would refuse, until it knows whether the write is a retry.
+//! Holds a write that the leader would refuse, until it knows whether the write is a retry, and
+//! what it would add.
 //!
 //! A retry gets its first reply, whatever [`check_proposal`](super::check_proposal) says now. But the
 //! first attempt may still be in the log, or a newer leader may have executed it. So the leader works
@@ -8,7 +9,8 @@
 //! 2. Once that entry is applied, so is every attempt that reached any leader's log before the write
 //!    arrived, unless that attempt never will be. The state machine
 //!    [looks the write up](crate::kv::StateMachine::first_reply).
-//! 3. A write that its session does not know is checked again, and is proposed or refused.
+//! 3. A write that its session does not know is checked again, by [its growth](crate::kv::Growth),
+//!    and is proposed or refused.
 //!
 //! Writes that arrive close together share a round, so refused writes cannot fill the log. Later
 //! commands of a held write's websocket are held too, which keeps their [order](crate::order).

@@ -43,6 +43,7 @@ pub(super) fn require_leases(op: &WriteOp) -> Result<(), Failure> {
         | WriteOp::Access(_)
         | WriteOp::Users(_)
         | WriteOp::Copy(_)
+        | WriteOp::SetQuota { .. }
         | WriteOp::Compact { .. } => Ok(()),
     }
 }

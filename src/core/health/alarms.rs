@@ -8,11 +8,12 @@ use super::findings::{Findings, SLOW_ALARM};
 use super::{differing_clocks, election_timeout, names, too_far};
 use crate::capacity::in_words;
 use crate::raft;
+use crate::space::way_out;
 use crate::types::{Moment, NodeId};
 use crate::wire::client::{
     CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER, DIRECTORY_LOST, DISK_HANGS,
-    DUPLICATE_MEMBER, LACKS_STATE, LOW_SPACE, NOT_MEMBERS, QUOTA_REACHED, SLOW_DISK, Status,
-    VALUES_DAMAGED,
+    DUPLICATE_MEMBER, LACKS_STATE, LOW_MEMORY, LOW_SPACE, NOT_MEMBERS, QUOTA_REACHED, SLOW_DISK,
+    Status, VALUES_DAMAGED,
 };
 
 /// `quorate migrate` reports every second, by its own clock.
@@ -57,7 +58,7 @@ impl Alarm {
     }
 }
 
-const TABLE: [Alarm; 13] = [
+const TABLE: [Alarm; 14] = [
     Alarm {
         is_raised: |it| it.lacks_bytes,
         explain: low_space,
@@ -71,6 +72,16 @@ const TABLE: [Alarm; 13] = [
     },
     // `quota` explains it, and warns before it.
     Alarm { is_raised: |it| it.is_full, ..Alarm::named(QUOTA_REACHED) },
+    Alarm {
+        cause: |it| {
+            it.findings.low_memory_of.map(|limit| format!(
+                "has nearly used up its {} of memory, so writes that add data are refused: give it \
+                 more memory, delete data, or look for a greedy client with quorate top",
+                in_words(limit)
+            ))
+        },
+        ..Alarm::named(LOW_MEMORY)
+    },
     Alarm {
         disables: true,
         // A node without its directory holds its writes back, which does not mean that they hang.
@@ -178,7 +189,8 @@ pub fn alarms(status: &Status) -> Vec<String> {
     let caused = status.causes.values().map(|cause| format!("n{} {cause}", status.node));
     let is_plain = |it: &&Alarm| status.has_alarm(it.name) && !status.causes.contains_key(it.name);
     let plain = TABLE.iter().filter(is_plain).map(|it| (it.explain)(status));
-    let others = [copy(status), quota(status)].into_iter().chain(plain).chain([slow_link(status)]);
+    let others = [copy(status), quota(status), prefixes(status)].into_iter();
+    let others = others.chain(plain).chain([slow_link(status)]);
     caused.chain(others.flatten()).collect()
 }
 
@@ -244,11 +256,23 @@ fn quota(status: &Status) -> Option<String> {
     }
     let when = if size_bytes < quota_bytes { "will be" } else { "are" };
     Some(format!(
-        "the store has {} of data and its quota is {}, so writes that add data {when} refused: delete \
-         keys, or raise storage.quota_bytes or the memory of the smallest member",
+        "the store has {} of data and its quota is {}, so writes that add data {when} refused: {}, \
+         or raise storage.quota_bytes or the memory of the smallest member",
         in_words(size_bytes),
-        in_words(quota_bytes)
+        in_words(quota_bytes),
+        way_out(status.size_parts.iter().map(|(part, bytes)| (part.as_str(), *bytes)))
     ))
+}
+
+/// The same warning for prefixes. It names none, because the reader may have no right to their keys.
+fn prefixes(status: &Status) -> Option<String> {
+    let is_for_this_node = status.role == "leader" || status.leader.is_none();
+    let subject = match status.prefixes_near_quota {
+        1 => "a prefix has reached 80 % of its quota".to_owned(),
+        count => format!("{count} prefixes have reached 80 % of their quotas"),
+    };
+    (is_for_this_node && status.prefixes_near_quota > 0)
+        .then(|| format!("{subject}: see quorate quota list"))
 }
 
 /// A warning if a voter's election timeout is too short for its slowest link to another voter.

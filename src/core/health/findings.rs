@@ -28,6 +28,8 @@ pub struct Findings {
     pub values: Option<String>,
     /// Whether a follower of version 0.4.0 would refuse this node's snapshot. It outlasts the alarm.
     pub stores_lost_value: bool,
+    /// The limit of the node's memory, while it has nearly used that up.
+    pub low_memory_of: Option<u64>,
     /// What is wrong with the data directory.
     pub directory: Option<String>,
     /// The peers to which no new connection can be made, each with the reason.

@@ -31,7 +31,7 @@ use crate::wire::client::{ErrorCode, Failure, MemberLevel};
 mod tests;
 
 pub use quorate_state::levels::{
-    LEVEL, V0_1, V0_2, V0_3, V0_4, of_command, of_op, of_read, of_write,
+    LEVEL, V0_1, V0_2, V0_3, V0_4, V0_5, of_command, of_op, of_read, of_write,
 };
 
 /// What one node knows of the members' levels.

@@ -1,61 +1,101 @@
 //! Lets clients' commands into the log, unless space, the members' levels or a connection's order
-//! forbids that. A write that may be a retry is [looked up](Doubts) before it is refused.
+//! forbids that. A write that may be a retry, or that a full store may still take, is
+//! [looked up](Doubts) before it is refused.
 
 use bytes::Bytes;
 
 use super::consensus::Consensus;
-use super::{Effects, Host, Outcome, Proposal};
+use super::entries::propose;
+use super::{Effects, Host, Lookup, Proposal};
 use crate::gateway::{Doubts, check_proposal};
-use crate::kv::Command;
+use crate::kv::{Command, Growth};
+use crate::levels::V0_2;
 use crate::raft::Refusal;
-use crate::types::Ticket;
+use crate::space::Reserve;
+use crate::types::{Ticket, WriteId};
+use crate::wire::client::Failure;
 
-/// The commands that a leader holds.
+/// The commands that a leader holds, and what it lets them add to a full store.
 pub(super) struct Admission<H: Host> {
     pub(super) doubts: Doubts<Proposal<H::Reply>>,
+    reserve: Reserve,
+}
+
+/// Why writes that add data are refused.
+struct Shortage {
+    reason: String,
+    /// Whether the store is full. Otherwise the disk is, on which every write takes space.
+    has_reserve: bool,
 }
 
 impl<H: Host> Admission<H> {
     pub(super) fn new(held_bytes: usize) -> Self {
-        Self { doubts: Doubts::new(held_bytes) }
+        Self { doubts: Doubts::new(held_bytes), reserve: Reserve::default() }
     }
 
-    /// Returns the proposals that may go to Raft, and holds or refuses the rest. The first
-    /// `looked_up` of them are known not to be retries.
+    /// Forgets the reserve of an earlier term as the leader. Call it at each tick.
+    pub(super) fn follow_role(&mut self, raft: &Consensus<H>) {
+        if !raft.node.leads() {
+            self.reserve = Reserve::default();
+        }
+    }
+
+    /// Returns the proposals that may go to Raft, and holds or refuses the rest. The first of them are
+    /// known not to be retries, and `looked_up` has their growth.
     pub(super) fn admit(
         &mut self,
         proposals: Vec<Proposal<H::Reply>>,
-        looked_up: usize,
+        looked_up: &[Growth],
         raft: &mut Consensus<H>,
     ) -> Vec<Proposal<H::Reply>> {
         // On a follower, Raft refuses everything and names the leader.
         if !raft.node.leads() {
             return proposals;
         }
-        let shortage = raft.host.disk_shortage().or_else(|| raft.shared.quota_shortage());
+        let shortage = self.shortage(!looked_up.is_empty(), raft);
         let is_orderly = !raft.tickets.awaits_writes() && self.doubts.is_empty();
         if shortage.is_none() && is_orderly && raft.shared.allows_everything() {
             return proposals;
         }
         let judge = |(number, proposal)| {
-            self.judge(proposal, number < looked_up, shortage.as_deref(), raft)
+            self.judge(proposal, looked_up.get(number).copied(), shortage.as_ref(), raft)
         };
         proposals.into_iter().enumerate().filter_map(judge).collect()
+    }
+
+    fn shortage(&mut self, ends_round: bool, raft: &Consensus<H>) -> Option<Shortage> {
+        if let Some(reason) = raft.host.disk_shortage() {
+            return Some(Shortage { reason, has_reserve: false });
+        }
+        let Some(full) = raft.shared.full() else {
+            self.reserve = Reserve::default();
+            return None;
+        };
+        if ends_round {
+            self.reserve.begin_round(&full);
+        }
+        Some(Shortage { reason: full.reason(), has_reserve: true })
     }
 
     fn judge(
         &mut self,
         proposal: Proposal<H::Reply>,
-        is_looked_up: bool,
-        shortage: Option<&str>,
+        growth: Option<Growth>,
+        shortage: Option<&Shortage>,
         raft: &mut Consensus<H>,
     ) -> Option<Proposal<H::Reply>> {
         let command = &proposal.command;
-        let mut checked = raft.shared.with_upgrade(|it| check_proposal(command, shortage, it));
+        let has_reserve = shortage.is_some_and(|it| it.has_reserve);
+        let check = |reason| raft.shared.with_upgrade(|it| check_proposal(command, reason, it));
+        let mut checked = check(shortage.map(|it| it.reason.as_str()));
+        let may_fit = has_reserve && checked.as_ref().is_err_and(Failure::is_out_of_space);
+        if may_fit && growth.is_some_and(|growth| self.reserve.admits(growth)) {
+            checked = check(None);
+        }
         let connection = H::connection_of(&proposal.reply).map(|it| H::number_and_window(it).0);
-        let may_be_retry = !is_looked_up && Command::write_id(command).is_some();
+        let may_be_retry = growth.is_none() && Command::write_id(command).is_some();
         let is_blocked = connection.is_some_and(|connection| self.doubts.blocks(connection));
-        if is_blocked || (checked.is_err() && may_be_retry) {
+        if is_blocked || (checked.is_err() && may_be_retry) || (may_fit && growth.is_none()) {
             if !self.doubts.is_full() {
                 let (bytes, ordered) = (command.len(), proposal.place.and(connection));
                 self.doubts.hold(proposal, bytes, ordered);
@@ -63,9 +103,7 @@ impl<H: Host> Admission<H> {
             }
             checked = Err(raft.failure(Refusal::Overloaded));
         }
-        let Err(failure) = raft.tickets.check_order(&proposal, raft.now, checked) else {
-            return Some(proposal);
-        };
+        let Err(failure) = keep_order(&proposal, checked, raft) else { return Some(proposal) };
         raft.refuse(proposal, failure);
         None
     }
@@ -82,26 +120,62 @@ impl<H: Host> Admission<H> {
         Some(self.doubts.covered_by(ticket)?.iter().map(|it| it.command.clone()).collect())
     }
 
-    /// Ends a round, and answers the retries. Returns the other commands, and how many of them were
-    /// looked up.
+    /// Ends a round, and answers the retries. Returns the other commands, and the growth of those
+    /// that were looked up.
     pub(super) fn release(
         &mut self,
-        outcomes: Vec<Option<Outcome>>,
+        found: Vec<Lookup>,
         raft: &mut Consensus<H>,
         out: &mut Effects<H>,
-    ) -> (Vec<Proposal<H::Reply>>, usize) {
+    ) -> (Vec<Proposal<H::Reply>>, Vec<Growth>) {
         let mut held = self.doubts.release().into_iter();
-        let mut proposals = Vec::new();
-        for (outcome, proposal) in outcomes.into_iter().zip(&mut held) {
-            if let Some(outcome) = outcome {
-                raft.tickets.note_answer(&proposal);
-                out.answers.push((proposal.reply, outcome));
-            } else {
-                proposals.push(proposal);
+        let (mut proposals, mut looked_up) = (Vec::new(), Vec::new());
+        for (found, proposal) in found.into_iter().zip(&mut held) {
+            match found {
+                Lookup::Retry(outcome) => {
+                    raft.tickets.note_answer(&proposal);
+                    out.answers.push((proposal.reply, outcome));
+                }
+                Lookup::New(growth) => {
+                    proposals.push(proposal);
+                    looked_up.push(growth);
+                }
             }
         }
-        let looked_up = proposals.len();
         proposals.extend(held);
         (proposals, looked_up)
     }
+}
+
+/// Adds the order's verdict to the other checks of a write.
+///
+/// A write that is out of space holds up no later one, which may be the delete that makes room. But an
+/// older client resends it, as does any client that has lost the refusal. So before a later write
+/// passes it, the log bars its id.
+fn keep_order<H: Host>(
+    proposal: &Proposal<H::Reply>,
+    checked: Result<(), Failure>,
+    raft: &mut Consensus<H>,
+) -> Result<(), Failure> {
+    if checked.as_ref().is_err_and(Failure::is_out_of_space)
+        && let Some(write) = Command::write_id(&proposal.command)
+        && raft.shared.members_reach(V0_2)
+    {
+        raft.tickets.note_denial(proposal, write);
+        return checked;
+    }
+    raft.tickets.check_order(proposal, raft.now, checked)?;
+    while let Some(passed) = raft.tickets.denial_before(proposal) {
+        if !propose(&barring(passed), raft) {
+            let overloaded = raft.failure(Refusal::Overloaded);
+            return raft.tickets.check_order(proposal, raft.now, Err(overloaded));
+        }
+        raft.tickets.forget_denial(proposal, passed.id);
+    }
+    Ok(())
+}
+
+fn barring(WriteId { token, session, id, .. }: WriteId) -> Command {
+    let command = Command::Resolve { session, id };
+    if token == 0 { command } else { Command::By { token, command: Box::new(command) } }
 }

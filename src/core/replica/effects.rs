@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Host;
-use crate::kv::{StateMachine, Timed};
+use crate::kv::{Growth, StateMachine, Timed};
 use crate::order::Place;
 use crate::raft::{self, Fetch, Install, Message, Note, Persist};
 use crate::types::{Change, Entry, Index, Member, MemberRole, Membership, NodeId, Position};
@@ -80,6 +80,15 @@ impl Outcome {
     }
 }
 
+/// What the state says of a write that a leader holds.
+#[derive(Clone, Debug)]
+pub enum Lookup {
+    /// It is a retry, and this was its outcome.
+    Retry(Outcome),
+    /// It would be executed, and add this.
+    New(Growth),
+}
+
 /// How far the state machine has got.
 #[derive(Clone, Copy, Debug)]
 pub struct Applied {
@@ -109,7 +118,7 @@ pub enum Input<H: Host> {
     /// The [repeats](Effects::repeats) that need an entry after all.
     ProposeAgain(Vec<Proposal<H::Reply>>),
     /// The result of [`Effects::look_up`].
-    LookedUp(Vec<Option<Outcome>>),
+    LookedUp(Vec<Lookup>),
     /// Linearizable reads.
     Read {
         /// The reads.

@@ -1,5 +1,5 @@
-//! The entries by which a leader sets the store up: its number, the limits of its history, and the
-//! time of day, with which the history shows when changes were made.
+//! The entries by which a leader sets the store up: its number, the limits of its history and its
+//! replies, and the time of day, with which the history shows when changes were made.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use crate::kv::{Command, Pacemaker, due_time, first_revision};
 use crate::levels::{V0_4, of_command};
 use crate::types::{Index, Moment, StoreId};
 
-/// How long a proposed retention may take to be applied before it is proposed again.
-const RETENTION_PATIENCE: Duration = Duration::from_secs(1);
+/// How long a proposed limit may take to be applied before it is proposed again.
+const LIMIT_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The time is left out if Raft has less room, or it would crowd out the change that it is for.
 const ROOM_FOR_TIME: usize = 256;
@@ -26,6 +26,7 @@ pub(super) struct OwnEntries {
     wants_times: bool,
     last_time_ms: Option<u64>,
     retention_proposed: Option<Moment>,
+    reply_limit_proposed: Option<Moment>,
 }
 
 impl OwnEntries {
@@ -36,6 +37,7 @@ impl OwnEntries {
             wants_times: config.starts_times,
             last_time_ms: None,
             retention_proposed: None,
+            reply_limit_proposed: None,
         }
     }
 
@@ -63,7 +65,7 @@ impl OwnEntries {
     /// Proposes the limits that follow from the members' capacities, if the store needs them.
     pub(super) fn propose_retention<H: Host>(&mut self, raft: &mut Consensus<H>) {
         let is_awaited =
-            self.retention_proposed.is_some_and(|at| raft.now.since(at) < RETENTION_PATIENCE);
+            self.retention_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_PATIENCE);
         // Until then, the recorded retention may be newer than the one that is applied here.
         let is_current = raft.node.has_applied_earlier_terms();
         if !self.config.retains || is_awaited || !is_current {
@@ -74,6 +76,24 @@ impl OwnEntries {
         let command = Command::Retain(wanted);
         if capacity::is_due(&wanted, summary.size_bytes, &history) && all_read(&command, raft) {
             self.retention_proposed = propose(&command, raft).then_some(raft.now);
+        }
+    }
+
+    /// Proposes the limit on replies. A store gets its first only when they exceed it, because version
+    /// 0.4.0 cannot read the store from then on.
+    pub(super) fn propose_reply_limit<H: Host>(&mut self, raft: &mut Consensus<H>) {
+        let is_awaited =
+            self.reply_limit_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_PATIENCE);
+        if is_awaited || !raft.node.has_applied_earlier_terms() {
+            return;
+        }
+        let summary = raft.shared.mark().summary;
+        let quota_bytes = raft.shared.quota_bytes();
+        let bytes = raft.shared.capacities().reply_bytes(quota_bytes);
+        let is_needed = summary.reply_limit_bytes > 0 || summary.account.replies > bytes;
+        let command = Command::LimitReplies { bytes };
+        if is_needed && bytes != summary.reply_limit_bytes && all_read(&command, raft) {
+            self.reply_limit_proposed = propose(&command, raft).then_some(raft.now);
         }
     }
 
@@ -105,7 +125,7 @@ fn all_read<H: Host>(command: &Command, raft: &Consensus<H>) -> bool {
 }
 
 /// Returns whether Raft has accepted the command.
-fn propose<H: Host>(command: &Command, raft: &mut Consensus<H>) -> bool {
+pub(super) fn propose<H: Host>(command: &Command, raft: &mut Consensus<H>) -> bool {
     let ticket = raft.tickets.add(Waiting::Nobody);
     raft.propose_own(ticket, command)
 }

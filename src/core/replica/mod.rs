@@ -10,13 +10,14 @@
 //! | `host.rs`, `effects.rs` | what goes in, and what comes out |
 //! | `consensus.rs`, `tickets.rs` | Raft with the requests that wait in it, and their order |
 //! | `admission.rs` | which commands a leader proposes, holds or refuses |
-//! | `entries.rs`, `advances.rs` | a leader's own entries: founding, retention and time; the clock |
+//! | `entries.rs`, `advances.rs` | a leader's own entries: founding, limits and time; the clock |
 //! | `conditions.rs` | how a node reacts to its disk and its links |
 //! | `reads.rs`, `shared.rs`, `refusals.rs` | the state's side; what is published; error messages |
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::kv::Growth;
 use crate::raft::{self, Node};
 use crate::types::{Index, Moment};
 use crate::wire::client::{ErrorCode, Failure, Success};
@@ -40,7 +41,7 @@ use advances::Advances;
 use conditions::Reported;
 pub use conditions::{Conditions, Yielding};
 use consensus::Consensus;
-pub use effects::{Applied, Apply, Effects, Input, Operation, Outcome, Proposal};
+pub use effects::{Applied, Apply, Effects, Input, Lookup, Operation, Outcome, Proposal};
 use entries::OwnEntries;
 pub use host::{Host, Observation};
 pub use reads::{Asked, Reads, look_up, recall};
@@ -125,7 +126,7 @@ impl<H: Host> Replica<H> {
         self.raft.begin(now);
         match input {
             Input::Tick => self.tick(),
-            Input::Propose(proposals) => self.propose(proposals, 0),
+            Input::Propose(proposals) => self.propose(proposals, &[]),
             Input::ProposeAgain(repeats) => {
                 // A repeat sets its session's deadline, and may have waited long for the first write.
                 self.advance_before_commands();
@@ -134,7 +135,7 @@ impl<H: Host> Replica<H> {
             Input::LookedUp(outcomes) => {
                 let (proposals, looked_up) =
                     self.admission.release(outcomes, &mut self.raft, &mut self.out);
-                self.propose(proposals, looked_up);
+                self.propose(proposals, &looked_up);
             }
             Input::Read { questions, .. } if self.is_stopping => {
                 self.out.refuse(questions, &refusals::leaving());
@@ -191,6 +192,8 @@ impl<H: Host> Replica<H> {
         self.advance_clock();
         self.reported.follow_conditions(&mut self.raft);
         self.entries.propose_retention(&mut self.raft);
+        self.entries.propose_reply_limit(&mut self.raft);
+        self.admission.follow_role(&self.raft);
         self.raft.step(raft::Input::Tick);
         self.raft.tickets.forget_connections();
         self.raft.shared.follow_members();
@@ -205,8 +208,8 @@ impl<H: Host> Replica<H> {
         self.raft.step(input);
     }
 
-    /// The first `looked_up` proposals are known not to be retries.
-    fn propose(&mut self, proposals: Vec<Proposal<H::Reply>>, looked_up: usize) {
+    /// The first proposals are known not to be retries, and `looked_up` has their growth.
+    fn propose(&mut self, proposals: Vec<Proposal<H::Reply>>, looked_up: &[Growth]) {
         if self.is_stopping {
             let refuse = |it: Proposal<_>| self.raft.refuse(it, refusals::leaving());
             return proposals.into_iter().for_each(refuse);
@@ -275,7 +278,7 @@ impl<H: Host> Replica<H> {
         }
         if admission.doubts.needs_round() && !raft.node.leads() {
             let held = admission.doubts.release();
-            self.propose(held, 0);
+            self.propose(held, &[]);
         }
     }
 

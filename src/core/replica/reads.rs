@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::{Outcome, Proposal, Shared};
+use super::{Lookup, Outcome, Proposal, Shared};
 use crate::floor::PATIENCE;
 use crate::kv::{ReadOp, StateMachine};
 use crate::types::{Index, Moment};
@@ -95,9 +95,12 @@ pub fn recall<R>(
     unanswered
 }
 
-/// The first reply of each of these writes, if it has one.
+/// The first reply of each of these writes, or else what it would add.
 #[must_use]
-pub fn look_up(state: &StateMachine, commands: &[Bytes]) -> Vec<Option<Outcome>> {
-    let outcome = |result| Outcome { index: state.applied(), result };
-    commands.iter().map(|command| state.first_reply(command).map(outcome)).collect()
+pub fn look_up(state: &StateMachine, commands: &[Bytes]) -> Vec<Lookup> {
+    let look_up = |command| match state.first_reply(command) {
+        Some(result) => Lookup::Retry(Outcome { index: state.applied(), result }),
+        None => Lookup::New(state.growth(command)),
+    };
+    commands.iter().map(look_up).collect()
 }

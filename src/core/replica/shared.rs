@@ -8,13 +8,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::refusals;
-use crate::capacity::{Capacities, quota_shortage};
+use crate::capacity::Capacities;
 use crate::floor::Floor;
 use crate::gateway::{Freshness, Upgrade};
 use crate::kv::copy::CopyState;
 use crate::kv::{Reach, ReadOp, Retention, StateMachine, Summary, WriteOp};
 use crate::levels::{Levels, V0_4};
 use crate::raft::{Refusal, RoleKind, Status};
+use crate::space::Full;
 use crate::types::{Index, Moment, NodeId, StoreId};
 use crate::wire::client::{ErrorCode, Failure, Leader};
 
@@ -297,9 +298,12 @@ impl Shared {
         self.wanted_retention(&self.mark().history).quota_bytes
     }
 
-    /// Why writes that add data are refused, if the store has reached its quota.
-    pub(super) fn quota_shortage(&self) -> Option<String> {
+    /// Why the store is full, if it is.
+    pub(super) fn full(&self) -> Option<Full> {
         let Mark { summary, history, .. } = self.mark();
-        quota_shortage(summary.size_bytes, self.wanted_retention(&history).quota_bytes)
+        let status = self.status();
+        let capacities = self.capacities();
+        let quota_bytes = capacities.wanted(&status.membership, &history).quota_bytes;
+        Full::of(summary.account, quota_bytes, capacities.lacking_memory(&status.membership))
     }
 }

@@ -77,8 +77,8 @@ impl Solo {
         }));
         let node = Node::new(raft::Config::new(id, 1), boot, Moment(0));
         let all = 1 << 30;
-        let own = Capacity { quota_bytes: all, history_memory_bytes: all, history_disk_bytes: all };
-        let policy = Policy { has_own_quota: false, has_own_history: false, recent_ms: 0 };
+        let own = Capacity { quota_bytes: all, ..Capacity::UNLIMITED };
+        let policy = Policy { has_own_quota: false, has_own_history: false, ..Policy::UNLIMITED };
         let levels = Levels::at_start(id, &members, |_| true);
         let shared = Arc::new(Shared::new(node.status(), levels, Capacities::new(id, own, policy)));
         let config = Config {
@@ -97,10 +97,7 @@ impl Solo {
             answers: Vec::new(),
             now: Moment(0),
         };
-        for _ in 0..200 {
-            solo.now = solo.now + Duration::from_millis(10);
-            solo.run(Input::Tick);
-        }
+        solo.tick(200);
         assert!(solo.state.store().is_known(), "it leads, and has named its store");
         solo
     }
@@ -114,11 +111,43 @@ impl Solo {
             let synced = effects.persists.iter().map(|it| raft::Input::Persisted { seq: it.seq });
             inputs.extend(synced.map(Input::Raft));
             if let Some(apply) = effects.apply {
-                apply.entries.iter().for_each(|entry| drop(self.state.apply(entry)));
+                let mut waiting = apply.waiting.into_iter().peekable();
+                for entry in &apply.entries {
+                    let result = self.state.apply(entry);
+                    let waiter = waiting.next_if(|(index, _)| *index == entry.index);
+                    let answer = |((index, to), result)| (to, Outcome { index, result });
+                    self.answers.extend(waiter.zip(result).map(answer));
+                }
                 self.shared.set_mark(Mark::of(&self.state, Floor::default()));
                 inputs.push(Input::Applied(Applied::of(&self.state, 0)));
             }
+            inputs.extend(effects.look_up.map(|it| Input::LookedUp(look_up(&self.state, &it))));
         }
+    }
+
+    fn tick(&mut self, times: usize) {
+        for _ in 0..times {
+            self.now = self.now + Duration::from_millis(10);
+            self.run(Input::Tick);
+        }
+    }
+
+    /// Sends a write of session 9 over a connection that acknowledges nothing, and waits for its answer.
+    fn send(&mut self, id: u64, op: WriteOp) -> Result<(), Failure> {
+        let command = Command::Write { session: 9, id, acked: 0, value_bytes: 10, op }.encode();
+        let place = Some(crate::order::Place { id, acked: 0, in_session: true });
+        self.run(Input::Propose(vec![Proposal { command, reply: id, place }]));
+        self.tick(5);
+        self.answers.pop().filter(|(to, _)| *to == id).unwrap().1.result.map(drop)
+    }
+
+    fn with_session() -> Self {
+        let open = Command::OpenSession { ttl_ms: 60_000, window: 100, max_sessions: 1, number: 9 };
+        Self::leader(&[open.encode()], false)
+    }
+
+    fn set_capacity(&self, capacity: Capacity) {
+        self.shared.capacities().learn(NodeId(1), capacity);
     }
 
     fn put(&mut self) {
@@ -190,4 +219,46 @@ fn only_a_write_that_will_be_resent_holds_up_later_ones() {
         tickets.check_order(&write(1), NOW, Err(Failure::new(code, ""))).unwrap_err();
         assert_eq!(tickets.check_order(&write(2), NOW, Ok(())).is_err(), holds_up, "{code:?}");
     }
+}
+
+fn sized(key: &'static str, length: usize) -> WriteOp {
+    WriteOp::Put { key: key.into(), value: vec![0; length].into(), lease: 0, return_previous: true }
+}
+
+#[test]
+fn a_delete_passes_a_write_that_is_out_of_space_whose_resend_is_then_never_executed() {
+    let mut solo = Solo::with_session();
+    solo.send(1, sized("a", 5_000)).unwrap();
+    solo.set_capacity(Capacity { quota_bytes: 5_000, ..Capacity::UNLIMITED });
+    assert!(solo.send(2, sized("b", 1)).unwrap_err().is_out_of_space());
+    solo.send(3, WriteOp::Delete { key: "a".into(), return_previous: false }).unwrap();
+    assert_eq!(solo.send(2, sized("b", 1)).unwrap_err().code, ErrorCode::BadRequest);
+    solo.send(4, sized("b", 1)).unwrap();
+}
+
+#[test]
+fn a_member_that_lacks_memory_makes_the_store_full_until_it_has_some_again() {
+    let mut solo = Solo::with_session();
+    solo.send(1, sized("a", 10)).unwrap();
+    solo.set_capacity(Capacity { lacks_memory: true, ..Capacity::UNLIMITED });
+    let refusal = solo.send(2, sized("b", 1)).unwrap_err();
+    assert!(
+        refusal.is_out_of_space() && refusal.message.contains("node 1 has nearly"),
+        "{refusal}"
+    );
+    solo.send(3, sized("a", 11)).unwrap();
+    solo.set_capacity(Capacity::UNLIMITED);
+    solo.send(4, sized("b", 1)).unwrap();
+}
+
+#[test]
+fn replies_get_their_limit_only_when_they_exceed_it() {
+    let mut solo = Solo::with_session();
+    solo.set_capacity(Capacity { quota_bytes: 16 << 20, ..Capacity::UNLIMITED });
+    let limits = [1, 2, 3, 4].map(|id| {
+        solo.send(id, sized("a", 900_000)).unwrap();
+        solo.state.summary().reply_limit_bytes
+    });
+    assert_eq!(limits, [0, 0, 0, 2 << 20]);
+    assert!(solo.state.summary().account.replies < 2 << 20);
 }

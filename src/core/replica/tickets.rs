@@ -1,7 +1,7 @@
 //! The requests that wait inside Raft, each under its ticket.
 //!
 //! If a connection's write is refused, its later writes are refused too, until the client resends
-//! the first ([`crate::order`]).
+//! the first ([`crate::order`]). A write that is *denied* for lack of space holds up no others.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use hashbrown::HashTable;
 use super::{Host, Proposal, refusals};
 use crate::order::{Order, Place};
 use crate::raft::Refusal;
-use crate::types::{Moment, Ticket};
+use crate::types::{Moment, Ticket, WriteId};
 use crate::wire::client::{ErrorCode, Failure};
 
 /// What waits under a ticket.
@@ -40,6 +40,8 @@ pub(super) struct Tickets<H: Host> {
 struct ConnectionOrder<H: Host> {
     connection: H::Connection,
     order: Order,
+    /// The denied writes that the client may still resend, by id.
+    denied: BTreeMap<u64, WriteId>,
     /// Whether the connection had already ended at the last tick.
     had_ended: bool,
 }
@@ -104,7 +106,7 @@ impl<H: Host> Tickets<H> {
         }
         match &checked {
             Err(failure) if failure.code == ErrorCode::Overloaded => {
-                order_of(&mut self.orders, connection).refused(place, Refusal::Overloaded);
+                order_of(&mut self.orders, connection).order.refused(place, Refusal::Overloaded);
             }
             // The client will not resend it.
             Err(_) => self.note_answer(proposal),
@@ -122,6 +124,40 @@ impl<H: Host> Tickets<H> {
         }
     }
 
+    /// Records that a write is denied.
+    pub(super) fn note_denial(&mut self, proposal: &Proposal<H::Reply>, write: WriteId) {
+        let Some((place, connection)) = proposal.place.zip(H::connection_of(&proposal.reply))
+        else {
+            return;
+        };
+        let known = order_of(&mut self.orders, connection);
+        known.order.answered(place);
+        known.denied.insert(write.id, write);
+        // A client with more unanswered writes has given up the lowest.
+        if known.denied.len() as u64 > H::number_and_window(connection).1.max(1) {
+            known.denied.pop_first();
+        }
+    }
+
+    /// The first denied write that an admitted write passes, unless the client has acknowledged it.
+    pub(super) fn denial_before(&mut self, proposal: &Proposal<H::Reply>) -> Option<WriteId> {
+        let place = proposal.place?;
+        let denied = self.denied(proposal)?;
+        *denied = denied.split_off(&place.acked.saturating_add(1));
+        denied.remove(&place.id);
+        denied.values().next().copied().filter(|write| write.id < place.id)
+    }
+
+    /// Forgets a denied write of this proposal's connection.
+    pub(super) fn forget_denial(&mut self, proposal: &Proposal<H::Reply>, id: u64) {
+        self.denied(proposal).and_then(|denied| denied.remove(&id));
+    }
+
+    fn denied(&mut self, proposal: &Proposal<H::Reply>) -> Option<&mut BTreeMap<u64, WriteId>> {
+        let (number, _) = H::number_and_window(H::connection_of(&proposal.reply)?);
+        Some(&mut self.orders.get_mut(&number)?.denied)
+    }
+
     /// Records Raft's new refusals. Call it before proposing anything else.
     pub(super) fn note_refusals(&mut self, refused: &[(Ticket, Refusal)]) {
         for (ticket, why) in refused.iter().skip(self.noted) {
@@ -129,7 +165,7 @@ impl<H: Host> Tickets<H> {
             if let Some((_, Waiting::Write(reply, Some(place)))) = found
                 && let Some(connection) = H::connection_of(reply)
             {
-                order_of(&mut self.orders, connection).refused(*place, *why);
+                order_of(&mut self.orders, connection).order.refused(*place, *why);
             }
         }
         self.noted = refused.len();
@@ -147,7 +183,7 @@ impl<H: Host> Tickets<H> {
         self.orders.retain(|_, known| {
             let is_gone =
                 H::has_ended(&known.connection) && std::mem::replace(&mut known.had_ended, true);
-            !is_gone && !known.order.awaits_nothing()
+            !(is_gone || (known.order.awaits_nothing() && known.denied.is_empty()))
         });
     }
 }
@@ -155,12 +191,12 @@ impl<H: Host> Tickets<H> {
 fn order_of<'a, H: Host>(
     orders: &'a mut BTreeMap<u64, ConnectionOrder<H>>,
     connection: &H::Connection,
-) -> &'a mut Order {
+) -> &'a mut ConnectionOrder<H> {
     let (number, window) = H::number_and_window(connection);
-    let known = orders.entry(number).or_insert_with(|| ConnectionOrder {
+    orders.entry(number).or_insert_with(|| ConnectionOrder {
         connection: connection.clone(),
         order: Order::new(window),
+        denied: BTreeMap::new(),
         had_ended: false,
-    });
-    &mut known.order
+    })
 }

@@ -18,6 +18,7 @@ mod checks;
 mod compare;
 mod duplicates;
 mod large_answers;
+mod margin;
 mod ranges;
 mod read_txn;
 mod steps;
@@ -75,7 +76,7 @@ pub async fn delete_range(
 /// # Errors
 /// If either branch is invalid, an operation of the chosen branch fails, or the store fails.
 pub async fn txn(store: &impl Store, request: TxnRequest) -> Result<TxnResponse, Error> {
-    checks::txn(&request, &store.limits())?;
+    checks::txn(&request, &margin::limits_for(store, &request).await?)?;
     duplicates::check(&request)?;
     if let Some(response) = read_txn::try_execute(store, &request).await? {
         return Ok(response);

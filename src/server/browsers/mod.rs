@@ -88,8 +88,8 @@ fn preflight() -> HttpResponse {
         .insert_header((ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, PUT, POST, DELETE"))
         .insert_header((
             ACCESS_CONTROL_ALLOW_HEADERS,
-            "authorization, content-type, grpc-metadata-hasleader, idempotency-key, if-match, \
-             if-none-match",
+            "authorization, content-type, grpc-metadata-hasleader, idempotency-acked, \
+             idempotency-key, if-match, if-none-match",
         ))
         .insert_header((ACCESS_CONTROL_MAX_AGE, "600"))
         .finish()

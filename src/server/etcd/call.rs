@@ -17,6 +17,7 @@ pub(super) struct Call {
     pub(super) client: Rc<Client>,
     pub(super) is_encrypted: bool,
     pub(super) idempotency: Option<(u64, u64)>,
+    acked: u64,
     pub(super) requires_leader: bool,
     /// Whether the call has sent a write, after which it must not be refused.
     pub(super) has_written: Cell<bool>,
@@ -37,6 +38,7 @@ impl Call {
             client: Rc::new(client.metered(credentials.meter.clone())),
             is_encrypted: credentials.is_encrypted,
             idempotency: credentials.idempotency,
+            acked: credentials.acked,
             requires_leader: credentials.requires_leader,
             has_written: Cell::new(false),
             later_values: RefCell::default(),
@@ -71,7 +73,7 @@ impl Call {
     pub(super) async fn execute(&self, op: WriteOp) -> OpResult {
         self.has_written.set(true);
         let (session, id) = self.idempotency.unwrap_or_default();
-        let result = self.client.write(op, WriteId { session, id, acked: 0 }).await;
+        let result = self.client.write(op, WriteId { session, id, acked: self.acked }).await;
         result.inspect_err(|failure| self.api.shared.series.note_failed_write(failure))
     }
 }

@@ -1,6 +1,5 @@
 //! The calls of `quorate migrate`; see [`quorate_core::kv::copy`].
 
-use quorate_core::gateway::is_out_of_space;
 use quorate_core::kv::WriteOp;
 use quorate_core::kv::copy::{CopyOp, Stage};
 use quorate_core::wire::client::{ErrorCode, Mode};
@@ -18,7 +17,7 @@ pub(super) async fn step(call: &Call, request: CopyRequest) -> Result<Empty, Err
         Err(failure) if failure.code == ErrorCode::BadRequest => {
             Err(Error::new(Code::Aborted, failure.message))
         }
-        Err(failure) if is_out_of_space(&failure) => {
+        Err(failure) if failure.is_out_of_space() => {
             Err(Error::new(Code::FailedPrecondition, failure.message))
         }
         Err(failure) => Err(call.error(failure)),

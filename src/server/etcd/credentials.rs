@@ -27,6 +27,8 @@ pub(super) struct Credentials {
     pub(super) is_encrypted: bool,
     /// The session and request id of `Idempotency-Key`.
     pub(super) idempotency: Option<(u64, u64)>,
+    /// The id of `Idempotency-Acked`; 0 for none.
+    pub(super) acked: u64,
     /// Whether a stream must end when the node has no leader: the metadata `hasleader`.
     pub(super) requires_leader: bool,
 }

@@ -1,7 +1,6 @@
 //! The calls on keys, and the store that [`quorate_etcd`] runs them against.
 
 use quorate_actors::view::levels::draw;
-use quorate_core::gateway::is_out_of_space;
 use quorate_core::kv::{Found, ReadOp, StateMachine, WriteOp};
 use quorate_core::wire::client::{Limits, Op, OpResult};
 use quorate_etcd::messages::{
@@ -116,7 +115,7 @@ impl Store for Call {
 
     async fn write(&self, op: WriteOp) -> Result<OpResult, Error> {
         let result = self.execute(op).await;
-        if result.as_ref().is_err_and(is_out_of_space) {
+        if result.as_ref().is_err_and(|failure| failure.is_out_of_space()) {
             return Err(Error::NO_SPACE);
         }
         Ok(result)

@@ -1,4 +1,4 @@
-//! Reads `Idempotency-Key`, for HTTP and gRPC.
+//! Reads `Idempotency-Key` and `Idempotency-Acked`, for HTTP and gRPC.
 
 use quorate_core::wire::client::{ErrorCode, Failure};
 use sha2::{Digest, Sha256};
@@ -21,6 +21,19 @@ pub(crate) fn parse<'a>(
              the session",
         )),
     }
+}
+
+/// The name of the header with which a client acknowledges replies.
+pub(crate) const ACKED: &str = "idempotency-acked";
+
+/// The id up to which the client needs no more replies, given all values of [`ACKED`]; 0 without it.
+pub(crate) fn acked<'a>(mut headers: impl Iterator<Item = &'a [u8]>) -> Result<u64, Failure> {
+    let Some(header) = headers.next() else { return Ok(0) };
+    let only = headers.next().is_none().then_some(header);
+    let text =
+        "`Idempotency-Acked` must be one integer: the ID up to which all writes are answered";
+    let parsed = only.and_then(|header| str::from_utf8(header).ok()?.trim().parse().ok());
+    parsed.ok_or_else(|| Failure::new(ErrorCode::BadRequest, text))
 }
 
 /// Stands in for random bytes that a node adds to a request, such as the number of a lease. Every

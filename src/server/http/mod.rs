@@ -29,6 +29,7 @@ mod middleware;
 mod own_lease;
 mod params;
 mod probes;
+mod quotas;
 mod revisions;
 pub(crate) mod sessions;
 mod shortcut;
@@ -42,7 +43,7 @@ use body::nothing;
 pub(crate) use clients::meter;
 pub(crate) use middleware::middleware;
 use params::bad_request;
-pub(crate) use params::{idempotency, no_params};
+pub(crate) use params::{acked, idempotency, no_params};
 pub(crate) use shortcut::Shortcut;
 
 /// The context shared by all HTTP handlers.
@@ -84,7 +85,7 @@ pub(crate) fn others(keys: bool, page: bool, session: Route) -> Scope {
     let scope = scope.service(at("/v1/session/{id}", "DELETE, OPTIONS").delete(sessions::close));
     let pages = if page { ui::routes() } else { vec![] };
     let scope = pages.into_iter().fold(scope, Scope::service);
-    let scope = surveys::routes().into_iter().fold(scope, Scope::service);
+    let scope = surveys::routes().into_iter().fold(scope, Scope::service).service(quotas::route());
     let scope = scope.default_service(web::to(answers::no_path));
     if !keys {
         return scope.service(web::resource(["/v1/kv", "/v1/kv/{key:.*}"]).to(answers::no_keys));

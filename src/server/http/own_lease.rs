@@ -42,6 +42,9 @@ pub(super) async fn grant(
 pub(super) async fn give_up(client: &Client, lease: u64, failure: Option<&Failure>) {
     use ErrorCode::{BadRequest, SessionExpired, StaleRequest, TooLarge};
     let op = match failure.map(|failure| failure.code) {
+        Some(_) if failure.is_some_and(|it| it.is_out_of_space()) => {
+            WriteOp::EndLeaseWhenEmpty { lease }
+        }
         Some(_) if failure.is_some_and(is_reused_id) => WriteOp::RevokeLease { lease },
         None | Some(BadRequest | SessionExpired | StaleRequest | TooLarge) => {
             WriteOp::EndLeaseWhenEmpty { lease }

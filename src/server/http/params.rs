@@ -100,6 +100,11 @@ pub(crate) fn idempotency(headers: &HeaderMap) -> Result<(u64, u64), Failure> {
     crate::http::idempotency::parse(headers.get_all(&IDEMPOTENCY_KEY).map(AsRef::as_ref))
 }
 
+/// Parses `Idempotency-Acked: ID`.
+pub(crate) fn acked(headers: &HeaderMap) -> Result<u64, Failure> {
+    super::idempotency::acked(headers.get_all(super::idempotency::ACKED).map(AsRef::as_ref))
+}
+
 /// Inserts the field `NAME_base64`, and also `NAME` if the bytes are UTF-8.
 pub(super) fn text_or_base64(row: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
     if let Ok(text) = std::str::from_utf8(bytes) {

@@ -5,10 +5,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
 use quorate_core::kv::{
-    Contender, Folder, KeyChange, Line, LineKind, Stamp, StateMachine, due_time,
+    Contender, Folder, Holding, KeyChange, Line, LineKind, Stamp, StateMachine, due_time,
 };
 use quorate_core::wire::client::rights::{Need, Rights};
-use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_core::wire::client::{ErrorCode, Failure, KeyRange};
 use serde_json::{Map, Value, json};
 
 use super::body::no_body;
@@ -20,9 +20,10 @@ const MOST_ROWS: u64 = 10_000;
 
 type Survey = fn(&StateMachine, &Rights, &Params) -> Result<Value, Failure>;
 
-pub(super) fn routes() -> [Resource; 4] {
+pub(super) fn routes() -> [Resource; 5] {
     [
         route("/v1/usage", &["prefix", "depth", "limit"], usage),
+        route("/v1/leases", &["owner", "after", "limit"], leases),
         route("/v1/locks", &["prefix", "limit"], locks),
         route("/v1/history", &["key", "before", "limit"], history),
         route("/v1/revision", &["time_ms"], revision),
@@ -30,18 +31,25 @@ pub(super) fn routes() -> [Resource; 4] {
 }
 
 fn route(path: &str, known: &'static [&str], survey: Survey) -> Resource {
-    at(path, READ).get(
-        move |request: HttpRequest, web: web::Data<Web>, body: web::Payload| async move {
-            let answer = async {
-                let client = web.client(request.head()).await?;
-                let params = Params::of(request.head(), known)?;
-                no_body(body.into_inner()).await?;
-                let found = client.survey(move |state, rights| survey(state, rights, &params));
-                Ok(HttpResponse::Ok().json(found.await?))
-            };
-            respond(&request, answer.await)
-        },
-    )
+    at(path, READ).get(move |request, web, body| serve(request, web, body, known, survey))
+}
+
+/// Answers a request that may have the `known` parameters.
+pub(super) async fn serve(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+    known: &'static [&str],
+    survey: Survey,
+) -> HttpResponse {
+    let answer = async {
+        let client = web.client(request.head()).await?;
+        let params = Params::of(request.head(), known)?;
+        no_body(body.into_inner()).await?;
+        let found = client.survey(move |state, rights| survey(state, rights, &params));
+        Ok(HttpResponse::Ok().json(found.await?))
+    };
+    respond(&request, answer.await)
 }
 
 fn count(params: &Params, name: &str, usual: u64) -> Result<usize, Failure> {
@@ -52,7 +60,7 @@ fn count(params: &Params, name: &str, usual: u64) -> Result<usize, Failure> {
 }
 
 /// The fields of a JSON object, and some bytes beside them.
-fn with_bytes(row: Value, fields: &[(&str, &[u8])]) -> Value {
+pub(super) fn with_bytes(row: Value, fields: &[(&str, &[u8])]) -> Value {
     let mut row = if let Value::Object(row) = row { row } else { Map::new() };
     fields.iter().for_each(|(name, bytes)| text_or_base64(&mut row, name, bytes));
     row.into()
@@ -61,15 +69,41 @@ fn with_bytes(row: Value, fields: &[(&str, &[u8])]) -> Value {
 fn usage(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {
     let prefix = params.bytes("prefix").unwrap_or_default();
     let depth = count(params, "depth", 1)?;
-    let found = state.usage(&prefix, depth, count(params, "limit", 100)?, rights);
-    let row = |Folder { prefix, keys, bytes, history_bytes }: &Folder| {
-        let row = json!({"keys": keys, "bytes": bytes, "history_bytes": history_bytes});
+    let most = count(params, "limit", 100)?;
+    let mut found = state.usage(&prefix, depth, most, rights);
+    let is_whole = prefix.is_empty() && rights.meets(&Need::Read(KeyRange::all()));
+    let others = if is_whole { state.holdings() } else { Vec::new() };
+    found.total.size_bytes += others.iter().map(|it| it.size_bytes).sum::<u64>();
+    let row = |Folder { prefix, keys, bytes, size_bytes, history_bytes }: &Folder| {
+        let row = json!({
+            "keys": keys, "bytes": bytes, "size_bytes": size_bytes, "history_bytes": history_bytes,
+        });
         with_bytes(row, &[("prefix", prefix)])
+    };
+    let other = |Holding { part, owner, count, size_bytes, largest }: &Holding| {
+        json!({
+            "part": part, "owner": owner, "count": count, "size_bytes": size_bytes,
+            "largest_session": largest,
+        })
     };
     Ok(json!({
         "revision": state.revision(), "total": row(&found.total),
         "rows": found.rows.iter().map(row).collect::<Value>(), "omitted": found.omitted,
+        "others": others.iter().take(most).map(other).collect::<Value>(),
+        "others_omitted": others.len().saturating_sub(most),
     }))
+}
+
+/// One page of an owner's leases, and how many it has with how many keys.
+fn leases(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {
+    rights.check("of this request", || vec![Need::Read(KeyRange::all())])?;
+    let owner = params.text("owner").ok_or_else(|| bad_request("this request needs `owner`"))?;
+    let after = params.number("after")?.unwrap_or(0);
+    let later = state.leases_of(&owner).filter(|(lease, _)| *lease > after);
+    let page = later.take(count(params, "limit", MOST_ROWS)?).map(|(lease, _)| lease.to_string());
+    let keys: u64 = state.leases_of(&owner).map(|(_, keys)| keys).sum();
+    let all = state.leases_of(&owner).count();
+    Ok(json!({"leases": page.collect::<Value>(), "count": all, "keys": keys}))
 }
 
 fn locks(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {

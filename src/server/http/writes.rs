@@ -18,7 +18,7 @@ use serde_json::json;
 use super::body::no_body;
 use super::conditions::{Conditions, entry_tag};
 use super::own_lease::{give_up, grant, lease_for};
-use super::params::{Params, bad_request, idempotency};
+use super::params::{Params, acked, bad_request, idempotency};
 use super::revisions::{Guarded, Revisions, unwrap};
 use super::{Answer, Web, respond};
 
@@ -214,7 +214,7 @@ impl Web {
         let Some(op) = WriteOp::from_op(&revisions.guard(key, op)) else {
             return Err(Failure::new(ErrorCode::Internal, "not a write"));
         };
-        Ok((op, WriteId { session, id, acked: 0 }))
+        Ok((op, WriteId { session, id, acked: acked(request.headers())? }))
     }
 
     /// Catches up with the leader if this node does not know the store's number. After a restart,

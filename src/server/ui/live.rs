@@ -145,6 +145,7 @@ fn node(state: &NodeState) -> Value {
         "cpu": report.cpu_ms / 10 * 10,
         "state": status.state_bytes >> 10,
         "size": status.size_bytes >> 10,
+        "parts": status.size_parts.iter().map(|(part, bytes)| (part.clone(), (bytes >> 10).into())).collect::<serde_json::Map<_, _>>(),
         "quota": status.quota_bytes >> 10,
         "log": status.log_bytes >> 20,
         "free": status.free_bytes >> 30,

@@ -1,6 +1,7 @@
 //! I46: a leader refuses the writes that add data, and only those, exactly while its state has
 //! reached the quota of the smallest member. A default quota never rises while a member is unheard.
-//! The exception is a retry: a write is never refused if an attempt that came before it is executed.
+//! It takes an overwrite that adds nothing, and may take one that fits the reserve. A retry is never
+//! refused if an attempt that came before it is executed.
 //!
 //! This catches a quota that is ignored, blocks deletes, outlasts the shortage, or is lifted by a
 //! new leader that has not heard the smallest member yet.
@@ -8,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_core::kv::{Command, Step, WriteOp};
+use quorate_core::kv::{Command, WriteOp};
 use quorate_core::raft::Status;
 use quorate_core::types::{Entry, Index, NodeId, Payload, Term};
 
@@ -72,39 +73,51 @@ impl Quota {
     }
 }
 
-/// Whether a command must be refused at the quota; `None` if this check does not know.
-fn adds_data(command: &Command) -> Option<bool> {
-    let is_put = |step: &Step| matches!(step, Step::Write(WriteOp::Put { .. }));
+/// Whether a command must be refused at the quota; `None` if this check does not know. `stored` is the
+/// length of the value that it overwrites.
+fn adds_data(command: &Command, stored: Option<usize>, quota: u64) -> Option<bool> {
     match command {
-        Command::By { command, .. } => adds_data(command),
+        Command::By { command, .. } => adds_data(command, stored, quota),
         Command::Write { op, .. } => match op {
-            WriteOp::Put { .. }
-            | WriteOp::Append { .. }
-            | WriteOp::Update { .. }
-            | WriteOp::Increment { .. }
-            | WriteOp::GrantLease { .. } => Some(true),
+            WriteOp::Put { value, .. } => {
+                let Some(stored) = stored else { return Some(true) };
+                let added = value.len().saturating_sub(stored) as u64;
+                (added == 0 || added > quota / 16).then_some(added > 0)
+            }
+            WriteOp::Append { value, .. } => (!value.is_empty()).then_some(true),
+            WriteOp::Increment { .. } => stored.is_none().then_some(true),
+            WriteOp::GrantLease { .. } => Some(true),
             WriteOp::Delete { .. }
             | WriteOp::DeleteRange { .. }
             | WriteOp::RevokeLease { .. }
             | WriteOp::EndLeaseWhenEmpty { .. }
-            | WriteOp::Compact { .. } => Some(false),
-            WriteOp::CompareAndSwap { value, .. } => Some(value.is_some()),
-            WriteOp::Transaction(it) => {
-                it.success.iter().chain(&it.failure).any(is_put).then_some(true)
-            }
-            WriteOp::Access(_) | WriteOp::Users(_) | WriteOp::Copy(_) => None,
+            | WriteOp::SetQuota { .. }
+            | WriteOp::Compact { .. }
+            | WriteOp::Update { value: None, .. }
+            | WriteOp::CompareAndSwap { value: None, .. } => Some(false),
+            WriteOp::Update { .. }
+            | WriteOp::CompareAndSwap { .. }
+            | WriteOp::Transaction(_)
+            | WriteOp::Access(_)
+            | WriteOp::Users(_)
+            | WriteOp::Copy(_) => None,
         },
         _ => Some(false),
     }
 }
 
-fn check_command(command: &Command, size: u64, quota: u64, is_refused: bool) -> Result<(), String> {
+fn check_command(
+    command: &Command,
+    (size, stored): (u64, Option<usize>),
+    quota: u64,
+    is_refused: bool,
+) -> Result<(), String> {
     if let Command::Retain(retention) = command
         && retention.quota_bytes != quota
     {
         return Err(format!("a quota of {} is proposed instead of {quota}", retention.quota_bytes));
     }
-    let must_refuse = if size < quota { Some(false) } else { adds_data(command) };
+    let must_refuse = if size < quota { Some(false) } else { adds_data(command, stored, quota) };
     if must_refuse == Some(!is_refused) {
         let done = if is_refused { "refused" } else { "proposed" };
         return Err(format!("at {size} bytes and a quota of {quota}, this is {done}: {command:?}"));
@@ -130,7 +143,7 @@ impl Invariant for Quota {
             Fact::QuotaHeard { node, from, quota_bytes } => {
                 self.nodes.entry(node).or_default().quotas.insert(from, quota_bytes);
             }
-            Fact::Weighed { status, command: bytes, size, is_refused, reached } => {
+            Fact::Weighed { status, command: bytes, size, stored, is_refused, reached } => {
                 let (quota, is_guarded) = self.of(known, status).ok_or("a node has no quota")?;
                 let command = Command::decode(bytes).map_err(|error| error.to_string())?;
                 if is_guarded && matches!(command, Command::Retain(_)) {
@@ -143,7 +156,7 @@ impl Invariant for Quota {
                     *latest = reached.max(*latest);
                     self.check_retry((write.session, write.id))?;
                 }
-                return check_command(&command, size, quota, is_refused);
+                return check_command(&command, (size, stored), quota, is_refused);
             }
             Fact::Applied { entry, .. } if known.newly_executed.is_some() => {
                 if let Some(execution) = known.oracle.at(entry.index.0).filter(|it| it.fresh) {

@@ -107,7 +107,7 @@ impl Oracle {
         }
         let only = op.key().cloned();
         let before = self.part(only.as_ref());
-        let result = self.operate(op, value_bytes, index);
+        let result = self.operate_within_quotas(op, value_bytes, index);
         self.end_emptied(result.is_ok());
         let now = self.part(only.as_ref());
         let mut keys: Vec<&Bytes> = before.keys().chain(now.keys()).collect();

@@ -19,6 +19,7 @@ mod events;
 mod history;
 mod leases;
 mod multi_key;
+mod quotas;
 mod retention;
 pub mod rights;
 mod sessions;
@@ -27,6 +28,7 @@ mod tokens;
 pub use events::Change;
 use history::Kept;
 use leases::Lease;
+use quotas::Quota;
 use retention::Retained;
 use sessions::Session;
 
@@ -68,6 +70,11 @@ pub struct Oracle {
     tokens: BTreeMap<u64, Token>,
     /// The token of the command that is being executed; 0 for none.
     caller: u64,
+    quotas: BTreeMap<Bytes, Quota>,
+    /// Whether the current write has appended.
+    has_appended: bool,
+    /// The limit on the replies of all sessions; 0 for none.
+    reply_limit: u64,
     clock_ms: u64,
     /// One below the store's revision.
     writes: u64,
@@ -163,6 +170,11 @@ impl Oracle {
                 self.end_leases();
                 Ok(Success::Empty)
             }
+            Command::LimitReplies { bytes } => {
+                self.reply_limit = bytes;
+                self.limit_replies();
+                Ok(Success::Empty)
+            }
             Command::By { token, command } => self.command_by(execution, token, *command),
             Command::Resolve { session, id } => {
                 Ok(Success::Resolved(Box::new(self.resolve(session, id))))
@@ -191,6 +203,7 @@ impl Oracle {
                 self.update(key, value, lease, return_previous, index)
             }
             WriteOp::Append { key, value } => {
+                self.has_appended = true;
                 let mut whole =
                     self.data.get(&key).map(|old| old.value.to_vec()).unwrap_or_default();
                 whole.extend_from_slice(&value);
@@ -227,6 +240,10 @@ impl Oracle {
             WriteOp::RevokeLease { lease } => self.revoke(lease, index),
             WriteOp::EndLeaseWhenEmpty { lease } => self.end_when_empty(lease),
             WriteOp::Compact { revision } => self.compact(revision, index),
+            WriteOp::SetQuota { prefix, bytes } => {
+                self.set_quota(prefix, bytes);
+                Ok(Success::Put { revision: self.writes + 1, index, previous: None })
+            }
             WriteOp::Users(_) | WriteOp::Copy(_) => {
                 unreachable!("these have their own simulations")
             }
@@ -330,6 +347,7 @@ fn op_of(op: &WriteOp) -> Op {
         | WriteOp::Access(_)
         | WriteOp::Users(_)
         | WriteOp::Copy(_)
+        | WriteOp::SetQuota { .. }
         | WriteOp::Compact { .. } => Op::Transaction(Transaction::default()),
     }
 }

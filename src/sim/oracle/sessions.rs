@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::kv::WriteOp;
-use quorate_core::wire::client::{ErrorCode, OpResult, Resolved, Success};
+use quorate_core::wire::client::{ErrorCode, KeyValue, OpResult, Resolved, Success};
 
 use super::{Execution, Oracle, refused};
 
@@ -22,6 +22,11 @@ pub(super) struct Session {
 }
 
 impl Session {
+    fn reply_bytes(&self) -> u64 {
+        let successes = self.replies.values().flatten().filter_map(|(_, it)| it.as_ref().ok());
+        (self.replies.len() * 192 + successes.map(|it| entry_bytes(it, 0)).sum::<usize>()) as u64
+    }
+
     /// Drops forgotten replies and all but the newest `window`. Dropped replies count as forgotten.
     fn forget(&mut self) {
         self.replies = self.replies.split_off(&(self.forgotten + 1));
@@ -33,7 +38,41 @@ impl Session {
     }
 }
 
+/// What the entries of a result count, each with `overhead` bytes more.
+fn entry_bytes(success: &Success, overhead: usize) -> usize {
+    let bytes = |entry: &KeyValue| entry.key.len() + entry.value.len() + overhead;
+    match success {
+        Success::Put { previous, .. } | Success::Delete { previous, .. } => {
+            previous.iter().flatten().map(bytes).sum()
+        }
+        Success::Get { entry, .. } | Success::CompareAndSwap { entry, .. } => {
+            entry.iter().map(bytes).sum()
+        }
+        Success::Range { entries, .. } => entries.iter().map(bytes).sum(),
+        Success::DeleteRange { previous, .. } => {
+            previous.iter().flatten().map(|it| it.key.len() + it.value.len() + 64).sum()
+        }
+        Success::Transaction { results, .. } => results.iter().map(|it| entry_bytes(it, 64)).sum(),
+        _ => 0,
+    }
+}
+
 impl Oracle {
+    /// Beyond the limit, the session with the most bytes forgets its oldest reply, until an eighth of
+    /// the limit is free.
+    pub(super) fn limit_replies(&mut self) {
+        let all = |oracle: &Self| oracle.sessions.values().map(Session::reply_bytes).sum::<u64>();
+        if self.reply_limit == 0 || all(self) <= self.reply_limit {
+            return;
+        }
+        while all(self) > self.reply_limit - self.reply_limit / 8
+            && let Some(session) = self.sessions.values_mut().max_by_key(|it| it.reply_bytes())
+            && let Some((id, _)) = session.replies.pop_first()
+        {
+            session.forgotten = id;
+        }
+    }
+
     pub(super) fn open_session(
         &mut self,
         id: u64,
@@ -97,6 +136,7 @@ impl Oracle {
             session.forgotten = session.forgotten.max(acked.min(id - 1));
             session.forget();
         }
+        self.limit_replies();
         result
     }
 
@@ -109,6 +149,7 @@ impl Oracle {
         }
         let found = session.replies.entry(id).or_default().clone();
         session.forget();
+        self.limit_replies();
         found.map_or(Resolved::NotExecuted, |(_, reply)| Resolved::Executed(reply))
     }
 

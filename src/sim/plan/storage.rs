@@ -41,6 +41,12 @@ pub struct Storage {
     /// Whether leaders put their wall clocks in the log.
     #[serde(default)]
     pub has_times: bool,
+    /// The limit on the replies of all sessions; 0 for a node's default.
+    #[serde(default)]
+    pub reply_bytes: u64,
+    /// The lowest quota that an operator gives to prefixes; 0 if none does.
+    #[serde(default)]
+    pub prefix_quota_bytes: u64,
 }
 
 impl Plan {
@@ -52,7 +58,11 @@ impl Plan {
         {
             return;
         }
+        // A stream of their own keeps the other draws of a seed as they are.
+        let mut limits = Chance::stream(self.seed, "limits in the log", 0, 0);
         self.storage = Some(Storage {
+            reply_bytes: limits.pick(&[0, 0, 0, 0, 2_000, 6_000]),
+            prefix_quota_bytes: limits.pick(&[0, 0, 0, 0, 1_500, 4_000]),
             quota_bytes: chance.pick(&[6_000, 12_000, 30_000, PLENTY]),
             history_memory_bytes: chance.pick(&[3_000, 10_000, PLENTY, PLENTY]),
             history_disk_bytes: chance.pick(&[10_000, 50_000, PLENTY]),

@@ -28,11 +28,16 @@ impl World {
             history_memory_bytes: draw(storage.history_memory_bytes),
             history_disk_bytes: draw(storage.history_disk_bytes),
             quota_bytes: if self.calm { RAISED_BYTES } else { draw(storage.quota_bytes) },
+            lacks_memory: false,
         };
         let policy = Policy {
             has_own_quota: storage.has_own_quota || self.calm,
             has_own_history: storage.has_own_history,
             recent_ms: storage.recent_ms,
+            least_reply_bytes: match storage.reply_bytes {
+                0 => Policy::LEAST_REPLY_BYTES,
+                bytes => bytes,
+            },
         };
         let is_able = self.level(node) >= V0_4;
         let Some(process) = &mut self.machine_mut(node).process else { return };
@@ -83,7 +88,15 @@ impl World {
                 self.observer.sometimes(Sometimes::QuotaHadRoomAgain);
             }
         } else if !matches!(Command::decode(command), Ok(Command::Retain(_))) {
-            return;
+            return match Command::decode(command) {
+                Ok(Command::LimitReplies { .. }) => {
+                    self.observer.sometimes(Sometimes::RepliesLimited)
+                }
+                Ok(Command::Resolve { .. }) => {
+                    self.observer.sometimes(Sometimes::DeniedWriteBarred)
+                }
+                _ => {}
+            };
         } else if !self.plan.upgrade_ms.is_empty() {
             self.observer.sometimes(Sometimes::RetainedAfterUpgrade);
         }
@@ -105,7 +118,9 @@ impl World {
         let size = process.state.summary().size_bytes;
         let is_refused = refused.is_some();
         let reached = refused.unwrap_or_default();
-        self.observer.tell(self.now, &Fact::Weighed { status, command, size, is_refused, reached });
+        let stored = written_key(command).and_then(|key| process.state.value_length(&key));
+        let fact = Fact::Weighed { status, command, size, stored, is_refused, reached };
+        self.observer.tell(self.now, &fact);
     }
 
     /// Reports the history of the first node that has applied an entry.
@@ -122,4 +137,12 @@ impl World {
         let size = process.state.summary().size_bytes;
         self.observer.tell(self.now, &Fact::Kept { oldest: history.oldest(), size });
     }
+}
+
+/// The key of a write of one key.
+fn written_key(command: &Bytes) -> Option<Bytes> {
+    let command = Command::decode(command).ok()?;
+    let command = if let Command::By { command, .. } = command { *command } else { command };
+    let Command::Write { op, .. } = command else { return None };
+    op.key().cloned()
 }

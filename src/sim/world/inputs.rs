@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::gateway::{check_proposal, is_out_of_space};
+use quorate_core::gateway::check_proposal;
 use quorate_core::kv::{Command, WriteOp};
 use quorate_core::levels::V0_2;
 use quorate_core::raft;
@@ -175,7 +175,7 @@ impl World {
     fn tell_refused(&mut self, node: NodeId, command: &Bytes, reply: &Reply, failure: &Failure) {
         let Reply::Client { conn: (conn, _), id, reached } = *reply else { return };
         let Some(process) = &mut self.machine_mut(node).process else { return };
-        if is_out_of_space(failure) {
+        if failure.is_out_of_space() {
             self.weigh_refused(node, command, reached);
         } else if failure.code == ErrorCode::Unsupported {
             let session = Command::write_id(command).map_or(0, |write| write.session);

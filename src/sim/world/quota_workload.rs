@@ -1,14 +1,15 @@
 //! The workload for small limits: clients write large values, a janitor deletes keys to make room,
-//! and watches begin at revisions that the history no longer has.
+//! an operator gives quotas to prefixes, and watches begin at revisions that the history no longer has.
 
 use bytes::Bytes;
+use quorate_core::kv::{Command, WriteOp};
 use quorate_core::wire::client::{Delete, DeleteRange, KeyRange, Op, Put, Watch, Watched};
 
 use super::World;
 use super::queue::Event;
 use crate::chance::Chance;
 
-/// The id of the client that only deletes. A refused write would hold up its later ones.
+/// The id of the client that only deletes.
 pub(super) const JANITOR: u64 = 4_000_000;
 /// The mean time between the janitor's calls.
 const PAUSE_US: u64 = 150_000;
@@ -58,6 +59,7 @@ impl World {
         if chance.percent(20) {
             self.watch_the_past(&mut chance);
         }
+        self.set_prefix_quota();
         let delete = |key| Op::Delete(Delete { key, return_previous: false });
         let clear = |prefix: String| {
             let keys = KeyRange::Prefix(prefix.into());
@@ -72,6 +74,24 @@ impl World {
         if !is_busy {
             self.submit(JANITOR, op, self.plan.workload.deadline_ms);
         }
+    }
+
+    /// Now and then sets, changes or removes the quota of some large values, at any node.
+    fn set_prefix_quota(&mut self) {
+        let least = self.plan.storage.map_or(0, |storage| storage.prefix_quota_bytes);
+        let mut chance = Chance::stream(self.plan.seed, "prefix quota", self.now, 0);
+        if least == 0 || chance.percent(70) {
+            return;
+        }
+        let prefix = match chance.below(4) {
+            0 => PREFIX.into(),
+            1 => key(&mut chance),
+            _ => group(&mut chance).into(),
+        };
+        let op = WriteOp::SetQuota { prefix, bytes: least * chance.below(4) };
+        let command = Command::Write { session: 0, id: 0, acked: 0, value_bytes: 0, op };
+        let node = chance.pick(&self.ids());
+        self.propose_encoded(node, command.encode(), None, None);
     }
 
     /// Often turns a new watch into one of keys that seldom change.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::record::encode;
 use super::users::{Refusal, UserOp, Users};
 use crate::wire::client::rights::Rights;
 use crate::wire::client::{
@@ -17,6 +18,9 @@ use crate::wire::client::{
 
 /// The maximum number of tokens. Replicas must agree on it, so it must never change.
 const MOST: usize = 1_000;
+
+/// About how much more memory the table and its look-ups take than its stored form.
+const MEMORY_BY_STORED: u64 = 8;
 
 /// The access mode, and all tokens and users.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +36,9 @@ pub struct Access {
     /// This table's part of the state hash. It is 0 for an unused table, to match version 0.1.0.
     #[serde(skip)]
     digest: u64,
+    /// What the table counts towards the quota.
+    #[serde(skip)]
+    bytes: u64,
 }
 
 /// What requests look up, derived from the stored fields.
@@ -127,11 +134,16 @@ impl Access {
         self.digest
     }
 
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     /// Recomputes the derived fields. Call this after changing or loading the table.
     pub(super) fn with_digest(mut self) -> Self {
         let is_nothing = self.mode == Mode::Off && self.tokens.is_empty() && self.users.is_unused();
-        let encoded = || rmp_serde::to_vec(&self).expect("writes into memory cannot fail");
-        self.digest = if is_nothing { 0 } else { xxh3_64(&encoded()).max(1) };
+        let encoded = (!is_nothing).then(|| encode(&self));
+        self.digest = encoded.as_ref().map_or(0, |encoded| xxh3_64(encoded).max(1));
+        self.bytes = encoded.map_or(0, |encoded| encoded.len() as u64 * MEMORY_BY_STORED);
         self.lookup = Arc::new(Lookup { rights: self.all_rights(), logins: self.users.logins() });
         self
     }
@@ -248,6 +260,11 @@ impl Access {
             |known: &StoredToken| known.token.ends_at == 0 && known.token.grant == Grant::all();
         self.tokens().any(|(number, known)| Some(number) != without && lasts(known))
     }
+}
+
+/// About how much a change adds to what the table counts.
+pub(super) fn memory_of(change: &impl Serialize) -> u64 {
+    encode(change).len() as u64 * MEMORY_BY_STORED
 }
 
 /// Checks that `by` may create or revoke `grant`: it must be an admin with at least those rights.

@@ -10,10 +10,9 @@
 //! Replies change most often, and most are created and dropped within one period. So new replies
 //! are not tracked. They are found later in the changed sessions, by their period.
 
-use bytes::Bytes;
-
 use super::history::History;
 use super::keyed::Slot;
+use super::keyed::small_bytes::SmallBytes;
 
 /// The slot list is deduplicated when it exceeds twice its distinct slots by this number.
 /// Duplicates come from keys that are created and deleted repeatedly.
@@ -30,7 +29,7 @@ pub struct Changes {
     pub(super) slots: Vec<Slot>,
     distinct_slots: usize,
     /// Removed keys that the last checkpoint contains. They may have been created again.
-    pub(super) removed: Vec<Bytes>,
+    pub(super) removed: Vec<SmallBytes>,
     pub(super) sessions: Vec<u64>,
     pub(super) leases: Vec<u64>,
     /// Dropped replies that the last checkpoint contains, as (session, id).
@@ -102,10 +101,9 @@ impl Changes {
     }
 
     /// Tracks the removal of a key that was created at revision `created`.
-    pub(super) fn removed(&mut self, key: &Bytes, created: u64) {
+    pub(super) fn removed(&mut self, key: &SmallBytes, created: u64) {
         if created <= self.since_revision {
-            // Copy the key, because a slice would keep its whole batch of entries in memory.
-            self.removed.push(Bytes::copy_from_slice(key));
+            self.removed.push(key.clone());
         }
     }
 

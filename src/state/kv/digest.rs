@@ -27,6 +27,7 @@ mod kind {
     pub(super) const OWNER: u64 = 8;
     pub(super) const COPY: u64 = 9;
     pub(super) const CHANGE: u64 = 10;
+    pub(super) const LIMITS: u64 = 11;
     pub(super) const EMPTY: u64 = 16;
     pub(super) const PUT: u64 = 17;
     pub(super) const APPEND: u64 = 18;
@@ -109,6 +110,11 @@ pub(super) fn store(number: StoreId, awaits_revision: bool) -> u64 {
 /// The hash of a copy's state. Without one it is 0, to match older versions.
 pub(super) fn copy(copy: Option<CopyState>) -> u64 {
     copy.map_or(0, |copy| row([kind::COPY, xxh3_64(&encode(&copy))]))
+}
+
+/// The hash of the limit on replies and of the quotas. Without them it is 0, to match older versions.
+pub(super) fn limits(reply_bytes: u64, quotas: u64) -> u64 {
+    if reply_bytes == 0 && quotas == 0 { 0 } else { row([kind::LIMITS, reply_bytes, quotas]) }
 }
 
 /// The hash of a history's metadata. It is not part of the state hash.

@@ -10,7 +10,7 @@ use crate::wire::client::KeyValue;
 
 /// The estimated memory of an item apart from its key and value: its revisions, its hash and its
 /// share of the map.
-const ENTRY_OVERHEAD_BYTES: u64 = 128;
+pub(super) const ENTRY_OVERHEAD_BYTES: u64 = 128;
 
 /// The revision of an empty store.
 pub(super) const FIRST_REVISION: u64 = 1;

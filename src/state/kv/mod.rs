@@ -23,6 +23,7 @@
 //! | `state/` | applies entries; checks each command's token |
 //! | `sessions/` | the cluster clock and session expiry; at-most-once execution |
 //! | `data/` | keys and leases; executes writes, ranges and transactions |
+//! | `quotas.rs`, `account.rs` | the quotas of prefixes; what counts towards a quota |
 //! | `changes.rs` | tracks which records changed since the last checkpoint |
 //! | `history/` | recent changes to keys, for watches and old revisions; their times |
 //! | `item.rs`, `digest.rs` | one key's value and revisions; the state hash |
@@ -68,10 +69,11 @@
 //!   their transactions can lift that limit.
 //! * **Request limits.** The lengths of keys and values are checked before a command is proposed.
 //!   The exception is the result of an append, whose length is known only here.
-//! * **A size limit for cached replies.** The session's window limits only their number. Their size
-//!   is included in [`Summary::state_bytes`].
+//! * **The store's own quota.** It depends on the members' memory, so the leader enforces it before
+//!   it proposes a write.
 
 mod access;
+mod account;
 mod allowance;
 mod changes;
 mod command;
@@ -82,6 +84,7 @@ mod history;
 mod item;
 mod keyed;
 mod pacemaker;
+mod quotas;
 mod read;
 mod record;
 mod rights;
@@ -92,6 +95,7 @@ pub mod users;
 mod value;
 
 pub use access::{Access, StoredToken};
+pub use account::{Account, Growth, SMALL_GROWTH_BYTES, in_words, reserve_bytes};
 pub use changes::Changes;
 pub use command::write::{
     COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction, WriteOp,
@@ -102,6 +106,7 @@ pub use history::retention::Reach;
 pub use history::times::{RevisionAt, Stamp, due_time};
 pub use history::{History, KeyChange};
 pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
+pub use quotas::Quota;
 pub use read::Summary;
 pub use read::counts::{Counts, KnownCount};
 pub use read::found::Found;
@@ -109,7 +114,7 @@ pub use read::locks::{Contender, Line, LineKind};
 pub use read::op::ReadOp;
 pub use read::overview::Holder;
 pub use read::selection::{Order, Selection};
-pub use read::usage::{Folder, Folders};
+pub use read::usage::{Folder, Folders, Holding};
 pub use record::{Record, RecordError};
 pub use record::{decode_reply, encode_reply};
 pub use sessions::request_hash::{is_reused_id, lease_of_attempt};

@@ -62,6 +62,10 @@ fn add_write(op: &WriteOp, all: &mut Vec<Need>) {
         // Which tokens this admin may manage is checked when the command is applied.
         WriteOp::Access(_) => all.push(Need::Role(Role::Admin)),
         WriteOp::Users(op) if op.is_rehash() => {}
+        // A tenant must not lift the quota of its own prefix.
+        WriteOp::SetQuota { .. } => {
+            all.extend([Need::Role(Role::Operator), Need::Write(KeyRange::all())]);
+        }
         // As with a compaction, the history of all keys ends.
         WriteOp::Copy(op) if matches!(**op, CopyOp::Raise(_)) => {
             all.extend([Need::Role(Role::Operator), Need::Write(KeyRange::all())]);

@@ -303,9 +303,13 @@ fn space(survey: &Survey) -> Option<String> {
         seconds @ ..120 => format!("{seconds} s"),
         seconds => format!("{} min", seconds / 60),
     };
+    // Parts below a hundredth would only be noise.
+    let parts = status.size_parts.iter().filter(|(_, bytes)| **bytes > size_bytes / 100);
+    let parts: Vec<_> = parts.map(|(part, bytes)| format!("{part} {}", in_words(*bytes))).collect();
+    let parts = if parts.is_empty() { String::new() } else { format!("; {}", parts.join(", ")) };
     Some(format!(
         "size  {} of a quota of {} ({percent} %), history of {} from revision {oldest_revision}, at \
-         least {reach}",
+         least {reach}{parts}",
         in_words(size_bytes),
         in_words(quota_bytes),
         in_words(history_bytes)

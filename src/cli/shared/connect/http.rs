@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::de::DeserializeOwned;
-use ureq::Agent;
-use ureq::http::Uri;
+use serde_json::Value;
+use ureq::http::{Method, Uri};
+use ureq::{Agent, RequestBuilder};
 
 use super::cluster_filter::ClusterFilter;
 use super::refusal::{Refusal, plain, refused};
@@ -23,12 +24,18 @@ pub(crate) struct Nodes {
     agent: Agent,
     filter: ClusterFilter,
     timeout: Duration,
+    method: Method,
 }
 
 impl Nodes {
     pub(crate) fn new(common: &Common) -> Result<Self, Failed> {
         let timeout = Duration::from_millis(common.timeout_ms);
-        Ok(Self { agent: http_agent(), filter: ClusterFilter::new(common)?, timeout })
+        Ok(Self {
+            agent: http_agent(),
+            filter: ClusterFilter::new(common)?,
+            timeout,
+            method: Method::GET,
+        })
     }
 
     /// Asks until a node answers or the time is up.
@@ -42,6 +49,14 @@ impl Nodes {
                 page => return page,
             }
         }
+    }
+
+    /// Like [`retry`](Self::retry), for a change that does no harm if it is made twice.
+    pub(crate) fn change(&mut self, method: Method, query: &str) -> Result<Value, Failed> {
+        self.method = method;
+        let answer = self.retry(query);
+        self.method = Method::GET;
+        answer
     }
 
     /// Asks each node once.
@@ -69,7 +84,11 @@ impl Nodes {
             let text = "the nodes run an older version, which cannot answer this: upgrade them";
             return Err(Failed::new(exit::USAGE, "unsupported", text));
         }
-        let text = format!("no node answers: {last}. Nothing more was read");
+        let outcome = match self.method {
+            Method::GET => "Nothing more was read",
+            _ => "The change may or may not be made, and is safe to repeat",
+        };
+        let text = format!("no node answers: {last}. {outcome}");
         Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
     }
 
@@ -92,12 +111,12 @@ impl Nodes {
                 url.clone_from(&first);
                 continue;
             }
-            let mut request = shows_token(self.agent.get(&url));
-            if is_relayed {
-                request = request.header("quorate-relay", "always");
-            }
-            let request = request.config().max_redirects(0);
-            let mut answer = match request.timeout_global(Some(self.timeout)).build().call() {
+            let answer = match self.method {
+                Method::PUT => self.prepared(self.agent.put(&url), is_relayed).send_empty(),
+                Method::DELETE => self.prepared(self.agent.delete(&url), is_relayed).call(),
+                _ => self.prepared(self.agent.get(&url), is_relayed).call(),
+            };
+            let mut answer = match answer {
                 Ok(answer) => answer,
                 Err(error) => return Ok(Err(error)),
             };
@@ -108,6 +127,12 @@ impl Nodes {
             }
         }
         Ok(Err(ureq::Error::TooManyRedirects))
+    }
+
+    fn prepared<B>(&self, request: RequestBuilder<B>, is_relayed: bool) -> RequestBuilder<B> {
+        let request = shows_token(request);
+        let request = if is_relayed { request.header("quorate-relay", "always") } else { request };
+        request.config().max_redirects(0).timeout_global(Some(self.timeout)).build()
     }
 }
 

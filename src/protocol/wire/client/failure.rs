@@ -4,6 +4,9 @@ use std::fmt;
 
 use super::{Leader, Success};
 
+/// Starts the message of a refusal for lack of space. It is part of the protocol.
+const OUT_OF_SPACE: &str = "out of space: ";
+
 /// Why an operation failed: the `error` map of a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
@@ -21,6 +24,19 @@ impl Failure {
     /// Creates a failure with only a code and a message.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), leader: None, revision: None }
+    }
+
+    /// The refusal of a write for which a quota or a disk has no room.
+    #[must_use]
+    pub fn out_of_space(why: &str) -> Self {
+        Self::new(ErrorCode::Overloaded, format!("{OUT_OF_SPACE}{why}"))
+    }
+
+    /// Whether a write was refused for lack of space. Unlike other overload, that lasts until
+    /// somebody makes room, so clients do not resend the write.
+    #[must_use]
+    pub fn is_out_of_space(&self) -> bool {
+        self.code == ErrorCode::Overloaded && self.message.starts_with(OUT_OF_SPACE)
     }
 }
 

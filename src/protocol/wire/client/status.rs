@@ -24,6 +24,9 @@ pub const LOW_SPACE: &str = "low_space";
 /// Alarm: the store has reached its quota, and refuses writes that add data.
 pub const QUOTA_REACHED: &str = "quota_reached";
 
+/// Alarm: the node has nearly used up its memory, so the cluster refuses writes that add data.
+pub const LOW_MEMORY: &str = "low_memory";
+
 /// Alarm: the node's disk does not respond. The node may lag far behind even if it knows the
 /// leader.
 pub const DISK_HANGS: &str = "disk_hangs";
@@ -59,9 +62,10 @@ pub const NOT_MEMBERS: &str = "not_members";
 pub const DUPLICATE_MEMBER: &str = "duplicate_member";
 
 /// Every alarm.
-pub const ALARMS: [&str; 13] = [
+pub const ALARMS: [&str; 14] = [
     LOW_SPACE,
     QUOTA_REACHED,
+    LOW_MEMORY,
     DISK_HANGS,
     LACKS_STATE,
     VALUES_DAMAGED,
@@ -152,6 +156,10 @@ pub struct Status {
     pub successor: Option<Successor>,
     /// The size of the data, as it counts towards the quota.
     pub size_bytes: u64,
+    /// The parts of that size: `keys`, `leases`, `sessions`, `replies` and `access`.
+    pub size_parts: BTreeMap<String, u64>,
+    /// How many prefixes have reached four fifths of their own quotas.
+    pub prefixes_near_quota: u64,
     /// The cluster's quota, as far as this node knows.
     pub quota_bytes: u64,
     /// The oldest revision whose events the node has.
@@ -237,7 +245,7 @@ impl Status {
     /// Whether the node refuses writes that add data while it leads.
     #[must_use]
     pub fn lacks_space(&self) -> bool {
-        self.has_alarm(LOW_SPACE) || self.has_alarm(QUOTA_REACHED)
+        [LOW_SPACE, QUOTA_REACHED, LOW_MEMORY].iter().any(|alarm| self.has_alarm(alarm))
     }
 
     /// Whether the node appears to receive and apply new entries.

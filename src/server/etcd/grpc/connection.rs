@@ -78,6 +78,7 @@ async fn open(api: Rc<Api>, web: Web, socket: Observed) {
             meter,
             token: None,
             idempotency: None,
+            acked: 0,
             requires_leader: false,
         },
         surplus: data.get().and_then(Counted::surplus),

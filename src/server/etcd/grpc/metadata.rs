@@ -5,6 +5,7 @@ use std::time::Duration;
 use h2::RecvStream;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Request};
+use quorate_core::wire::client::Failure;
 use quorate_etcd::{Code, Error};
 use tokio::time::Instant;
 
@@ -14,6 +15,7 @@ use crate::http::idempotency;
 
 static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+static ACKED: HeaderName = HeaderName::from_static(idempotency::ACKED);
 static IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 static TOKEN: HeaderName = HeaderName::from_static("token");
@@ -60,13 +62,14 @@ fn credentials(headers: &HeaderMap, known: &Credentials) -> Result<Credentials, 
     }
     let token = headers.get(&TOKEN).or_else(|| headers.get(AUTHORIZATION));
     let token = token.map(|token| String::from_utf8_lossy(token.as_bytes()));
-    let key =
-        idempotency::parse(headers.get_all(&IDEMPOTENCY_KEY).iter().map(HeaderValue::as_bytes))
-            .map_err(|failure| Error::new(Code::InvalidArgument, failure.message))?;
+    let values = |name: &HeaderName| headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
+    let invalid = |failure: Failure| Error::new(Code::InvalidArgument, failure.message);
+    let key = idempotency::parse(values(&IDEMPOTENCY_KEY)).map_err(invalid)?;
     Ok(Credentials {
         token: token.and_then(|token| Credentials::token_of(&token)),
         requires_leader: headers.get(&HAS_LEADER).is_some_and(|value| value == "true"),
         idempotency: Some(key).filter(|(session, _)| *session != 0),
+        acked: idempotency::acked(values(&ACKED)).map_err(invalid)?,
         ..known.clone()
     })
 }

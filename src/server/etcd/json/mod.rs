@@ -15,7 +15,7 @@ use quorate_net::tls::certificate::common_name;
 use super::outgoing::{Outgoing, PIECE_BYTES};
 use super::{Api, Credentials};
 use crate::accept::{OnConnection, PeerCertificate, Scheme};
-use crate::http::{idempotency, meter};
+use crate::http::{acked, idempotency, meter};
 
 mod body;
 mod chunked;
@@ -46,8 +46,8 @@ fn credentials_of(
     let certificate = request.of_connection::<PeerCertificate>();
     let header = head.headers.get(TOKEN).or_else(|| head.headers.get(AUTHORIZATION));
     let header = header.map(HeaderValue::as_bytes);
-    let key = idempotency(&head.headers)
-        .map_err(|failure| Error::new(Code::InvalidArgument, failure.message))?;
+    let numbers = idempotency(&head.headers).and_then(|key| Ok((key, acked(&head.headers)?)));
+    let (key, acked) = numbers.map_err(|it| Error::new(Code::InvalidArgument, it.message))?;
     Ok(Credentials {
         way: Way::EtcdJson,
         socket: None,
@@ -58,6 +58,7 @@ fn credentials_of(
         from: head.peer_addr.map(|address| address.ip()),
         is_encrypted: matches!(request.of_connection(), Some(Scheme("https"))),
         idempotency: Some(key).filter(|(session, _)| *session != 0),
+        acked,
     })
 }
 

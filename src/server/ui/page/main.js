@@ -24,7 +24,7 @@ import { askForToken, loadRights } from "./token.js";
  *   receiving?: number | null, trip?: number, revision?: number, keys?: number, sessions?: number,
  *   watches?: number, connections?: number, memory?: number, cpu?: number, write?: [number, number]
  *   | null, sync?: [number, number] | null, state?: number, log?: number, free?: number,
- *   size?: number, quota?: number,
+ *   size?: number, quota?: number, parts?: Record<string, number>,
  *   crowned?: boolean, silent?: number, vouched?: boolean, disk?: string, unlinked?: number[],
  *   trips?: Record<string, number>,
  *   version?: string, alarms?: string[], peers?: Record<string, [number, string, boolean]>}} Member

@@ -218,6 +218,13 @@ const times = (times) => (times ? `${times[0] / 1000} ms\np99 ${times[1] / 1000}
 const quota = ({ size = 0, quota: kib }) =>
   kib ? `${Math.floor((100 * size) / kib)} % of\n${counted(Math.floor(kib / 1024))} MiB` : "–";
 
+/** The parts of the data that take at least 1 KiB. @param {Member} node */
+const parts = (node) =>
+  Object.entries(node.parts ?? {})
+    .filter(([, kib]) => kib > 0)
+    .map(([part, kib]) => `${part} ${counted(kib)} KiB`)
+    .join("\n") || "–";
+
 /** @param {Scene} scene */
 export function drawMetrics(scene) {
   const nodes = Object.entries(scene.nodes);
@@ -235,6 +242,7 @@ export function drawMetrics(scene) {
     ["log sync time", (node) => times(node.sync)],
     ["state", (node) => `${counted(node.state ?? 0)} KiB`],
     ["quota", quota],
+    ["taken by", parts],
     ["log on disk", (node) => `${counted(node.log ?? 0)} MiB`],
     ["free disk", (node) => `${counted(node.free ?? 0)} GiB`],
     ["memory", (node) => `${counted(node.memory ?? 0)} MiB`],

@@ -30,7 +30,8 @@ impl Feed {
     fn weigh(&mut self, command: &Command, size: u64, is_refused: bool) -> Result<(), String> {
         let status = &leader(1, 1, 1, 1);
         let reached = Index(3);
-        self.tell(&Fact::Weighed { status, command: &command.encode(), size, is_refused, reached })
+        let command = &command.encode();
+        self.tell(&Fact::Weighed { status, command, size, stored: None, is_refused, reached })
     }
 
     fn hear(&mut self, from: u64, quota_bytes: u64) {
@@ -80,6 +81,25 @@ fn only_writes_that_add_data_are_refused_and_only_at_the_quota() {
 }
 
 #[test]
+fn a_full_store_takes_an_overwrite_that_adds_nothing_and_none_beyond_its_reserve() {
+    let mut feed = Feed::with_quotas();
+    let status = &leader(1, 2, 2, 2);
+    let put = WriteOp::Put {
+        key: "a".into(),
+        value: vec![0; 40].into(),
+        return_previous: false,
+        lease: 0,
+    };
+    let command = &plain(put).encode();
+    let mut is_right = |stored, is_refused| {
+        let (size, reached) = (500, Index(0));
+        feed.tell(&Fact::Weighed { status, command, size, stored, is_refused, reached }).is_ok()
+    };
+    assert_eq!([false, true].map(|is_refused| is_right(Some(40), is_refused)), [true, false]);
+    assert_eq!([false, true].map(|is_refused| is_right(Some(8), is_refused)), [false, true]);
+}
+
+#[test]
 fn a_retry_is_not_refused_whether_its_first_attempt_is_applied_or_in_the_log() {
     let open = Command::OpenSession { ttl_ms: 1_000, window: 8, max_sessions: 8, number: 7 };
     let op = || WriteOp::Append { key: "a".into(), value: "v".into() };
@@ -100,8 +120,15 @@ fn a_default_quota_rises_only_after_every_member_was_heard() {
     feed.weigh(&quota_of(500), 0, false).unwrap_err();
     let status = &leader(1, 2, 2, 2);
     let command = &quota_of(500).encode();
-    feed.tell(&Fact::Weighed { status, command, size: 0, is_refused: false, reached: Index(0) })
-        .unwrap_err();
+    feed.tell(&Fact::Weighed {
+        status,
+        command,
+        size: 0,
+        stored: None,
+        is_refused: false,
+        reached: Index(0),
+    })
+    .unwrap_err();
     assert!(feed.apply(1, &write(3, 2, command), None, None, 0).unwrap_err().contains("unheard"));
     feed.hear(2, 800);
     feed.hear(3, 700);

@@ -92,6 +92,13 @@ pub enum Command {
         /// The leader's wall clock, in milliseconds since 1970.
         unix_ms: u64,
     },
+    /// Limits the replies that all sessions keep together. Beyond that, the session that keeps the
+    /// most forgets its oldest ones.
+    #[serde(rename = "b")]
+    LimitReplies {
+        /// The limit; 0 for none.
+        bytes: u64,
+    },
     /// Reports the outcome of a write. If the write has not been executed, it never will be.
     #[serde(rename = "q")]
     Resolve {
@@ -214,6 +221,7 @@ impl Command {
             | WriteOp::Access(_)
             | WriteOp::Users(_)
             | WriteOp::Copy(_)
+            | WriteOp::SetQuota { .. }
             | WriteOp::Compact { .. } => return false,
         };
         pack::map(out, 1);
@@ -303,6 +311,7 @@ impl Command {
             | Command::KeepHistory { .. }
             | Command::Retain(_)
             | Command::Time { .. }
+            | Command::LimitReplies { .. }
             | Command::Resolve { .. }
             | Command::Clock { .. } => None,
         }
@@ -327,6 +336,7 @@ impl Command {
             | Command::KeepHistory { .. }
             | Command::Retain(_)
             | Command::Time { .. }
+            | Command::LimitReplies { .. }
             | Command::Clock { .. } => None,
         }
     }
@@ -343,6 +353,7 @@ impl Command {
             | Command::KeepHistory { .. }
             | Command::Retain(_)
             | Command::Time { .. }
+            | Command::LimitReplies { .. }
             | Command::Resolve { .. }
             | Command::Clock { .. } => 0,
         }

@@ -119,6 +119,14 @@ pub enum WriteOp {
         /// The lease's number.
         lease: u64,
     },
+    /// Limits the size of the keys under a prefix.
+    #[serde(rename = "q")]
+    SetQuota {
+        /// The prefix.
+        prefix: Bytes,
+        /// The limit; 0 removes it.
+        bytes: u64,
+    },
 }
 
 /// The log's encoding of the protocol's [`Expect`].
@@ -207,6 +215,7 @@ impl WriteOp {
             | WriteOp::Access(_)
             | WriteOp::Users(_)
             | WriteOp::Copy(_)
+            | WriteOp::SetQuota { .. }
             | WriteOp::Compact { .. } => None,
         }
     }
@@ -222,7 +231,8 @@ impl WriteOp {
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
         match self {
-            WriteOp::DeleteRange { keys: KeyRange::Prefix(prefix), .. } => prefix.len(),
+            WriteOp::DeleteRange { keys: KeyRange::Prefix(prefix), .. }
+            | WriteOp::SetQuota { prefix, .. } => prefix.len(),
             WriteOp::DeleteRange { keys: KeyRange::Between { start, end }, .. } => {
                 start.len() + end.len()
             }

@@ -1,13 +1,12 @@
 //! Executes the steps of a [copy](crate::kv::copy). A step that is refused has changed nothing.
 
-use bytes::Bytes;
-
 use super::Data;
 use crate::kv::changes::Changes;
 use crate::kv::copy::{
     Begin, CopyOp, CopyState, CopyStep, HIGHEST_REVISION, Removal, Stage, Version, keys_digest,
     leases_digest, takes_no_writes,
 };
+use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::kv::users::Users;
 use crate::wire::client::{ErrorCode, Failure};
 
@@ -89,8 +88,8 @@ impl Data {
     fn clear_keys(&mut self, changes: &mut Changes) {
         for (key, item) in std::mem::take(&mut self.map).iter() {
             self.leases.reattach(key, item.lease, 0);
-            changes.removed(&key.bytes(), item.create_revision);
-            self.tally.remove(item.tally(key));
+            changes.removed(key, item.create_revision);
+            self.sums.remove(key, item);
         }
     }
 
@@ -138,10 +137,7 @@ impl Data {
         require(keys.iter().all(fits), "a key's revisions are impossible")?;
         for version in keys {
             if self.map.get(&version.key).is_none() {
-                let item = version.item();
-                self.tally.add(item.tally(&version.key));
-                self.leases.reattach(&version.key, 0, item.lease);
-                changes.written(self.map.insert(&version.key, item), 0);
+                changes.written(self.insert(&version.key, version.item()), 0);
             }
         }
         Ok(())
@@ -179,16 +175,17 @@ impl Data {
             return;
         }
         let item = version.item();
-        self.tally.add(item.tally(key));
-        if let Some((slot, current)) = self.map.get_mut(key) {
+        self.sums.add(key, &item);
+        if let Some((slot, key, current)) = self.map.get_mut(key) {
             self.leases.reattach(key, current.lease, item.lease);
-            self.tally.remove(current.tally(key));
+            self.sums.remove(key, current);
             changes.written(slot, current.mod_revision);
             let before = std::mem::replace(current, item);
             changes.history.written(key, current, Some(before));
         } else {
-            self.leases.reattach(key, 0, item.lease);
-            changes.history.written(key, &item, None);
+            let key = SmallBytes::copied(key);
+            self.leases.reattach(&key, 0, item.lease);
+            changes.history.written(&key, &item, None);
             changes.written(self.map.insert(key, item), 0);
         }
     }
@@ -201,15 +198,19 @@ impl Data {
         require(*revision == self.revision + 1, "earlier revisions are missing")?;
         let lease = self.map.get(first).map_or(0, |item| item.lease);
         let end = [&last[..], &[0]].concat().max(first.to_vec());
-        let in_range = || self.map.keys_between(first, Some(&end)).map(|key| key.bytes()).collect();
+        let in_range = || self.map.keys_between(first, Some(&end)).cloned().collect();
         let of_lease = || {
-            let keys = self.leases.keys_of(lease).filter(|key| (first..=last).contains(key));
+            let keys = self
+                .leases
+                .keys_of(lease)
+                .filter(|key| (&first[..]..=&last[..]).contains(&&key[..]));
             keys.cloned().collect()
         };
-        let matches = |keys: &Vec<Bytes>| keys_digest(keys.iter().map(|key| &key[..])) == *digest;
+        let matches =
+            |keys: &Vec<SmallBytes>| keys_digest(keys.iter().map(|key| &key[..])) == *digest;
         let keys = Some(of_lease()).filter(matches).or_else(|| Some(in_range()).filter(matches));
         for key in keys.ok_or_else(|| refused("the removed keys are not one range or one lease"))? {
-            self.follow_one(&Version::removal(key, *revision), changes);
+            self.follow_one(&Version::removal(key.bytes(), *revision), changes);
         }
         self.revision = *revision;
         Ok(())

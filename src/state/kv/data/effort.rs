@@ -24,7 +24,7 @@ impl Data {
                 self.visit(op, &allowance);
                 allowance.is_spent()
             }
-            Command::Retain(_) => true,
+            Command::Retain(_) | Command::LimitReplies { .. } => true,
             Command::OpenSession { .. }
             | Command::KeepAlive { .. }
             | Command::CloseSession { .. }
@@ -39,6 +39,8 @@ impl Data {
         allowance.spend(1);
         if let WriteOp::DeleteRange { keys, .. } = op {
             self.visit_range(keys, allowance);
+        } else if let WriteOp::SetQuota { prefix, .. } = op {
+            self.visit_range(&KeyRange::Prefix(prefix.clone()), allowance);
         } else if let WriteOp::RevokeLease { lease } = op {
             allowance.spend(self.leases.key_count(*lease));
         } else if let WriteOp::Copy(op) = op {

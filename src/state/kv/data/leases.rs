@@ -22,11 +22,12 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::kv::changes::Changes;
 use crate::kv::digest::{self, Tally};
+use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::kv::record::{self, LeaseRecord, Record};
 use crate::wire::client::{ErrorCode, Failure, Grant, Lease};
 
 /// The estimated memory of a lease, including its share of the maps.
-const OVERHEAD_BYTES: u64 = 192;
+pub(in crate::kv) const LEASE_BYTES: u64 = 192;
 
 /// The most keys that one lease may have, unless a transaction lifts the limit. They are deleted at
 /// one revision, while nothing else is applied. Replicas must agree on this constant and the next, so they must never change.
@@ -53,13 +54,15 @@ pub(in crate::kv) struct Leases {
     queue: OrdSet<(u64, u64)>,
     /// The leases that get their deadline at the next clock advance.
     renewed: Vec<u64>,
-    /// All attached keys, as (lease number, key).
-    keys: OrdSet<(u64, Bytes)>,
+    /// All attached keys, as (lease number, key). Long keys are shared with the map of keys.
+    keys: OrdSet<(u64, SmallBytes)>,
     /// The leases that end with their keys, and have lost the last one in the current write.
     emptied: Vec<u64>,
     tally: Tally,
     /// How many leases were granted since the state was loaded.
     grants: u64,
+    /// The token of the current write, which owns the leases that it grants; 0 for none.
+    pub(in crate::kv) caller: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -72,6 +75,9 @@ struct LeaseState {
     keys: u64,
     /// See [`Leases::end_when_empty`]. It is not hashed, so that 0.3.0 can verify a backup.
     ends_when_empty: bool,
+    /// The token that granted it; 0 for none. Older versions drop it, so it decides nothing and is
+    /// not hashed.
+    owner: u64,
     /// The period of the lease's last change; see [`Changes`].
     period: u64,
     /// Its place among the grants; 0 if it was loaded. It is not stored, and only orders a list.
@@ -81,7 +87,7 @@ struct LeaseState {
 impl LeaseState {
     fn tally(&self, number: u64) -> Tally {
         let hash = digest::lease([number, self.ttl_ms, self.deadline_ms]);
-        Tally { hash, bytes: OVERHEAD_BYTES }
+        Tally { hash, bytes: LEASE_BYTES }
     }
 
     /// Sets the deadline, and updates the tally of all leases, whose hash covers it.
@@ -92,8 +98,8 @@ impl LeaseState {
     }
 
     fn encode(&self) -> Bytes {
-        let Self { ttl_ms, deadline_ms, ends_when_empty, .. } = *self;
-        LeaseRecord { ttl_ms, deadline_ms, ends_when_empty }.encode()
+        let Self { ttl_ms, deadline_ms, ends_when_empty, owner, .. } = *self;
+        LeaseRecord { ttl_ms, deadline_ms, ends_when_empty, owner }.encode()
     }
 }
 
@@ -128,7 +134,7 @@ impl Leases {
 
     /// Loads a lease from its stored record. Its keys must already be loaded.
     pub(in crate::kv) fn insert(&mut self, number: u64, record: &LeaseRecord) {
-        let LeaseRecord { ttl_ms, deadline_ms, ends_when_empty } = *record;
+        let LeaseRecord { ttl_ms, deadline_ms, ends_when_empty, owner } = *record;
         let keys = self.keys_of(number).count() as u64;
         let lease = LeaseState {
             ttl_ms,
@@ -136,6 +142,7 @@ impl Leases {
             queued_ms: deadline_ms,
             keys,
             ends_when_empty,
+            owner,
             period: 0,
             serial: 0,
         };
@@ -170,6 +177,7 @@ impl Leases {
             // A copy may bring keys before their lease.
             keys: self.keys_of(number).count() as u64,
             ends_when_empty: false,
+            owner: self.caller,
             period,
         };
         self.tally.add(lease.tally(number));
@@ -204,6 +212,11 @@ impl Leases {
     /// The number of each lease, and its time to live in milliseconds.
     pub(in crate::kv) fn times(&self) -> impl Iterator<Item = (u64, u64)> {
         self.map.iter().map(|(number, lease)| (*number, lease.ttl_ms))
+    }
+
+    /// The number of each lease, and the token that granted it.
+    pub(in crate::kv) fn owners(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.map.iter().map(|(number, lease)| (*number, lease.owner))
     }
 
     /// Restarts the time to live of these leases at the next clock advance. Leases that no longer
@@ -255,7 +268,11 @@ impl Leases {
 
     /// Removes a lease and returns its keys, which the caller must delete. Returns `None` if the
     /// lease does not exist.
-    pub(in crate::kv) fn end(&mut self, number: u64, changes: &mut Changes) -> Option<Vec<Bytes>> {
+    pub(in crate::kv) fn end(
+        &mut self,
+        number: u64,
+        changes: &mut Changes,
+    ) -> Option<Vec<SmallBytes>> {
         let lease = self.map.remove(&number)?;
         self.tally.remove(lease.tally(number));
         self.queue.remove(&(lease.queued_ms, number));
@@ -308,7 +325,7 @@ impl Leases {
     }
 
     /// How many keys a lease has; 0 if it does not exist.
-    pub(super) fn key_count(&self, number: u64) -> u64 {
+    pub(in crate::kv) fn key_count(&self, number: u64) -> u64 {
         self.map.get(&number).map_or(0, |lease| lease.keys)
     }
 
@@ -328,7 +345,7 @@ impl Leases {
     }
 
     /// Detaches `key` from lease `from` and attaches it to lease `to`. A lease of 0 means none.
-    pub(super) fn reattach(&mut self, key: &[u8], from: u64, to: u64) {
+    pub(super) fn reattach(&mut self, key: &SmallBytes, from: u64, to: u64) {
         if from == to {
             return;
         }
@@ -336,8 +353,7 @@ impl Leases {
             if number == 0 {
                 continue;
             }
-            // Copy the key, because a slice would keep its whole batch of entries in memory.
-            let place = (number, Bytes::copy_from_slice(key));
+            let place = (number, key.clone());
             let changed = match is_new {
                 true => self.keys.insert(place).is_none(),
                 false => self.keys.remove(&place).is_some(),
@@ -354,8 +370,7 @@ impl Leases {
     /// Whether `grant` covers all keys of a lease. The keys are sorted, so if the first and the
     /// last have a prefix, all of them do.
     pub(in crate::kv) fn grant_covers_keys(&self, number: u64, grant: &Grant) -> bool {
-        let end = (number.saturating_add(1), Bytes::new());
-        let mut keys = self.keys.range((number, Bytes::new())..end).map(|(_, key)| key);
+        let mut keys = self.keys_of(number);
         let first = keys.next();
         let last = keys.next_back();
         let begin =
@@ -365,10 +380,13 @@ impl Leases {
             || self.keys_of(number).all(|key| grant.has_key(key))
     }
 
-    pub(in crate::kv) fn keys_of(&self, number: u64) -> impl DoubleEndedIterator<Item = &Bytes> {
-        let next = number.checked_add(1);
-        let end = next.map_or(Bound::Unbounded, |next| Bound::Excluded((next, Bytes::new())));
-        self.keys.range((Bound::Included((number, Bytes::new())), end)).map(|(_, key)| key)
+    pub(in crate::kv) fn keys_of(
+        &self,
+        number: u64,
+    ) -> impl DoubleEndedIterator<Item = &SmallBytes> {
+        let first = |number| (number, SmallBytes::copied(&[]));
+        let end = number.checked_add(1).map(first).map_or(Bound::Unbounded, Bound::Excluded);
+        self.keys.range((Bound::Included(first(number)), end)).map(|(_, key)| key)
     }
 
     /// Describes a lease for a reply. `with_keys` adds its keys and its remaining time.
@@ -380,7 +398,7 @@ impl Leases {
     ) -> Result<Lease, Failure> {
         let lease = self.map.get(&number).ok_or_else(|| no_lease(number))?;
         let (left_ms, keys) = if with_keys {
-            let keys = self.keys_of(number).cloned().collect();
+            let keys = self.keys_of(number).map(SmallBytes::bytes).collect();
             (Some(time_left_ms(lease, clock_ms)), Some(keys))
         } else {
             (None, None)

@@ -9,21 +9,25 @@ use super::command::write::WriteOp;
 use super::copy::CopyState;
 use super::digest::Tally;
 use super::item::{FIRST_REVISION, Item};
-use super::keyed::Keyed;
 use super::keyed::small_bytes::SmallBytes;
+use super::keyed::{Keyed, Slot};
+use super::quotas::Quotas;
 use super::record;
 use super::value::Value;
 use super::value::stored::Form;
 use crate::types::Index;
 use crate::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Success};
 use leases::{Leases, no_lease};
+use sums::Sums;
 
 mod conditions;
 mod copying;
 mod effort;
-mod leases;
+mod growth;
+pub(super) mod leases;
 pub(super) mod ranges;
 pub(super) mod reply_size;
+mod sums;
 mod transaction;
 mod visits;
 
@@ -39,7 +43,7 @@ pub(super) struct Data {
     map: Keyed<Item>,
     pub(super) leases: Leases,
     revision: u64,
-    tally: Tally,
+    sums: Sums,
     /// The latest copy of another store.
     pub(super) copy: Option<CopyState>,
 }
@@ -48,8 +52,7 @@ impl Default for Data {
     fn default() -> Self {
         let map = Keyed::default();
         let leases = Leases::default();
-        let tally = Tally::default();
-        Self { map, leases, revision: FIRST_REVISION, tally, copy: None }
+        Self { map, leases, revision: FIRST_REVISION, sums: Sums::default(), copy: None }
     }
 }
 
@@ -65,12 +68,25 @@ impl Data {
         &self.map
     }
 
+    pub(super) fn value_length(&self, key: &[u8]) -> Option<usize> {
+        self.map.get(key).map(|item| item.value.len())
+    }
+
     pub(super) fn revision(&self) -> u64 {
         self.revision
     }
 
     pub(super) fn tally(&self) -> Tally {
-        self.tally
+        self.sums.tally
+    }
+
+    pub(super) fn quotas(&self) -> &Quotas {
+        &self.sums.quotas
+    }
+
+    /// Sets the quotas of a state that is being loaded, before its keys are.
+    pub(super) fn set_quotas(&mut self, quotas: Quotas) {
+        self.sums.quotas = quotas;
     }
 
     /// Recomputes the tally from every item.
@@ -111,16 +127,17 @@ impl Data {
         self.map.get(key).map(|item| item.encode(Form::Whole))
     }
 
-    /// Loads a stored key.
-    pub(super) fn insert(&mut self, key: &[u8], item: Item) {
-        self.tally.add(item.tally(key));
-        self.leases.reattach(key, 0, item.lease);
-        self.map.insert(key, item);
+    /// Adds a key that was stored or copied, without a change in the history.
+    pub(super) fn insert(&mut self, key: &[u8], item: Item) -> Slot {
+        let key = SmallBytes::copied(key);
+        self.sums.add(&key, &item);
+        self.leases.reattach(&key, 0, item.lease);
+        self.map.insert(key, item)
     }
 
     /// Adds a stored key to the tally without keeping it; see [`Outline`](super::Outline).
     pub(super) fn tally_only(&mut self, key: &[u8], item: &Item) {
-        self.tally.add(item.tally(key));
+        self.sums.add(key, item);
     }
 
     /// Reserves memory for `keys` keys before a state is loaded.
@@ -150,7 +167,11 @@ impl Data {
         self.check_lease_room(&op)?;
         // A write that failed, or a copy, may have left some behind.
         self.leases.set_emptied(Vec::new());
-        let success = self.execute_unlimited(op, value_bytes, index, changes)?;
+        let success = if self.sums.quotas.may_refuse(&op) {
+            self.try_write(op, value_bytes, index, changes)?
+        } else {
+            self.execute_unlimited(op, value_bytes, index, changes)?
+        };
         self.leases.end_emptied(changes);
         Ok(success)
     }
@@ -182,7 +203,7 @@ impl Data {
                 Ok(self.delete(&key, return_previous, index, changes))
             }
             WriteOp::CompareAndSwap { key, expect, value } => {
-                Ok(self.compare_and_swap(key, &expect, value, index, changes))
+                Ok(self.compare_and_swap(copied(&key), &expect, value, index, changes))
             }
             WriteOp::Increment { key, by } => self.increment(&key, by, index, changes),
             WriteOp::DeleteRange { keys, return_previous } => {
@@ -208,6 +229,10 @@ impl Data {
             }
             WriteOp::Access(_) | WriteOp::Users(_) | WriteOp::Copy(_) => {
                 Err(Failure::new(ErrorCode::Internal, "this write cannot be in a transaction"))
+            }
+            WriteOp::SetQuota { prefix, bytes } => {
+                self.set_quota(&prefix, bytes)?;
+                Ok(Success::Put { revision: self.revision, index: index.0, previous: None })
             }
             WriteOp::Compact { revision } => {
                 let oldest = changes.history.compact(revision, self.revision)?;
@@ -259,9 +284,7 @@ impl Data {
     ) -> Success {
         let mut previous = None;
         let Ok(_) = self.write(key, Some(lease), changes, |item| {
-            // Copy the key: the session caches the reply, and a slice would keep the whole batch in
-            // memory.
-            let asked = return_previous.then(|| Bytes::copy_from_slice(key));
+            let asked = return_previous.then(|| copied(key));
             previous = asked.map(|key| item.map(|item| item.entry(key)));
             Ok::<_, std::convert::Infallible>(Value::copied(value))
         });
@@ -298,7 +321,7 @@ impl Data {
     ) -> Success {
         let removed = self.remove(key, changes);
         let deleted = u64::from(removed.is_some());
-        let previous = return_previous.then(|| removed.map(|item| item.entry(key.clone())));
+        let previous = return_previous.then(|| removed.map(|item| item.entry(copied(key))));
         Success::Delete { revision: self.revision, index: index.0, deleted, previous }
     }
 
@@ -373,13 +396,13 @@ impl Data {
         decide: impl FnOnce(Option<&Item>) -> Result<Value, E>,
     ) -> Result<WriteOutcome, E> {
         let revision = self.revision + 1;
-        let written = if let Some((slot, item)) = self.map.get_mut(key) {
+        let written = if let Some((slot, key, item)) = self.map.get_mut(key) {
             let new_lease = lease.unwrap_or(item.lease);
             let next = item.rewritten(key, decide(Some(item))?, revision, new_lease);
             self.leases.reattach(key, item.lease, new_lease);
             changes.written(slot, item.mod_revision);
-            self.tally.add(next.tally(key));
-            self.tally.remove(item.tally(key));
+            self.sums.add(key, &next);
+            self.sums.remove(key, item);
             let create_revision = next.create_revision;
             let version = next.version;
             let previous = std::mem::replace(item, next);
@@ -388,9 +411,10 @@ impl Data {
         } else {
             let new_lease = lease.unwrap_or(0);
             let item = Item::created(key, decide(None)?, revision, new_lease);
-            self.leases.reattach(key, 0, new_lease);
-            self.tally.add(item.tally(key));
-            changes.history.written(key, &item, None);
+            let key = SmallBytes::copied(key);
+            self.leases.reattach(&key, 0, new_lease);
+            self.sums.add(&key, &item);
+            changes.history.written(&key, &item, None);
             changes.written(self.map.insert(key, item), 0);
             WriteOutcome { create_revision: revision, version: 1, lease: new_lease }
         };
@@ -399,20 +423,25 @@ impl Data {
     }
 
     /// Removes `key`, and raises the revision if it was there.
-    fn remove(&mut self, key: &Bytes, changes: &mut Changes) -> Option<Item> {
+    fn remove(&mut self, key: &[u8], changes: &mut Changes) -> Option<Item> {
         self.remove_with(key, 0, changes)
     }
 
     /// Like [`remove`](Self::remove). `ended` is the lease whose end caused the removal, or 0.
-    fn remove_with(&mut self, key: &Bytes, ended: u64, changes: &mut Changes) -> Option<Item> {
-        let item = self.map.remove(key)?;
-        self.leases.reattach(key, item.lease, 0);
-        changes.removed(key, item.create_revision);
-        self.tally.remove(item.tally(key));
+    fn remove_with(&mut self, key: &[u8], ended: u64, changes: &mut Changes) -> Option<Item> {
+        let (key, item) = self.map.remove(key)?;
+        self.leases.reattach(&key, item.lease, 0);
+        changes.removed(&key, item.create_revision);
+        self.sums.remove(&key, &item);
         self.revision += 1;
-        changes.history.removed(key, self.revision, &item, ended);
+        changes.history.removed(&key, self.revision, &item, ended);
         Some(item)
     }
+}
+
+/// A key for a reply. The session keeps the reply, and a slice would keep the whole batch in memory.
+fn copied(key: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(key)
 }
 
 fn is_expected(expect: &Expect, found: Option<&Item>) -> bool {

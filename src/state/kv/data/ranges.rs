@@ -170,7 +170,7 @@ impl Data {
     /// Removes the keys that were found in a range, as one change.
     pub(super) fn delete_keys(
         &mut self,
-        found: &[Bytes],
+        found: &[SmallBytes],
         return_previous: bool,
         room: u64,
         index: Index,
@@ -197,11 +197,11 @@ impl Data {
         keys: &KeyRange,
         limit: usize,
         used: usize,
-    ) -> Result<Vec<Bytes>, Failure> {
+    ) -> Result<Vec<SmallBytes>, Failure> {
         let most = limit.saturating_sub(used);
         let end = keys.end();
         let found = self.map.keys_between(keys.start(), end.as_deref());
-        let found: Vec<Bytes> = found.take(most.saturating_add(1)).map(SmallBytes::bytes).collect();
+        let found: Vec<SmallBytes> = found.take(most.saturating_add(1)).cloned().collect();
         if found.len() <= most {
             return Ok(found);
         }
@@ -213,12 +213,12 @@ impl Data {
     }
 
     /// Collects the entries of `keys`. Fails if they exceed `room` bytes.
-    fn entries(&self, keys: &[Bytes], room: u64) -> Result<Vec<KeyValue>, Failure> {
+    fn entries(&self, keys: &[SmallBytes], room: u64) -> Result<Vec<KeyValue>, Failure> {
         let mut entries = Vec::new();
         let mut bytes = 0;
         for key in keys {
             let Some(item) = self.map.get(key) else { continue };
-            let entry = item.entry(key.clone());
+            let entry = item.entry(key.bytes());
             bytes += entry_bytes(&entry);
             if bytes > room {
                 return Err(answer_too_large(bytes, room));

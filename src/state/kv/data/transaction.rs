@@ -6,7 +6,8 @@
 //! always means that nothing was written.
 //!
 //! The operations use the same code as single writes. The transaction itself saves the old items
-//! for a rollback, so single writes pay nothing for this.
+//! for a rollback, so single writes pay nothing for this. Only near the quota of its prefix does a
+//! single write run in the same way, so that it can be taken back.
 
 use std::collections::BTreeSet;
 
@@ -16,11 +17,12 @@ use super::Data;
 use super::conditions::Verdicts;
 use super::ranges::{COUNTED, Page, REMOVED, Scanned};
 use super::reply_size::{answer_bytes, answer_too_large, success_bytes};
+use super::sums::Sums;
 use crate::kv::changes::Changes;
 use crate::kv::command::write::{COMPACTED_REVISION, FUTURE_REVISION, Step, Transaction, WriteOp};
-use crate::kv::digest::Tally;
 use crate::kv::item::Item;
 use crate::kv::keyed::PREFETCH_MIN_KEYS;
+use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::types::Index;
 use crate::wire::client::{ErrorCode, Failure, OpResult, Success};
 
@@ -37,8 +39,9 @@ struct Run {
     index: Index,
     /// The store's revision before the transaction.
     revision: u64,
-    tally: Tally,
+    sums: Sums,
     has_written: bool,
+    has_appended: bool,
     /// How many more bytes of results fit in the reply.
     room: u64,
     /// How many removed keys [`Changes`] tracked before the transaction.
@@ -48,7 +51,7 @@ struct Run {
     /// Whether a [`Step::LiftLimits`] was reached.
     is_unlimited: bool,
     /// The undo log: the key and its old item for each write, in order.
-    before: Vec<(Bytes, Option<Item>)>,
+    before: Vec<(SmallBytes, Option<Item>)>,
     verdicts: Verdicts,
     /// The oldest revision that could be read before the transaction.
     oldest: u64,
@@ -79,31 +82,63 @@ impl Data {
         if self.map.len() >= PREFETCH_MIN_KEYS {
             self.fetch(transaction.keys());
         }
-        let revision = self.revision;
-        let mut run = Run {
+        let most_removed = if transaction.upfront.is_some() { REMOVED_FOR_ETCD } else { REMOVED };
+        let run = Run { most_removed, ..self.begin(value_bytes, index, changes) };
+        let result = self
+            .atomically(run, changes, |data, run, changes| data.branch(transaction, run, changes));
+        result.map_err(|failure| {
+            let message = format!("{}: the transaction wrote nothing", failure.message);
+            Failure { message, ..failure }
+        })
+    }
+
+    /// Executes a single write, and takes it back if a quota has no room for it.
+    pub(super) fn try_write(
+        &mut self,
+        op: WriteOp,
+        value_bytes: u64,
+        index: Index,
+        changes: &mut Changes,
+    ) -> OpResult {
+        let run = self.begin(value_bytes, index, changes);
+        self.atomically(run, changes, |data, run, changes| data.write_one(op, run, changes))
+    }
+
+    fn begin(&self, value_bytes: u64, index: Index, changes: &Changes) -> Run {
+        Run {
             value_bytes,
             index,
-            revision,
-            tally: self.tally,
+            revision: self.revision,
+            sums: self.sums.clone(),
             has_written: false,
+            has_appended: false,
             room: answer_bytes(value_bytes),
             removed: changes.removed_keys(),
-            most_removed: if transaction.upfront.is_some() { REMOVED_FOR_ETCD } else { REMOVED },
+            most_removed: REMOVED,
             is_unlimited: false,
             before: Vec::new(),
             verdicts: Verdicts::default(),
-            oldest: changes.history.oldest_everywhere(revision),
+            oldest: changes.history.oldest_everywhere(self.revision),
             aborted: None,
-        };
+        }
+    }
+
+    /// Keeps all that `execute` writes, at one revision, or nothing.
+    fn atomically(
+        &mut self,
+        mut run: Run,
+        changes: &mut Changes,
+        execute: impl FnOnce(&mut Self, &mut Run, &mut Changes) -> OpResult,
+    ) -> OpResult {
         // Set the history aside, so that watches never see intermediate states.
         let history = std::mem::take(&mut changes.history);
-        let result = self.branch(transaction, &mut run, changes);
+        let result = execute(self, &mut run, changes);
         changes.history = history;
         let result =
             result.and_then(|success| run.aborted.map(unavailable).map_or(Ok(success), Err));
-        match result {
+        match result.and_then(|success| self.check_quotas(&run).map(|()| success)) {
             Ok(mut success) => {
-                self.revision = revision + u64::from(run.has_written);
+                self.revision = run.revision + u64::from(run.has_written);
                 if run.has_written {
                     self.record_events(run.before, changes);
                 }
@@ -112,10 +147,24 @@ impl Data {
             }
             Err(failure) => {
                 self.roll_back(run, changes);
-                let message = format!("{}: the transaction wrote nothing", failure.message);
-                Err(Failure { message, ..failure })
+                Err(failure)
             }
         }
+    }
+
+    /// Checks the quotas of the keys that were written and exist now.
+    fn check_quotas(&self, run: &Run) -> Result<(), Failure> {
+        if self.sums.quotas.is_empty() {
+            return Ok(());
+        }
+        let mut seen = BTreeSet::new();
+        // A key's first item in the undo log is the one from before the transaction.
+        let mut written =
+            (run.before.iter()).filter(|(key, _)| self.map.get(key).is_some() && seen.insert(key));
+        written.try_for_each(|(key, before)| {
+            let is_overwrite = before.is_some() && !run.has_appended;
+            self.sums.quotas.check(key, &run.sums.quotas, is_overwrite)
+        })
     }
 
     /// Executes the branch that the comparisons choose.
@@ -191,31 +240,45 @@ impl Data {
             // Only within a transaction does etcd report a missing key before a missing lease.
             self.existing(key)?;
         }
-        let known = |key: Bytes| {
-            let item = self.map.get(&key).cloned();
-            (key, item)
-        };
-        let result = if let WriteOp::DeleteRange { keys, return_previous } = op {
+        if let WriteOp::DeleteRange { keys, return_previous } = op {
             let most = if run.is_unlimited { usize::MAX } else { run.most_removed };
             let found = self.keys_of(&keys, most, run.before.len())?;
-            run.before.extend(found.iter().cloned().map(known));
+            run.before.extend(found.iter().map(|key| self.undo_of(key)));
             let room = answer_bytes(run.value_bytes);
-            self.delete_keys(&found, return_previous, room, run.index, changes)
-        } else {
-            if !run.is_unlimited {
-                self.check_lease_room(&op)?;
-            }
-            run.before.extend(op.key().cloned().map(known));
-            self.execute_unlimited(op, run.value_bytes, run.index, changes)
-        };
+            let result = self.delete_keys(&found, return_previous, room, run.index, changes);
+            self.end_step(run);
+            return result;
+        }
+        if !run.is_unlimited {
+            self.check_lease_room(&op)?;
+        }
+        self.write_one(op, run, changes)
+    }
+
+    fn write_one(&mut self, op: WriteOp, run: &mut Run, changes: &mut Changes) -> OpResult {
+        run.has_appended |= matches!(op, WriteOp::Append { .. });
+        run.before.extend(op.key().map(|key| self.undo_of(key)));
+        let result = self.execute_unlimited(op, run.value_bytes, run.index, changes);
+        self.end_step(run);
+        result
+    }
+
+    fn end_step(&mut self, run: &mut Run) {
         run.has_written |= self.revision > run.revision;
         self.revision = run.revision;
-        result
+    }
+
+    /// A key and its present item, for the undo log. An existing key is shared, not copied.
+    fn undo_of(&self, key: &[u8]) -> (SmallBytes, Option<Item>) {
+        match self.map.get_with_key(key) {
+            Some((key, item)) => (key.clone(), Some(item.clone())),
+            None => (SmallBytes::copied(key), None),
+        }
     }
 
     /// Adds one event to the history for each key that the transaction changed, in the order in
     /// which the keys were first written.
-    fn record_events(&self, before: Vec<(Bytes, Option<Item>)>, changes: &mut Changes) {
+    fn record_events(&self, before: Vec<(SmallBytes, Option<Item>)>, changes: &mut Changes) {
         // A large delete has its keys in order, so it need not look for repeated ones.
         let is_distinct = before.is_sorted_by(|(one, _), (next, _)| one < next);
         let mut seen = BTreeSet::new();
@@ -223,9 +286,9 @@ impl Data {
             if !is_distinct && !seen.insert(key.clone()) {
                 continue;
             }
-            match (self.map.get(&key), before) {
-                (Some(now), before) if now.mod_revision == self.revision => {
-                    changes.history.written(&key, now, before);
+            match (self.map.get_with_key(&key), before) {
+                (Some((key, now)), before) if now.mod_revision == self.revision => {
+                    changes.history.written(key, now, before);
                 }
                 (None, Some(before)) => changes.history.removed(&key, self.revision, &before, 0),
                 (_, _) => {}
@@ -246,18 +309,18 @@ impl Data {
                 continue;
             };
             let slot = match self.map.get_mut(&key) {
-                Some((slot, there)) => {
+                Some((slot, _, there)) => {
                     *there = item;
                     slot
                 }
-                None => self.map.insert(&key, item),
+                None => self.map.insert(key, item),
             };
             // A deleted and restored key may be in a different slot, which is not tracked yet.
             changes.written(slot, 0);
         }
         changes.not_removed(run.removed);
         self.revision = run.revision;
-        self.tally = run.tally;
+        self.sums = run.sums;
     }
 }
 

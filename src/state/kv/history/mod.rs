@@ -262,7 +262,7 @@ impl History {
     }
 
     /// Records a write to `key`.
-    pub(super) fn written(&mut self, key: &[u8], now: &Item, before: Option<Item>) {
+    pub(super) fn written(&mut self, key: &SmallBytes, now: &Item, before: Option<Item>) {
         let revision = now.mod_revision;
         let kind = EventKind::Put;
         let ended = 0;
@@ -271,28 +271,28 @@ impl History {
             return self.passed(revision);
         }
         let now = self.is_open.then(|| Box::new(now.clone()));
-        let key = SmallBytes::copied(key);
+        let key = key.clone();
         let second = self.second;
         self.add(KeyChange { revision, kind, second, stamp: None, ended, key, before, now });
     }
 
     /// Records the removal of `key`. `ended` is the lease whose end caused it, or 0.
-    pub(super) fn removed(&mut self, key: &[u8], revision: u64, before: &Item, ended: u64) {
+    pub(super) fn removed(&mut self, key: &SmallBytes, revision: u64, before: &Item, ended: u64) {
         self.note_replaced(before);
         self.add_removal(key, revision, Some(before), ended);
     }
 
     /// Records the removal of a key whose item another store had compacted already.
     pub(super) fn removed_unknown(&mut self, key: &[u8], revision: u64) {
-        self.add_removal(key, revision, None, 0);
+        self.add_removal(&SmallBytes::copied(key), revision, None, 0);
     }
 
-    fn add_removal(&mut self, key: &[u8], revision: u64, before: Option<&Item>, ended: u64) {
+    fn add_removal(&mut self, key: &SmallBytes, revision: u64, before: Option<&Item>, ended: u64) {
         if self.bound == 0 {
             return self.passed(revision);
         }
         let kind = EventKind::Delete;
-        let key = SmallBytes::copied(key);
+        let key = key.clone();
         let before = before.cloned();
         let second = self.second;
         let change =
@@ -409,6 +409,7 @@ impl History {
 
     /// Records a write, or a removal if `value` is `None`.
     pub(crate) fn happened(&mut self, revision: u64, key: &[u8], value: Option<&[u8]>) {
+        let key = &SmallBytes::copied(key);
         let record = |value| Item::created(key, super::Value::copied(value), revision, 0);
         match value {
             Some(value) => self.written(key, &record(value), Some(record(value))),

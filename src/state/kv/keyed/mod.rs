@@ -77,11 +77,16 @@ impl<V: Clone> Keyed<V> {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&V> {
+        self.get_with_key(key).map(|(_, value)| value)
+    }
+
+    /// Like [`get`](Self::get), with the map's own key. Its clones share one allocation.
+    pub(super) fn get_with_key(&self, key: &[u8]) -> Option<(&SmallBytes, &V)> {
         let slot = match &self.index {
             Some(index) => index.find(key, &self.slots)?,
             None => self.order.get(key, &self.slots)?,
         };
-        self.at(slot).map(|(_, value)| value)
+        self.at(slot)
     }
 
     /// Prefetches the values of `keys` into the processor's cache, by calling `read` on each. The
@@ -97,11 +102,11 @@ impl<V: Clone> Keyed<V> {
         black_box(there.fold(0, |sum, (key, value)| sum ^ read(value) ^ key.len() as u64));
     }
 
-    pub(super) fn get_mut(&mut self, key: &[u8]) -> Option<(Slot, &mut V)> {
+    pub(super) fn get_mut(&mut self, key: &[u8]) -> Option<(Slot, &SmallBytes, &mut V)> {
         self.index();
         let slot = self.index.as_ref()?.find(key, &self.slots)?;
-        let (_, value) = self.slots.get_mut(place(slot))?;
-        Some((slot, value))
+        let (key, value) = self.slots.get_mut(place(slot))?;
+        Some((slot, key, value))
     }
 
     /// Reserves index space for `keys` keys, to avoid rehashing.
@@ -110,8 +115,7 @@ impl<V: Clone> Keyed<V> {
     }
 
     /// Inserts a key that does not exist yet, and returns its slot.
-    pub(super) fn insert(&mut self, key: &[u8], value: V) -> Slot {
-        let key = SmallBytes::copied(key);
+    pub(super) fn insert(&mut self, key: SmallBytes, value: V) -> Slot {
         let next = self.slots.len();
         let free = self.index().free.pop();
         let slot = free.or_else(|| Slot::try_from(next).ok());
@@ -124,13 +128,12 @@ impl<V: Clone> Keyed<V> {
         slot
     }
 
-    pub(super) fn remove(&mut self, key: &[u8]) -> Option<V> {
+    pub(super) fn remove(&mut self, key: &[u8]) -> Option<(SmallBytes, V)> {
         self.index();
         let index = self.index.as_mut()?;
         let slot = index.remove(key, &self.slots)?;
         self.order.remove(key, &self.slots);
-        let (_, value) = self.slots.set(place(slot), None)?;
-        Some(value)
+        self.slots.set(place(slot), None)
     }
 
     /// Iterates over all keys and values in order.
@@ -309,7 +312,7 @@ mod tests {
     fn a_short_scan_prefetches_few_values() {
         let mut keyed = Keyed::default();
         for key in 0..1_000_u64 {
-            keyed.insert(&key.to_be_bytes(), key);
+            keyed.insert(SmallBytes::copied(&key.to_be_bytes()), key);
         }
         for taken in [0, 1, 2, 3, 10, 100, 1_000] {
             let fetched = std::cell::Cell::new(0);
@@ -337,16 +340,16 @@ mod tests {
                 let value = step as u64;
                 match (what, model.contains_key(&key)) {
                     (0, _) => {
-                        prop_assert_eq!(keyed.remove(&key), model.remove(&key));
+                        prop_assert_eq!(keyed.remove(&key).map(|(_, it)| it), model.remove(&key));
                     }
                     (1, _) => before = (keyed.clone(), model.clone()),
                     (_, true) => {
-                        *keyed.get_mut(&key).unwrap().1 = value;
+                        *keyed.get_mut(&key).unwrap().2 = value;
                         model.insert(key.clone(), value);
                     }
                     (_, false) => {
                         prop_assert!(keyed.get_mut(&key).is_none());
-                        keyed.insert(&key, value);
+                        keyed.insert(SmallBytes::copied(&key), value);
                         model.insert(key.clone(), value);
                     }
                 }
@@ -365,10 +368,10 @@ mod tests {
         let mut keyed = Keyed::default();
         for round in 0..10u64 {
             for key in ["a", "b", "c"] {
-                keyed.insert(format!("{key}{round}").as_bytes(), round);
+                keyed.insert(SmallBytes::copied(format!("{key}{round}").as_bytes()), round);
             }
             for key in ["c", "a", "b"] {
-                assert_eq!(keyed.remove(format!("{key}{round}").as_bytes()), Some(round));
+                assert_eq!(keyed.remove(format!("{key}{round}").as_bytes()).unwrap().1, round);
             }
         }
         assert_eq!((keyed.len(), keyed.slots.len()), (0, 3));

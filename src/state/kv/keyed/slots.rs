@@ -1,7 +1,7 @@
 //! An array of numbered slots. A clone costs one reference count per thousand slots.
 //!
 //! Slots are stored in pages, and pages in groups. A page that is shared with a clone is copied
-//! when it is first modified.
+//! when it is first modified, and an empty page is freed.
 
 use std::sync::Arc;
 
@@ -70,8 +70,13 @@ impl<T: Clone> Slots<T> {
         }
         let group = Arc::make_mut(self.groups.get_mut(place / PAGE / GROUP)?);
         let page = group.get_mut(place / PAGE % GROUP)?;
-        let page = page.get_or_insert_with(|| Arc::new([const { None }; PAGE]));
-        std::mem::replace(Arc::make_mut(page).get_mut(place % PAGE)?, value)
+        let clears = value.is_none();
+        let slots = Arc::make_mut(page.get_or_insert_with(|| Arc::new([const { None }; PAGE])));
+        let old = std::mem::replace(slots.get_mut(place % PAGE)?, value);
+        if clears && slots.iter().all(Option::is_none) {
+            *page = None;
+        }
+        old
     }
 }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::kv::StateMachine;
 use crate::kv::item::Item;
+use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::wire::client::is_line_key;
 use crate::wire::client::rights::Rights;
 use crate::wire::client::{EventKind, KeyValue};
@@ -67,7 +68,7 @@ pub struct Line {
 /// The places of a line in order, and the revision since which the first one holds.
 #[derive(Default)]
 struct Places<'a> {
-    all: Vec<(&'a Bytes, &'a Item)>,
+    all: Vec<(&'a SmallBytes, &'a Item)>,
     since: u64,
 }
 
@@ -117,9 +118,9 @@ impl StateMachine {
     }
 }
 
-fn contender(key: &Bytes, item: &Item) -> Contender {
+fn contender(key: &SmallBytes, item: &Item) -> Contender {
     let value = item.value.read().unwrap_or_default();
-    let mut entry = KeyValue { value, ..item.entry_without_value(key.clone()) };
+    let mut entry = KeyValue { value, ..item.entry_without_value(key.bytes()) };
     entry.value.truncate(VALUE_BYTES);
     Contender { entry, since: item.create_revision }
 }

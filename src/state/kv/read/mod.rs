@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::account::Account;
 use super::command::write::Scan;
 use super::copy::{Stage, lacks_keys};
 use super::data::ranges::{COUNTED, Page, Scanned};
@@ -46,8 +47,14 @@ pub struct Summary {
     /// About how many bytes of memory the state takes: keys, values, cached replies, and a
     /// fixed overhead for each item.
     pub state_bytes: u64,
-    /// The size that counts towards the quota: `state_bytes`, and a reserve for each key.
+    /// The size that counts towards the quota: the total of `account`.
     pub size_bytes: u64,
+    /// The parts of that size.
+    pub account: Account,
+    /// See [`Command::LimitReplies`](super::Command::LimitReplies); 0 for no limit.
+    pub reply_limit_bytes: u64,
+    /// How many prefixes are [near their quotas](super::Quota::is_nearly_full).
+    pub prefixes_near_quota: u64,
     /// The hash of the state at `applied`.
     pub hash: u64,
     /// The cluster clock, in milliseconds since the log began.
@@ -72,6 +79,12 @@ impl StateMachine {
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.data.revision()
+    }
+
+    /// The length of a key's value, if the key exists.
+    #[must_use]
+    pub fn value_length(&self, key: &[u8]) -> Option<usize> {
+        self.data.value_length(key)
     }
 
     /// Whether the session is open: neither closed nor expired.
@@ -254,6 +267,7 @@ impl StateMachine {
     /// Returns statistics about the state, in constant time.
     #[must_use]
     pub fn summary(&self) -> Summary {
+        let account = self.account();
         Summary {
             applied: self.applied.index,
             revision: self.revision(),
@@ -261,7 +275,10 @@ impl StateMachine {
             sessions: self.sessions.len(),
             leases: self.data.leases.len(),
             state_bytes: self.tally().bytes,
-            size_bytes: self.size(),
+            size_bytes: account.total(),
+            account,
+            reply_limit_bytes: self.sessions.reply_limit(),
+            prefixes_near_quota: self.data.quotas().nearly_full(),
             hash: self.hash(),
             clock_ms: self.sessions.clock_ms(),
         }

@@ -1,4 +1,5 @@
-//! What takes the space: keys, bytes and history by prefix. It takes linear time.
+//! What takes the space: keys and history by prefix, and leases and sessions by owner. It takes linear
+//! time.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -6,7 +7,9 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::kv::StateMachine;
+use crate::kv::account::key_bytes;
+use crate::kv::data::leases::LEASE_BYTES;
+use crate::kv::{Quota, StateMachine};
 use crate::wire::client::rights::Rights;
 
 /// The size of the keys with one prefix.
@@ -18,6 +21,8 @@ pub struct Folder {
     pub keys: u64,
     /// The length of those keys and their values.
     pub bytes: u64,
+    /// What they count towards a quota.
+    pub size_bytes: u64,
     /// What their changes count towards the history's size, including those of deleted keys.
     pub history_bytes: u64,
 }
@@ -27,14 +32,29 @@ pub struct Folder {
 pub struct Folders {
     /// The sum of all folders.
     pub total: Folder,
-    /// Each key counts in one folder. The largest by bytes and history together comes first.
+    /// Each key counts in one folder. The largest by size and history together comes first.
     pub rows: Vec<Folder>,
     /// How many smaller folders there are.
     pub omitted: usize,
 }
 
-/// Keys, bytes and bytes of history.
-type Sums = [u64; 3];
+/// What one owner's leases or sessions count towards the quota, or all tokens and users.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holding {
+    /// `leases`, `sessions` with their replies, or `access`.
+    pub part: &'static str,
+    /// The name of the token or user. It is empty if there was none, or it was revoked.
+    pub owner: String,
+    /// How many there are.
+    pub count: u64,
+    /// What they count.
+    pub size_bytes: u64,
+    /// The number of the largest session.
+    pub largest: Option<u64>,
+}
+
+/// Keys, bytes, size and bytes of history.
+type Sums = [u64; 4];
 
 impl StateMachine {
     /// Lists the `most` largest folders, up to `depth` slashes after `prefix`. Only keys that
@@ -43,9 +63,11 @@ impl StateMachine {
     pub fn usage(&self, prefix: &[u8], depth: usize, most: usize, rights: &Rights) -> Folders {
         let keys = self.data.from(Bound::Included(prefix));
         let keys = keys.take_while(|(key, _)| key.starts_with(prefix));
-        let keys =
-            keys.map(|(key, item)| (&key[..], [1, (key.len() + item.value.len()) as u64, 0]));
-        let changes = self.history().stamped().map(|(it, _)| (it.key(), [0, 0, it.bytes()]));
+        let keys = keys.map(|(key, item)| {
+            let length = item.value.len();
+            (&key[..], [1, (key.len() + length) as u64, key_bytes(key, length), 0])
+        });
+        let changes = self.history().stamped().map(|(it, _)| (it.key(), [0, 0, 0, it.bytes()]));
         let changes = changes.filter(|(key, _)| key.starts_with(prefix));
         let mut total = Sums::default();
         let mut folders: BTreeMap<&[u8], Sums> = BTreeMap::new();
@@ -54,12 +76,57 @@ impl StateMachine {
             add(folders.entry(folder_of(key, prefix.len(), depth)).or_default(), sums);
         }
         let mut rows: Vec<_> = folders.into_iter().collect();
-        rows.sort_unstable_by_key(|(name, [_, bytes, history])| (Reverse(bytes + history), *name));
+        rows.sort_unstable_by_key(|(name, [_, _, size, history])| (Reverse(size + history), *name));
         Folders {
             total: folder((prefix, total)),
             omitted: rows.len().saturating_sub(most),
             rows: rows.into_iter().take(most).map(folder).collect(),
         }
+    }
+
+    /// All that counts towards the quota apart from the keys, the largest first.
+    #[must_use]
+    pub fn holdings(&self) -> Vec<Holding> {
+        let leases =
+            self.data.leases.owners().map(|(_, token)| ("leases", token, LEASE_BYTES, None));
+        let sessions =
+            self.sessions.sizes().map(|[id, token, bytes]| ("sessions", token, bytes, Some(id)));
+        let names = self.owner_names();
+        let mut all = BTreeMap::<_, (u64, u64, (u64, Option<u64>))>::new();
+        for (part, token, bytes, id) in leases.chain(sessions) {
+            let owner = names.get(&token).copied().unwrap_or_default();
+            let (count, size, largest) = all.entry((part, owner)).or_default();
+            (*count, *size, *largest) = (*count + 1, *size + bytes, (*largest).max((bytes, id)));
+        }
+        if self.access.bytes() > 0 {
+            all.insert(("access", ""), (names.len() as u64, self.access.bytes(), (0, None)));
+        }
+        let rows = all.into_iter().map(|((part, owner), (count, size_bytes, (_, largest)))| {
+            Holding { part, owner: owner.to_owned(), count, size_bytes, largest }
+        });
+        let mut rows: Vec<_> = rows.collect();
+        rows.sort_by_key(|row| Reverse(row.size_bytes));
+        rows
+    }
+
+    /// The leases of an [owner](Holding::owner), each with the number of its keys.
+    pub fn leases_of<'a>(&'a self, owner: &'a str) -> impl Iterator<Item = (u64, u64)> {
+        let names = self.owner_names();
+        let leases = self.data.leases.owners();
+        let own = leases.filter(move |(_, token)| names.get(token).copied().unwrap_or("") == owner);
+        own.map(|(lease, _)| (lease, self.data.leases.key_count(lease)))
+    }
+
+    /// The quotas, in the order of their prefixes.
+    pub fn quotas(&self) -> impl Iterator<Item = (&Bytes, &Quota)> {
+        self.data.quotas().iter()
+    }
+
+    /// The names of all tokens and users, by number.
+    fn owner_names(&self) -> BTreeMap<u64, &str> {
+        let tokens = self.access.tokens().map(|(number, known)| (number, &known.token.name[..]));
+        let users = self.access.users().users.iter().map(|(name, user)| (user.number, &name[..]));
+        tokens.chain(users).collect()
     }
 }
 
@@ -67,8 +134,8 @@ fn add(sums: &mut Sums, more: Sums) {
     sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
 }
 
-fn folder((prefix, [keys, bytes, history_bytes]): (&[u8], Sums)) -> Folder {
-    Folder { prefix: Bytes::copy_from_slice(prefix), keys, bytes, history_bytes }
+fn folder((prefix, [keys, bytes, size_bytes, history_bytes]): (&[u8], Sums)) -> Folder {
+    Folder { prefix: Bytes::copy_from_slice(prefix), keys, bytes, size_bytes, history_bytes }
 }
 
 fn folder_of(key: &[u8], from: usize, depth: usize) -> &[u8] {

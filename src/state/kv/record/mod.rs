@@ -6,7 +6,7 @@
 //!   02 key                        value, create_revision, mod_revision, version, lease
 //!   03 session (8 bytes)          time to live, window, deadline, mark
 //!   04 session, id (8 bytes each) a reply, and the hash of its request
-//!   05 lease (8 bytes)            time to live, deadline
+//!   05 lease (8 bytes)            time to live, deadline, owner
 //!   06 number (8 bytes)           a part of the history: its changes
 //! ```
 //!
@@ -175,8 +175,28 @@ pub(super) struct HeaderExtension {
     /// it is stored only if a later field is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) awaits_revision: Option<bool>,
+    /// `Some(None)` fills its place before the next field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) copy: Option<CopyState>,
+    pub(super) copy: Option<Option<CopyState>>,
+    /// Version 0.4.0 cannot read a state that has this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) limits: Option<LimitsRecord>,
+}
+
+/// The limits that the log enforces.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LimitsRecord {
+    /// See [`Command::LimitReplies`](super::Command::LimitReplies); 0 for none.
+    pub(super) reply_bytes: u64,
+    pub(super) quotas: Vec<QuotaRecord>,
+}
+
+/// The stored form of a prefix's quota.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct QuotaRecord {
+    pub(super) prefix: Bytes,
+    pub(super) quota_bytes: u64,
+    pub(super) reserve_from: u64,
 }
 
 impl HeaderExtension {
@@ -206,7 +226,7 @@ pub(super) struct HistoryHead {
 }
 
 /// The stored form of a lease.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LeaseRecord {
     pub(super) ttl_ms: u64,
     /// The expiry time on the cluster clock, or 0 if the next clock advance will set it.
@@ -214,12 +234,15 @@ pub(super) struct LeaseRecord {
     /// Whether the lease ends with its last key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) ends_when_empty: bool,
+    /// The token that granted it; 0 for none.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) owner: u64,
 }
 
 impl LeaseRecord {
     /// Older versions refuse a longer array, but skip a field of a map that they do not know.
     pub(super) fn encode(&self) -> Bytes {
-        if !self.ends_when_empty {
+        if !self.ends_when_empty && self.owner == 0 {
             return encode(self);
         }
         rmp_serde::to_vec_named(self).expect("a lease is numbers and a flag").into()

@@ -1,5 +1,6 @@
 //! All sessions, and the cluster clock that expires them (dissertation §6.3).
 
+mod limit;
 pub(super) mod replies;
 pub(super) mod request_hash;
 pub(super) mod session;
@@ -26,6 +27,8 @@ pub(super) struct Sessions {
     deadlines: OrdSet<(u64, u64)>,
     /// How many replies are kept in all.
     replies: u64,
+    /// The most bytes of replies in all sessions together; 0 for no limit.
+    reply_limit: u64,
     tally: Tally,
 }
 
@@ -262,6 +265,7 @@ impl Sessions {
     ) -> OpResult {
         let answered =
             self.with(session, changes, |session, changes| session.once(request, changes, execute));
+        self.keep_to_limit(changes);
         answered.unwrap_or_else(|| Err(session_expired(session)))
     }
 
@@ -282,6 +286,7 @@ impl Sessions {
                 }
             }
         });
+        self.keep_to_limit(changes);
         resolved.unwrap_or(Resolved::Forgotten)
     }
 

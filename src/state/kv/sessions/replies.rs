@@ -14,6 +14,9 @@ use crate::kv::digest::Tally;
 use crate::kv::record;
 use crate::wire::client::OpResult;
 
+/// A queue with room for this many replies is not made smaller.
+const SPARE: usize = 8;
+
 /// A cached reply and its bookkeeping.
 #[derive(Clone, Debug)]
 pub(in crate::kv) struct Reply {
@@ -77,7 +80,12 @@ impl Replies {
 
     /// Forgets the reply with the smallest id.
     pub(super) fn pop_first(&mut self) -> Option<Reply> {
-        Arc::make_mut(&mut self.0).pop_front()
+        let replies = Arc::make_mut(&mut self.0);
+        // Only the replies count towards the quota, so a queue that was long once must shrink.
+        if replies.capacity() > SPARE && replies.len() < replies.capacity() / 4 {
+            replies.shrink_to(replies.len() * 2);
+        }
+        replies.pop_front()
     }
 
     /// Finds the position of `id`, or where to insert it. New ids are the common case, so the last

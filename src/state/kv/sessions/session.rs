@@ -9,10 +9,10 @@
 //!  stale_request      the reply of the first execution    executed, then cached
 //! ```
 //!
-//! The mark rises when the client acknowledges replies (`acked`), and when more than `window`
-//! replies are cached. An id below the mark is refused even if it never arrived before, so it is
-//! never executed. This cannot happen to a client that keeps its ids within `window` of its oldest
-//! unanswered request. A different write under the id of a cached reply is refused too.
+//! The mark rises when the client acknowledges replies (`acked`), when more than `window` replies
+//! are cached, and when all sessions' replies exceed their limit in bytes (`limit.rs`). An id below
+//! the mark is refused even if it never arrived before, so it is never executed. A different write
+//! under the id of a cached reply is refused too.
 
 use bytes::Bytes;
 
@@ -25,7 +25,7 @@ use crate::kv::record::{self, SessionRecord};
 use crate::wire::client::{ErrorCode, Failure, KeyValue, OpResult, Success};
 
 /// The estimated memory of a session, including its share of the maps.
-const SESSION_OVERHEAD_BYTES: u64 = 256;
+pub(super) const SESSION_OVERHEAD_BYTES: u64 = 256;
 
 /// The estimated memory of a cached reply, apart from its keys and values.
 const REPLY_OVERHEAD_BYTES: u64 = 192;
@@ -176,7 +176,7 @@ impl Session {
         }
     }
 
-    fn forget_smallest(&mut self, changes: &mut Changes) {
+    pub(super) fn forget_smallest(&mut self, changes: &mut Changes) {
         let Some(reply) = self.replies.pop_first() else { return };
         changes.reply_gone(self.id, reply.id, reply.period);
         self.cached.remove(reply.tally);
@@ -215,8 +215,8 @@ pub(super) const BARRED: Success = Success::Empty;
 
 fn barred(id: u64) -> Failure {
     let message = format!(
-        "request {id} is not executed: `resolve` asked about it before it arrived, and the answer \
-         was that it never will be"
+        "request {id} is not executed, and never will be: `resolve` asked about it before it \
+         arrived, or it was out of space and a later write has passed it"
     );
     Failure::new(ErrorCode::BadRequest, message)
 }
@@ -229,7 +229,7 @@ fn id_zero() -> Failure {
 fn stale(id: u64, forgotten: u64) -> Failure {
     let message = format!(
         "request {id} is not executed again: this session has forgotten its replies up to \
-         {forgotten}, because they were acknowledged or fell out of its window"
+         {forgotten}, because they were acknowledged, or exceeded its window or the limit in bytes"
     );
     Failure::new(ErrorCode::StaleRequest, message)
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::outline::Outline;
 use crate::kv::access::Access;
 use crate::kv::copy::Version;
+use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::kv::record::LeaseRecord;
 use crate::kv::state::StateMachine;
 use crate::types::{Index, Position, Term};
@@ -32,11 +33,7 @@ impl Assembler {
 
     /// Adds a lease, which gets its whole time to live. Each lease must be added once.
     pub fn add_lease(&mut self, lease: u64, ttl_ms: u64) {
-        self.0
-            .state
-            .data
-            .leases
-            .insert(lease, &LeaseRecord { ttl_ms, deadline_ms: 0, ends_when_empty: false });
+        self.0.state.data.leases.insert(lease, &LeaseRecord { ttl_ms, ..LeaseRecord::default() });
     }
 
     /// Starts a history of at most `bytes`. All changes after `revision` must then be added.
@@ -48,6 +45,7 @@ impl Assembler {
     pub fn add_change(&mut self, change: &Version, before: Option<&Version>) {
         let history = &mut self.0.state.changes.history;
         let Version { key, mod_revision, .. } = change;
+        let key = &SmallBytes::copied(key);
         match (change.is_removal(), before.map(Version::item)) {
             (false, before) => history.written(key, &change.item(), before),
             (true, Some(before)) => history.removed(key, *mod_revision, &before, 0),

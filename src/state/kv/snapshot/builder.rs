@@ -9,6 +9,7 @@ use crate::kv::changes::Changes;
 use crate::kv::data::Data;
 use crate::kv::history::History;
 use crate::kv::item::Item;
+use crate::kv::quotas::Quotas;
 use crate::kv::record::{
     self, FORMAT, Header, HeaderExtension, LeaseRecord, Name, RecordError, SessionRecord,
 };
@@ -159,6 +160,9 @@ impl Builder {
         }
         self.data.set_revision(header.revision);
         self.sessions.set_clock(header.clock_ms);
+        let limits = header.later.limits.clone().unwrap_or_default();
+        self.sessions.set_reply_limit(limits.reply_bytes);
+        self.data.set_quotas(Quotas::of_records(limits.quotas));
         self.history = History::of_head(&header.later.history, header.clock_ms);
         if self.history.retention().is_none() {
             self.loader = Loader::Memory;
@@ -183,9 +187,9 @@ impl Builder {
         self.loader.flush()?;
         let header = self.header.ok_or_else(|| RecordError("there is no header".to_owned()))?;
         let Header { applied, membership, keys, sessions, replies, hash, later, .. } = header;
-        let HeaderExtension { store, leases, history, access, awaits_revision, copy } = later;
+        let HeaderExtension { store, leases, history, access, awaits_revision, copy, .. } = later;
         let awaits_revision = awaits_revision.unwrap_or(false);
-        self.data.copy = copy;
+        self.data.copy = copy.flatten();
         let access = Arc::new(access.with_digest());
         let data = self.data;
         let changes = Changes::with_history(data.revision(), self.history);

@@ -103,6 +103,8 @@ pub struct Changed {
     /// Changed keys, not yet encoded. Short values all fit in this one allocation, and long values
     /// are shared with the state.
     keys: Vec<(SmallBytes, Item)>,
+    /// Removed keys. The history shares long ones, so their names are built one at a time.
+    removed: Vec<SmallBytes>,
     /// Changed replies as (session, id, reply), not yet encoded, so that long values stay shared.
     replies: Vec<(u64, u64, Option<Reply>)>,
     /// Changed history chunks. They are shared with the state, and encoded one at a time.
@@ -145,7 +147,7 @@ impl Changes {
         replies.sort_unstable();
         replies.dedup();
         let named = [&self.sessions[..], &self.leases, &parts];
-        Changed::of(state, &self.slots, &self.removed, named, &replies)
+        Changed::of(state, &self.slots, self.removed, named, &replies)
     }
 }
 
@@ -154,7 +156,7 @@ impl Changed {
     fn of(
         state: &StateMachine,
         slots: &[Slot],
-        removed: &[Bytes],
+        mut removed: Vec<SmallBytes>,
         [sessions, leases, parts]: [&[u64]; 3],
         replies: &[(u64, u64)],
     ) -> Self {
@@ -164,12 +166,11 @@ impl Changed {
         keys.extend(there.map(|(key, record)| (key.clone(), record.clone())));
         let header = std::iter::once(record::header_name());
         // A key that was removed and created again is already listed in `slots`.
-        let removed = removed.iter().filter(|key| map.get(key).is_none());
-        let removed = removed.map(|key| record::key_name(key));
+        removed.retain(|key| map.get(key).is_none());
         let sessions = sessions.iter().map(|id| record::session_name(*id));
         let leases = leases.iter().map(|number| record::lease_name(*number));
         let parts = parts.iter().map(|part| (*part, state.history().chunk(*part)));
-        let names = header.chain(removed).chain(sessions).chain(leases);
+        let names = header.chain(sessions).chain(leases);
         let others = names.map(|name| match state.record(&name) {
             Some(record) => Change::Now(record),
             None => Change::Gone(name),
@@ -177,7 +178,8 @@ impl Changed {
         let others = others.collect();
         let reply = |(of, id): &(u64, u64)| (*of, *id, state.sessions.reply(*of, *id).cloned());
         let replies = replies.iter().map(reply).collect();
-        Self { keys, replies, parts: parts.collect(), others, form: state.checkpoint_form() }
+        let form = state.checkpoint_form();
+        Self { keys, removed, replies, parts: parts.collect(), others, form }
     }
 
     /// The values to write to files before the records are encoded; see
@@ -216,6 +218,7 @@ impl IntoIterator for Changed {
                 None => Change::Gone(name),
             }
         });
-        Box::new(self.others.into_iter().chain(keys).chain(replies).chain(parts))
+        let removed = self.removed.into_iter().map(|key| Change::Gone(record::key_name(&key)));
+        Box::new(self.others.into_iter().chain(removed).chain(keys).chain(replies).chain(parts))
     }
 }

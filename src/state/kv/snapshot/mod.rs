@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::access::Access;
 use super::changes::Changes;
 use super::history::History;
-use super::record::{self, FORMAT, Header, HeaderExtension, Name, Record};
+use super::record::{self, FORMAT, Header, HeaderExtension, LimitsRecord, Name, Record};
 use super::state::StateMachine;
 use super::value::stored::Form;
 use crate::types::{Membership, Position, StoreId};
@@ -185,6 +185,10 @@ impl StateMachine {
 
     /// The header of this state, given its number of keys.
     pub(super) fn header_with(&self, keys: u64) -> Record {
+        let reply_bytes = self.sessions.reply_limit();
+        let limits = LimitsRecord { reply_bytes, quotas: self.data.quotas().records() };
+        let limits = Some(limits).filter(|limits| *limits != LimitsRecord::default());
+        let copy = Some(self.data.copy).filter(|copy| copy.is_some() || limits.is_some());
         let header = Header {
             format: FORMAT,
             applied: self.applied,
@@ -200,9 +204,9 @@ impl StateMachine {
                 leases: self.data.leases.len(),
                 history: self.history().head(),
                 access: Access::clone(&self.access),
-                awaits_revision: Some(self.awaits_revision)
-                    .filter(|awaits| *awaits || self.data.copy.is_some()),
-                copy: self.data.copy,
+                awaits_revision: Some(self.awaits_revision).filter(|it| *it || copy.is_some()),
+                copy,
+                limits,
             },
         };
         Record { name: record::header_name(), value: record::encode(&header) }

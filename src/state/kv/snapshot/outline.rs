@@ -2,8 +2,9 @@
 
 use super::restored::Jump;
 use crate::kv::access::Access;
+use crate::kv::account::{Account, REMOVAL_BYTES};
 use crate::kv::record::{self, Record};
-use crate::kv::state::{REMOVAL_BYTES, StateMachine};
+use crate::kv::state::StateMachine;
 use crate::types::{Membership, Position};
 
 /// Everything of a state except its keys, of which it has only the number, size and hash.
@@ -35,6 +36,12 @@ impl Outline {
     #[must_use]
     pub fn access(&self) -> &Access {
         self.state.access()
+    }
+
+    /// Whether a prefix has a quota, so that version 0.4.0 cannot read the state.
+    #[must_use]
+    pub fn has_quotas(&self) -> bool {
+        !self.state.data.quotas().is_empty()
     }
 
     /// See [`StateMachine::keys_hash`].
@@ -73,8 +80,9 @@ impl Outline {
     #[must_use]
     pub fn summary(&self) -> crate::kv::Summary {
         let summary = self.state.summary();
-        let size_bytes = summary.size_bytes + self.keys * REMOVAL_BYTES;
-        crate::kv::Summary { keys: self.keys, size_bytes, ..summary }
+        let keys = summary.account.keys + self.keys * REMOVAL_BYTES;
+        let account = Account { keys, ..summary.account };
+        crate::kv::Summary { keys: self.keys, size_bytes: account.total(), account, ..summary }
     }
 
     /// All records of the state in order, given those of its keys.

@@ -6,6 +6,7 @@
 use super::StateMachine;
 use crate::kv::command::Command;
 use crate::kv::command::write::WriteOp;
+use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::levels::{V0_3, of_write};
 use crate::types::{Entry, Index, Payload, Position};
 use crate::wire::client::rights::{Need, Rights};
@@ -39,7 +40,8 @@ impl StateMachine {
             | WriteOp::EndLeaseWhenEmpty { lease } => {
                 let is_own = match rights {
                     Rights::Grant(grant) => self.data.leases.grant_covers_keys(*lease, grant),
-                    Rights::Roles(_) => rights.may_write_all(self.data.leases.keys_of(*lease)),
+                    Rights::Roles(_) => rights
+                        .may_write_all(self.data.leases.keys_of(*lease).map(SmallBytes::bytes)),
                 };
                 if is_own {
                     return Ok(());
@@ -59,6 +61,7 @@ impl StateMachine {
             | WriteOp::Access(_)
             | WriteOp::Users(_)
             | WriteOp::Copy(_)
+            | WriteOp::SetQuota { .. }
             | WriteOp::Compact { .. } => Ok(()),
         }
     }
@@ -75,6 +78,7 @@ impl StateMachine {
             | Command::KeepHistory { .. }
             | Command::Retain(_)
             | Command::Time { .. }
+            | Command::LimitReplies { .. }
             | Command::By { .. } => false,
         };
         if is_clients && self.access.mode() == Mode::Require {

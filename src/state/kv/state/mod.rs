@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::access::Access;
+use super::account::{Account, REMOVAL_BYTES};
 use super::changes::Changes;
 use super::command::write::WriteOp;
 use super::command::{Command, CommandError};
@@ -15,7 +16,7 @@ use super::sessions::request_hash::RequestHash;
 use super::sessions::session::Request;
 use super::value::spill::Replaced;
 use crate::levels::of_command;
-use crate::types::{Entry, Index, Membership, Payload, Position, StoreId};
+use crate::types::{Entry, Index, Membership, Payload, Position, StoreId, WriteId};
 use crate::wire::client::{ErrorCode, Failure, OpResult, Success};
 
 pub(super) mod authorize;
@@ -28,10 +29,6 @@ pub(super) const AHEAD: usize = 64;
 /// How many bytes of values one call may replace before they must be [taken](StateMachine::take_replaced).
 /// A short append replaces a whole value, so the size of the entries does not bound them.
 const REPLACED_BYTES: usize = 4 << 20;
-
-/// What the quota counts for a key beyond its share of the state: the memory that removing it takes
-/// for a moment. Replicas must agree on it, so it must never change.
-pub(super) const REMOVAL_BYTES: u64 = 320;
 
 /// The state that results from applying the log. A clone is a point-in-time copy, and costs one
 /// reference count per thousand keys. Only the original remembers what changed since the last
@@ -225,13 +222,19 @@ impl StateMachine {
     }
 
     pub(super) fn settle_history(&mut self) {
-        let size = self.size();
+        // Version 0.4.0 does not count the tokens and users, and must keep the same history.
+        let size = Account { access: 0, ..self.account() }.total();
         self.changes.history.settle(self.sessions.clock_ms(), size);
     }
 
-    /// The size that counts towards the quota, in bytes. It is equal on replicas.
-    pub(super) fn size(&self) -> u64 {
-        self.tally().bytes + self.data.map().len() as u64 * REMOVAL_BYTES
+    pub(super) fn account(&self) -> Account {
+        Account {
+            keys: self.data.tally().bytes + self.data.map().len() as u64 * REMOVAL_BYTES,
+            leases: self.data.leases.tally().bytes,
+            sessions: self.sessions.own_bytes(),
+            replies: self.sessions.reply_bytes(),
+            access: self.access.bytes(),
+        }
     }
 
     fn execute(&mut self, index: Index, command: Command) -> OpResult {
@@ -247,6 +250,7 @@ impl StateMachine {
     pub(super) fn run(&mut self, index: Index, token: u64, command: Command) -> OpResult {
         let author = (token != 0).then(|| self.access.name(token)).flatten();
         self.changes.history.set_author(author.map_or("", String::as_str));
+        self.data.leases.caller = token;
         match command {
             Command::By { .. } => {
                 Err(Failure::new(ErrorCode::BadRequest, "the command has two tokens"))
@@ -285,40 +289,49 @@ impl StateMachine {
                 self.changes.history.set_time(unix_ms, self.data.revision());
                 Ok(Success::Empty)
             }
+            Command::LimitReplies { bytes } => {
+                self.sessions.set_reply_limit(bytes);
+                self.sessions.keep_to_limit(&mut self.changes);
+                Ok(Success::Empty)
+            }
             Command::Resolve { session, id } => {
                 let resolved = self.sessions.resolve(session, id, &mut self.changes);
                 Ok(Success::Resolved(Box::new(resolved)))
             }
             Command::Write { session, id, acked, value_bytes, op } => {
-                let by = op.changes_access().then(|| self.grant_of(token));
-                let request =
-                    (session != 0).then(|| Request { id, acked, hash: RequestHash::of(&op) });
-                let Self { data, sessions, access, changes, .. } = self;
-                let execute = |changes: &mut Changes| match (op, &by) {
-                    (WriteOp::Access(op), Some(by)) => {
-                        Arc::make_mut(access).change(index.0, by, *op)?;
-                        Ok(access_changed(data, index))
-                    }
-                    (WriteOp::Copy(op), _) => {
-                        changes.history.forget_earlier_times();
-                        let has_users = !access.users().is_unused();
-                        if let Some(users) = data.execute_copy(*op, has_users, changes)? {
-                            *access = Arc::new(access.with_users(users));
-                        }
-                        Ok(access_changed(data, index))
-                    }
-                    (WriteOp::Users(op), Some(by)) => {
-                        data.require_open()?;
-                        Arc::make_mut(access).change_users(index.0, by, *op)?;
-                        Ok(access_changed(data, index))
-                    }
-                    (op, _) => data.execute(op, value_bytes, index, changes),
-                };
-                // Without a session, retries cannot be detected.
-                let Some(request) = request else { return execute(changes) };
-                sessions.once(session, request, changes, execute)
+                self.write(index, WriteId { token, session, id, acked }, value_bytes, op)
             }
         }
+    }
+
+    fn write(&mut self, index: Index, write: WriteId, value_bytes: u64, op: WriteOp) -> OpResult {
+        let WriteId { token, session, id, acked } = write;
+        let by = op.changes_access().then(|| self.grant_of(token));
+        let request = (session != 0).then(|| Request { id, acked, hash: RequestHash::of(&op) });
+        let Self { data, sessions, access, changes, .. } = self;
+        let execute = |changes: &mut Changes| match (op, &by) {
+            (WriteOp::Access(op), Some(by)) => {
+                Arc::make_mut(access).change(index.0, by, *op)?;
+                Ok(access_changed(data, index))
+            }
+            (WriteOp::Copy(op), _) => {
+                changes.history.forget_earlier_times();
+                let has_users = !access.users().is_unused();
+                if let Some(users) = data.execute_copy(*op, has_users, changes)? {
+                    *access = Arc::new(access.with_users(users));
+                }
+                Ok(access_changed(data, index))
+            }
+            (WriteOp::Users(op), Some(by)) => {
+                data.require_open()?;
+                Arc::make_mut(access).change_users(index.0, by, *op)?;
+                Ok(access_changed(data, index))
+            }
+            (op, _) => data.execute(op, value_bytes, index, changes),
+        };
+        // Without a session, retries cannot be detected.
+        let Some(request) = request else { return execute(changes) };
+        sessions.once(session, request, changes, execute)
     }
 
     /// Advances the cluster clock, and expires sessions and leases. The `renewed` leases count
@@ -385,6 +398,8 @@ impl StateMachine {
         let items = tally.hash.wrapping_add(digest::store(self.store, self.awaits_revision));
         let items = items.wrapping_add(self.access.digest());
         let items = items.wrapping_add(digest::copy(self.data.copy));
+        let limits = digest::limits(self.sessions.reply_limit(), self.data.quotas().digest());
+        let items = items.wrapping_add(limits);
         digest::state([items, index.0, term.0, members, revision, clock_ms])
     }
 

@@ -1,11 +1,11 @@
-//! Answers a repeated write from its session, without another log entry.
+//! Looks a write up without a log entry: its first reply if it is a retry, or what it would add.
 
 use bytes::Bytes;
 
 use super::StateMachine;
-use crate::kv::Command;
 use crate::kv::sessions::request_hash::RequestHash;
 use crate::kv::sessions::session_expired;
+use crate::kv::{Command, Growth};
 use crate::wire::client::{ErrorCode, Failure, OpResult};
 
 impl StateMachine {
@@ -40,6 +40,15 @@ impl StateMachine {
             return None;
         }
         self.kept_reply(write.token, &decode_write(command)?)
+    }
+
+    /// What an encoded command would add to the store, if it were executed now.
+    #[must_use]
+    pub fn growth(&self, command: &Bytes) -> Growth {
+        match decode_write(command) {
+            Some(Command::Write { op, .. }) => self.data.growth(&op),
+            _ => Growth::default(),
+        }
     }
 
     /// The answer to a write whose id its session has seen. `token` is the sender's, or 0.

@@ -100,7 +100,7 @@ fn entries_before_an_unreadable_command_are_applied_and_answered() {
 fn prefetching_finds_existing_keys() {
     let mut keyed = crate::kv::keyed::Keyed::default();
     for key in 0..1_000_u64 {
-        keyed.insert(&key.to_be_bytes(), key);
+        keyed.insert(crate::kv::keyed::small_bytes::SmallBytes::copied(&key.to_be_bytes()), key);
     }
     let read = std::cell::RefCell::new(vec![]);
     let keys: Vec<_> = (0..2_000_u64).map(u64::to_be_bytes).collect();

@@ -1,6 +1,7 @@
 //! Tests of the state machine, by claim.
 
 mod access;
+mod account;
 mod batches;
 mod command;
 mod data;
@@ -13,6 +14,7 @@ mod model;
 mod numbers;
 mod pacemaker;
 mod past;
+mod quotas;
 mod read;
 mod resolve;
 mod restored;
@@ -88,6 +90,13 @@ impl Replica {
     fn revision(&self) -> u64 {
         self.state.revision()
     }
+
+    /// A replica that has loaded this one's records.
+    fn reloaded(&self) -> Self {
+        let mut builder = super::Builder::new();
+        self.state.records(&Bytes::new()).for_each(|it| builder.add(&it.name, &it.value).unwrap());
+        Self { state: builder.finish().unwrap() }
+    }
 }
 
 fn at(index: u64, payload: Payload) -> Entry {
@@ -121,6 +130,21 @@ fn increment(key: &str, by: i64) -> WriteOp {
 
 fn swap(key: &str, expect: Expect, value: Option<&str>) -> WriteOp {
     WriteOp::CompareAndSwap { key: bytes(key), expect, value: value.map(bytes) }
+}
+
+/// A transaction that runs `success` if the key `a` exists, and otherwise `failure`.
+fn if_a_exists(success: Vec<WriteOp>, failure: Vec<WriteOp>) -> WriteOp {
+    use crate::wire::client::{Compare, Relation, Target};
+    let steps = |ops: Vec<WriteOp>| ops.into_iter().map(super::Step::Write).collect();
+    let exists =
+        Compare { key: bytes("a"), relation: Relation::Greater, target: Target::Version(0) };
+    let (success, failure) = (steps(success), steps(failure));
+    WriteOp::Transaction(Box::new(super::Transaction {
+        compare: vec![exists],
+        success,
+        failure,
+        upfront: None,
+    }))
 }
 
 fn code(result: &OpResult) -> Option<ErrorCode> {

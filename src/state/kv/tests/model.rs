@@ -81,6 +81,7 @@ impl Model {
                 return Ok(Success::Resolved(Box::new(resolved)));
             }
             Command::By { .. } => unreachable!("`access.rs` has those"),
+            Command::LimitReplies { .. } => unreachable!("`account.rs` has those"),
             Command::Write { session: 0, op, .. } => return self.execute(op),
             Command::Write { session, id, acked, op, .. } => {
                 return self.once(session, id, acked, op);
@@ -231,6 +232,7 @@ impl Model {
                 Ok(Success::DeleteRange { revision: self.revision, index, deleted, previous })
             }
             WriteOp::Transaction(transaction) => self.transact(&transaction),
+            WriteOp::SetQuota { .. } => unreachable!("`quotas.rs` has those"),
             WriteOp::GrantLease { lease, .. } if self.leases.contains_key(&lease) => {
                 Err(ErrorCode::BadRequest)
             }

@@ -75,14 +75,14 @@ impl Rights {
             return grant.restrict(lease);
         }
         let Some(keys) = &mut lease.keys else { return true };
-        let may_renew = self.may_write_all(keys.iter());
+        let may_renew = self.may_write_all(keys.iter().cloned());
         keys.retain(|key| self.meets(&Need::ReadKey(key.clone())));
         may_renew
     }
 
     /// Whether the caller may write all of these keys, which must be sorted.
-    pub fn may_write_all<'a>(&self, mut keys: impl DoubleEndedIterator<Item = &'a Bytes>) -> bool {
-        let may_write = |key: &Bytes| self.meets(&Need::WriteKey(key.clone()));
+    pub fn may_write_all(&self, mut keys: impl DoubleEndedIterator<Item = Bytes>) -> bool {
+        let may_write = |key: Bytes| self.meets(&Need::WriteKey(key));
         let Some(last) = keys.next_back() else { return true };
         let Some(first) = keys.next() else { return may_write(last) };
         // One range usually covers them all, which saves a walk over thousands of keys.

@@ -1,0 +1,68 @@
+//! The arguments of `quota`.
+
+use clap::Subcommand;
+
+use super::Escapes;
+
+/// The subcommands of `quota`.
+#[derive(Debug, Subcommand)]
+pub enum QuotaCommand {
+    /// Limit the size of the keys under a prefix, as `quorate du` shows it
+    Set {
+        /// The prefix, such as `tenant/`
+        prefix: String,
+        /// The limit in bytes, or with a unit, such as 500MB or 2GiB
+        #[arg(value_parser = size)]
+        size: u64,
+        /// Whether to decode escape sequences
+        #[command(flatten)]
+        escapes: Escapes,
+    },
+    /// List the quotas, and how much of each is used
+    List,
+    /// Remove the quota of a prefix
+    Remove {
+        /// The prefix
+        prefix: String,
+        /// Whether to decode escape sequences
+        #[command(flatten)]
+        escapes: Escapes,
+    },
+}
+
+/// Reads a size. `MB` and `M` are a million bytes; `MiB` and `Mi` are 2^20, as in Kubernetes.
+fn size(text: &str) -> Result<u64, String> {
+    let is_number = |it: char| it.is_ascii_digit() || it == '.';
+    let (number, unit) = text.split_at(text.find(|it| !is_number(it)).unwrap_or(text.len()));
+    let unit = unit.trim_start().to_ascii_lowercase();
+    let unit = unit.strip_suffix('b').unwrap_or(&unit);
+    let (unit, base) = unit.strip_suffix('i').map_or((unit, 1_000_u128), |unit| (unit, 1_024));
+    let power = (0..).zip(["", "k", "m", "g", "t"]).find(|(_, name)| *name == unit);
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let bytes = || {
+        let digits: u128 = [whole, fraction].concat().parse().ok()?;
+        let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+        u64::try_from(digits.checked_mul(base.pow(power?.0))? / divisor).ok()
+    };
+    match bytes() {
+        Some(0) => Err("a quota must be above 0; quorate quota remove lifts one".to_owned()),
+        Some(bytes) => Ok(bytes),
+        None => {
+            Err("write a number of bytes, or one with a unit, such as 500MB or 1.5GiB".to_owned())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_size_is_read_with_the_usual_units_and_anything_else_is_refused() {
+        let sizes = ["4096", "4096B", "2 kB", "500M", "64Mi", "1.5GiB"].map(|it| size(it).unwrap());
+        assert_eq!(sizes, [4_096, 4_096, 2_000, 500_000_000, 64 << 20, 3 << 29]);
+        for wrong in ["", "0", "GiB", "1,5G", "1.2.3", "-1", "5 bits", "99999999TB", "５"] {
+            assert!(size(wrong).is_err(), "{wrong}");
+        }
+    }
+}

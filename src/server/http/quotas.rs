@@ -1,0 +1,56 @@
+//! Sets, removes and lists the quotas of prefixes.
+
+use actix_web::http::Method;
+use actix_web::{HttpRequest, HttpResponse, Resource, web};
+use quorate_actors::gateway::WriteId;
+use quorate_core::kv::{StateMachine, WriteOp};
+use quorate_core::wire::client::rights::{Need, Rights};
+use quorate_core::wire::client::{Failure, KeyRange};
+use serde_json::{Value, json};
+
+use super::body::no_body;
+use super::conditions::unconditional;
+use super::params::{Params, acked, bad_request, idempotency};
+use super::surveys::{serve, with_bytes};
+use super::{Web, at, respond};
+
+pub(super) fn route() -> Resource {
+    let quotas = at("/v1/quotas", "GET, HEAD, PUT, DELETE, OPTIONS");
+    quotas.get(|request, web, body| serve(request, web, body, &[], list)).put(change).delete(change)
+}
+
+/// The quotas of the prefixes whose keys the caller may all read.
+#[expect(clippy::unnecessary_wraps, reason = "every survey has this form")]
+fn list(state: &StateMachine, rights: &Rights, _: &Params) -> Result<Value, Failure> {
+    let all = state.quotas();
+    let shown =
+        all.filter(|(prefix, _)| rights.meets(&Need::Read(KeyRange::Prefix((*prefix).clone()))));
+    let rows = shown.map(|(prefix, quota)| {
+        let row = json!({"size_bytes": quota.size_bytes, "quota_bytes": quota.quota_bytes});
+        with_bytes(row, &[("prefix", prefix)])
+    });
+    Ok(json!({"revision": state.revision(), "quotas": rows.collect::<Value>()}))
+}
+
+async fn change(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
+    let answer = async {
+        let client = web.client(request.head()).await?;
+        no_body(body.into_inner()).await?;
+        unconditional(request.headers())?;
+        let removes = request.method() == Method::DELETE;
+        let known: &[&str] = if removes { &["prefix"] } else { &["prefix", "bytes"] };
+        let params = Params::of(request.head(), known)?;
+        let prefix =
+            params.bytes("prefix").ok_or_else(|| bad_request("this request needs `prefix`"))?;
+        let bytes = params.number("bytes")?.unwrap_or(0);
+        if !removes && bytes == 0 {
+            return Err(bad_request("this request needs `bytes`, above 0; DELETE removes a quota"));
+        }
+        let (session, id) = idempotency(request.headers())?;
+        let id = WriteId { session, id, acked: acked(request.headers())? };
+        client.write(WriteOp::SetQuota { prefix: prefix.clone(), bytes }, id).await?;
+        let row = json!({"quota_bytes": Some(bytes).filter(|_| !removes)});
+        Ok(HttpResponse::Ok().json(with_bytes(row, &[("prefix", &prefix)])))
+    };
+    respond(&request, answer.await)
+}

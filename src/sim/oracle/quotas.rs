@@ -1,0 +1,59 @@
+//! The oracle's model of the quotas of prefixes. It executes a write, counts all keys again, and takes
+//! the write back if a quota has no room for it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_core::kv::WriteOp;
+use quorate_core::wire::client::{ErrorCode, KeyValue, OpResult};
+
+use super::{Oracle, refused};
+
+type Keys = BTreeMap<Bytes, KeyValue>;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Quota {
+    bytes: u64,
+    /// Where its reserve ends.
+    end: u64,
+}
+
+fn size(keys: &Keys, prefix: &[u8]) -> u64 {
+    let under = keys.values().filter(|entry| entry.key.starts_with(prefix));
+    under.map(|entry| (entry.key.len() + entry.value.len() + 448) as u64).sum()
+}
+
+impl Oracle {
+    pub(super) fn set_quota(&mut self, prefix: Bytes, bytes: u64) {
+        let end = bytes.max(size(&self.data, &prefix)) + (bytes / 16).min(4 << 20);
+        self.quotas.insert(prefix, Quota { bytes, end });
+        self.quotas.retain(|_, quota| quota.bytes > 0);
+    }
+
+    pub(super) fn operate_within_quotas(
+        &mut self,
+        op: WriteOp,
+        value_bytes: u64,
+        index: u64,
+    ) -> OpResult {
+        if self.quotas.is_empty() {
+            return self.operate(op, value_bytes, index);
+        }
+        let (before, writes) = (self.data.clone(), self.writes);
+        self.has_appended = false;
+        let success = self.operate(op, value_bytes, index)?;
+        if self.quotas.iter().all(|(prefix, quota)| self.has_room(prefix, *quota, &before)) {
+            return Ok(success);
+        }
+        (self.data, self.writes) = (before, writes);
+        refused(ErrorCode::Overloaded)
+    }
+
+    fn has_room(&self, prefix: &[u8], quota: Quota, before: &Keys) -> bool {
+        let (was, is) = (size(before, prefix), size(&self.data, prefix));
+        let creates =
+            self.data.keys().any(|key| key.starts_with(prefix) && !before.contains_key(key));
+        let is_small_overwrite = !creates && !self.has_appended && is <= was + 4_096;
+        is <= quota.bytes.max(was) || (is_small_overwrite && is <= quota.end)
+    }
+}

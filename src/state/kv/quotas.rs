@@ -1,0 +1,195 @@
+//! The quotas of prefixes. They are part of the replicated state, so every node refuses the same
+//! writes. A key counts towards every quota whose prefix it has.
+
+use bytes::Bytes;
+use imbl::OrdMap;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::account::{in_words, key_bytes, may_use_reserve, reserve_bytes};
+use super::command::write::WriteOp;
+use super::record::{QuotaRecord, encode};
+use crate::wire::client::{ErrorCode, Failure};
+
+/// The most quotas. Replicas must agree on this constant and the next, so they must never change.
+const MOST: usize = 1_000;
+
+/// The longest prefix of a quota.
+const PREFIX_BYTES: usize = 1_024;
+
+/// An increment writes at most this much, although its request has no value.
+const NUMBER_BYTES: usize = 20;
+
+/// The quota of one prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Quota {
+    /// The limit.
+    pub quota_bytes: u64,
+    /// What the keys under the prefix count.
+    pub size_bytes: u64,
+    /// Where the reserve begins: at the limit, or at the size that the keys had when it was set.
+    reserve_from: u64,
+}
+
+impl Quota {
+    /// Whether operators are warned: from four fifths of the limit on.
+    #[must_use]
+    pub fn is_nearly_full(&self) -> bool {
+        self.size_bytes >= self.quota_bytes / 5 * 4
+    }
+
+    /// Whether a write may have raised the size to what it is now.
+    fn admits(&self, size_before: u64, is_overwrite: bool) -> bool {
+        let added = self.size_bytes.saturating_sub(size_before);
+        let end = self.reserve_from.saturating_add(reserve_bytes(self.quota_bytes));
+        self.size_bytes <= self.quota_bytes
+            || added == 0
+            || (may_use_reserve(added, is_overwrite) && self.size_bytes <= end)
+    }
+}
+
+/// All quotas, by prefix. A clone is cheap.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Quotas {
+    map: OrdMap<Bytes, Quota>,
+    nearly_full: u64,
+    /// Their part of the state hash. It is 0 without a quota, to match older versions.
+    digest: u64,
+}
+
+impl Quotas {
+    /// Loads stored quotas. Their keys must be counted afterwards.
+    pub(super) fn of_records(records: Vec<QuotaRecord>) -> Self {
+        let mut quotas = Self::default();
+        for QuotaRecord { prefix, quota_bytes, reserve_from } in records {
+            quotas.map.insert(prefix, Quota { quota_bytes, size_bytes: 0, reserve_from });
+        }
+        quotas.derive();
+        quotas
+    }
+
+    pub(super) fn records(&self) -> Vec<QuotaRecord> {
+        let record = |(prefix, quota): (&Bytes, &Quota)| {
+            let Quota { quota_bytes, reserve_from, .. } = *quota;
+            QuotaRecord { prefix: prefix.clone(), quota_bytes, reserve_from }
+        };
+        self.map.iter().map(record).collect()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Quota)> {
+        self.map.iter()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.map.is_empty()
+    }
+
+    /// How many prefixes are [nearly full](Quota::is_nearly_full).
+    pub(super) fn nearly_full(&self) -> u64 {
+        self.nearly_full
+    }
+
+    pub(super) fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    /// Sets a limit. `size` counts the keys under a prefix that has no quota yet.
+    pub(super) fn set(
+        &mut self,
+        prefix: &[u8],
+        quota_bytes: u64,
+        size: impl FnOnce() -> u64,
+    ) -> Result<(), Failure> {
+        let known = self.map.get(prefix).map(|quota| quota.size_bytes);
+        if prefix.is_empty() || prefix.len() > PREFIX_BYTES {
+            let text = format!("the prefix of a quota must have from 1 to {PREFIX_BYTES} bytes");
+            return Err(Failure::new(ErrorCode::BadRequest, text));
+        }
+        if known.is_none() && self.map.len() >= MOST {
+            let text = format!("the limit of {MOST} quotas is reached: remove some");
+            return Err(Failure::new(ErrorCode::BadRequest, text));
+        }
+        let size_bytes = known.unwrap_or_else(size);
+        let quota = Quota { quota_bytes, size_bytes, reserve_from: quota_bytes.max(size_bytes) };
+        self.map.insert(Bytes::copy_from_slice(prefix), quota);
+        self.derive();
+        Ok(())
+    }
+
+    /// Removes a quota if there is one, so that the request can be repeated.
+    pub(super) fn remove(&mut self, prefix: &[u8]) {
+        self.map.remove(prefix);
+        self.derive();
+    }
+
+    fn derive(&mut self) {
+        self.nearly_full = self.map.values().filter(|it| it.is_nearly_full()).count() as u64;
+        self.digest = if self.is_empty() { 0 } else { xxh3_64(&encode(&self.records())) };
+    }
+
+    /// Changes the size of each quota that `key` counts towards.
+    pub(super) fn count(&mut self, key: &[u8], change: impl Fn(u64) -> u64) {
+        let mut rest = key;
+        while let Some((prefix, _)) = self.longest(rest)
+            && let Some(quota) = self.map.get_mut(prefix)
+        {
+            self.nearly_full -= u64::from(quota.is_nearly_full());
+            quota.size_bytes = change(quota.size_bytes);
+            self.nearly_full += u64::from(quota.is_nearly_full());
+            rest = shortened(prefix);
+        }
+    }
+
+    /// The quota with the longest prefix that `key` has, and that prefix.
+    fn longest<'a>(&self, mut key: &'a [u8]) -> Option<(&'a [u8], &Quota)> {
+        loop {
+            let (prefix, quota) = self.map.get_prev(key)?;
+            let shared = prefix.iter().zip(key).take_while(|(one, other)| one == other).count();
+            // No longer part of the key can be a prefix, or it would sort after this one.
+            key = key.get(..shared)?;
+            if shared == prefix.len() {
+                return Some((key, quota));
+            }
+        }
+    }
+
+    /// The quotas that `key` counts towards, the longest prefix first.
+    fn of<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = (&'a [u8], &'a Quota)> {
+        std::iter::successors(self.longest(key), |(prefix, _)| self.longest(shortened(prefix)))
+    }
+
+    /// Whether a single write could exceed a quota.
+    pub(super) fn may_refuse(&self, op: &WriteOp) -> bool {
+        let Some(key) = op.key().filter(|_| !self.is_empty()) else { return false };
+        let most = key_bytes(key, op.payload_bytes() + NUMBER_BYTES);
+        self.of(key).any(|(_, quota)| quota.size_bytes + most > quota.quota_bytes)
+    }
+
+    /// Checks the quotas of a key that was just written. `before` has the sizes before the write.
+    pub(super) fn check(
+        &self,
+        key: &[u8],
+        before: &Self,
+        is_overwrite: bool,
+    ) -> Result<(), Failure> {
+        for ((prefix, now), (_, before)) in self.of(key).zip(before.of(key)) {
+            if !now.admits(before.size_bytes, is_overwrite) {
+                return Err(exceeded(prefix, before.size_bytes, now));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn shortened(prefix: &[u8]) -> &[u8] {
+    prefix.split_last().map_or(&[], |(_, rest)| rest)
+}
+
+fn exceeded(prefix: &[u8], size_before: u64, quota: &Quota) -> Failure {
+    Failure::out_of_space(&format!(
+        "the keys under \"{}\" have {} and their quota is {}, which this write would exceed: nothing \
+         was done. Delete keys there (see quorate du PREFIX), or raise it with quorate quota set",
+        prefix.escape_ascii(),
+        in_words(size_before),
+        in_words(quota.quota_bytes)
+    ))
+}

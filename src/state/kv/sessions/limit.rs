@@ -1,0 +1,57 @@
+//! Bounds the bytes of the replies that all sessions keep together.
+//!
+//! Beyond the limit, the session that keeps the most forgets its oldest reply, as if its window were
+//! full. So a client that acknowledges nothing loses its own replies, and not those of others. A
+//! forgotten write is never executed again.
+
+use std::collections::BinaryHeap;
+
+use super::Sessions;
+use super::session::SESSION_OVERHEAD_BYTES;
+use crate::kv::changes::Changes;
+
+impl Sessions {
+    /// What the sessions count without their replies.
+    pub(in crate::kv) fn own_bytes(&self) -> u64 {
+        self.len() * SESSION_OVERHEAD_BYTES
+    }
+
+    /// What all replies count.
+    pub(in crate::kv) fn reply_bytes(&self) -> u64 {
+        self.tally.bytes - self.own_bytes()
+    }
+
+    /// Lists each session's id, its token, and what it counts with its replies.
+    pub(in crate::kv) fn sizes(&self) -> impl Iterator<Item = [u64; 3]> + '_ {
+        self.map.values().map(|session| [session.id, session.token, session.tally().bytes])
+    }
+
+    pub(in crate::kv) fn reply_limit(&self) -> u64 {
+        self.reply_limit
+    }
+
+    pub(in crate::kv) fn set_reply_limit(&mut self, bytes: u64) {
+        self.reply_limit = bytes;
+    }
+
+    /// Frees an eighth of the limit at once, so that the sessions are seldom searched.
+    pub(in crate::kv) fn keep_to_limit(&mut self, changes: &mut Changes) {
+        if self.reply_limit == 0 || self.reply_bytes() <= self.reply_limit {
+            return;
+        }
+        let goal = self.reply_limit - self.reply_limit / 8;
+        let mut largest: BinaryHeap<_> = self.sizes().map(|[id, _, bytes]| (bytes, id)).collect();
+        while self.reply_bytes() > goal
+            && let Some((_, id)) = largest.pop()
+            && let Some(session) = self.map.get_mut(&id)
+        {
+            session.period = changes.session(id, session.period);
+            self.tally.remove(session.tally());
+            session.forget_smallest(changes);
+            session.own = session.own_tally();
+            self.tally.add(session.tally());
+            self.replies -= 1;
+            largest.push((session.tally().bytes, id));
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The quotas of prefixes.
+
+use super::*;
+use crate::kv::Jump;
+use crate::levels::{V0_5, of_command, of_write};
+
+fn quota(prefix: &str, limit: u64) -> WriteOp {
+    WriteOp::SetQuota { prefix: bytes(prefix), bytes: limit }
+}
+
+/// A put whose key then counts `size` bytes.
+fn sized(key: &str, size: usize) -> WriteOp {
+    put(key, &"x".repeat(size - 448 - key.len()))
+}
+
+impl Replica {
+    /// Whether a write is executed. One that is out of space must change nothing.
+    fn takes(&mut self, op: WriteOp) -> bool {
+        let before = (self.revision(), self.state.keys_hash(0), self.sizes());
+        let Err(failure) = self.write(op) else { return true };
+        assert!(failure.is_out_of_space(), "{failure}");
+        assert_eq!((self.revision(), self.state.keys_hash(0), self.sizes()), before);
+        false
+    }
+
+    fn sizes(&self) -> Vec<u64> {
+        self.state.quotas().map(|(_, quota)| quota.size_bytes).collect()
+    }
+}
+
+#[test]
+fn a_prefix_takes_keys_exactly_up_to_its_quota_and_others_are_not_limited() {
+    let mut replica = Replica::default();
+    assert!(replica.takes(sized("t/1", 1_000)) && replica.takes(quota("t/", 2_000)));
+    assert_eq!(replica.state.summary().prefixes_near_quota, 0);
+    assert!(!replica.takes(sized("t/2", 1_001)) && replica.takes(sized("t/2", 1_000)));
+    assert_eq!(replica.state.summary().prefixes_near_quota, 1);
+    assert!(["s/1", "t", "t0"].map(|key| replica.takes(sized(key, 9_000))) == [true; 3]);
+    let more = [put("t/3", ""), append("t/1", "x"), increment("t/n", 1)];
+    assert_eq!(more.map(|op| replica.takes(op)), [false; 3]);
+    assert!(!replica.takes(if_a_exists(vec![], vec![put("s/2", ""), put("t/3", "")])));
+    assert!(
+        replica.takes(if_a_exists(vec![put("t/4", "")], vec![delete("t/1"), sized("t/3", 1_000)]))
+    );
+    assert!(replica.takes(delete("t/2")) && replica.takes(put("t/4", "")));
+    assert!(replica.takes(quota("t/", 0)) && replica.takes(sized("t/5", 9_000)));
+}
+
+#[test]
+fn small_overwrites_have_a_reserve_even_if_the_quota_is_set_below_the_size() {
+    let mut replica = Replica::default();
+    assert!(replica.takes(sized("t/1", 500_000)) && replica.takes(quota("t/", 160_000)));
+    let sizes = [500_000, 504_097, 504_096, 508_000, 510_001, 510_000, 300_000];
+    let taken = sizes.map(|size| replica.takes(sized("t/1", size)));
+    assert_eq!(taken, [true, false, true, true, false, true, true]);
+}
+
+#[test]
+fn a_key_counts_towards_every_quota_whose_prefix_it_has() {
+    let mut replica = Replica::default();
+    for (prefix, limit) in [("a", 3_000), ("a/a", 9_000), ("a/b/", 1_500), ("a/b/a", 9_000)] {
+        assert!(replica.takes(quota(prefix, limit)));
+    }
+    assert!(replica.takes(sized("a/b/c", 1_000)) && !replica.takes(sized("a/b/a", 600)));
+    assert!(replica.takes(sized("a/a", 2_000)) && !replica.takes(sized("a/a1", 600)));
+    assert_eq!(replica.sizes(), [3_000, 2_000, 1_000, 0]);
+}
+
+#[test]
+fn quotas_are_hashed_stored_and_restored_and_follow_keys_that_expire() {
+    let mut replica = Replica::default();
+    replica.write(WriteOp::GrantLease { lease: 7, ttl_ms: 10 }).unwrap();
+    let mut without = replica.clone();
+    assert!(replica.takes(quota("t/", 500)) && without.takes(quota("t/", 0)));
+    assert_ne!(replica.state.hash(), without.state.hash());
+    assert!(replica.takes(lend("t/1", 7)));
+    let state = replica.reloaded().state.restored(Default::default(), Jump::By(1));
+    let mut restored = Replica { state }.reloaded();
+    assert_eq!(restored.state.summary().prefixes_near_quota, 1);
+    assert!(!restored.takes(put("t/2", "")));
+    (0..2).for_each(|_| restored.advance(20));
+    assert!(restored.takes(put("t/2", "")));
+}
+
+#[test]
+fn a_quota_needs_a_prefix_and_members_of_this_version() {
+    let refused = Replica::default().write(quota("", 1));
+    assert_eq!(code(&refused), Some(ErrorCode::BadRequest));
+    assert_eq!(
+        [of_write(&quota("a", 1)), of_command(&Command::LimitReplies { bytes: 1 })],
+        [V0_5; 2]
+    );
+}

@@ -1,0 +1,240 @@
+//! Compares the account of space with the allocator's count, for shapes of data that seeds draw.
+//!
+//! A node of 256 MiB has a quota of 80 MiB. This is such a node at a tenth of the size, without its
+//! log and its connections. It is filled, overwritten, restarted, sent as a snapshot, emptied and filled
+//! again.
+
+#![expect(clippy::unwrap_used, reason = "a failure ends the test")]
+
+use bytes::Bytes;
+use peak_alloc::PeakAlloc;
+use quorate_core::capacity::Capacity;
+use quorate_core::kv::{
+    Builder, CheckpointStore, Command, Retention, Spill, StateMachine, Step, Transaction, WriteOp,
+};
+use quorate_core::types::{Entry, Payload, Term};
+use quorate_core::wire::client::KeyRange;
+use quorate_store::checkpoint::SledCheckpoints;
+use tempfile::TempDir;
+use xxhash_rust::xxh3::xxh3_64;
+
+#[global_allocator]
+static ALLOCATOR: PeakAlloc = PeakAlloc;
+
+const MEMORY: u64 = 256 << 20;
+const SCALE: u64 = 10;
+const SLED_CACHE: u64 = 256 << 10;
+/// What does not shrink with the scale: sled's buffers, and the values on their way to a file.
+const FIXED: u64 = 4 << 20;
+
+/// A shape of data.
+#[derive(Clone, Copy, Debug)]
+struct Shape {
+    key_bytes: u64,
+    value_bytes: u64,
+    /// How many keys share a lease; 0 for no leases.
+    keys_per_lease: u64,
+    /// How many sessions write in turn. They acknowledge nothing, and ask for the old values.
+    sessions: u64,
+    /// How often each key is overwritten.
+    versions: u64,
+}
+
+impl Shape {
+    /// Any six seeds in a row have all lengths of keys.
+    fn of(seed: u64) -> Self {
+        let mut random = seed;
+        let mut pick = |all: &[u64]| {
+            random = xxh3_64(&random.to_le_bytes());
+            all[usize::try_from(random % all.len() as u64).unwrap()]
+        };
+        Self {
+            key_bytes: [9, 38, 39, 200, 1_000, 4_000][usize::try_from(seed % 6).unwrap()],
+            value_bytes: pick(&[0, 22, 23, 256, 257, 4_000, 100_000]),
+            keys_per_lease: pick(&[0, 1, 1_000, 1_000]),
+            sessions: pick(&[0, 1, 30, 1_000]),
+            versions: pick(&[1, 2]),
+        }
+    }
+}
+
+struct Node {
+    shape: Shape,
+    limits: Retention,
+    dir: TempDir,
+    store: SledCheckpoints,
+    spill: Spill,
+    state: StateMachine,
+    writes: u64,
+    /// The bytes of entries since the last checkpoint.
+    logged: u64,
+}
+
+impl Node {
+    fn new(shape: Shape) -> Self {
+        let capacity = Capacity::of_memory(MEMORY);
+        let quota_bytes = capacity.quota_bytes / SCALE;
+        let limits = Retention {
+            recent_ms: 900_000,
+            recent_bytes: 4 * quota_bytes,
+            removal_bytes: quota_bytes,
+            memory_bytes: capacity.history_memory_bytes / SCALE,
+            quota_bytes,
+        };
+        let dir = TempDir::new().unwrap();
+        let (store, _) = SledCheckpoints::open(dir.path(), SLED_CACHE).unwrap();
+        let (spill, state) = (Spill::new(store.values(), 0), StateMachine::new());
+        let mut node = Self { shape, limits, dir, store, spill, state, writes: 0, logged: 0 };
+        node.apply(&Command::KeepHistory { bytes: (64 << 20) / SCALE });
+        node.apply(&Command::Retain(limits));
+        node.apply(&Command::LimitReplies { bytes: quota_bytes / 8 });
+        for number in 1..=shape.sessions {
+            node.apply(&Command::OpenSession {
+                ttl_ms: 1,
+                window: 1_024,
+                max_sessions: 9_999,
+                number,
+            });
+        }
+        node
+    }
+
+    fn apply(&mut self, command: &Command) {
+        let command = command.encode();
+        self.logged += command.len() as u64;
+        let (index, payload) = (self.state.applied().next(), Payload::Command(command));
+        self.state.apply(&Entry { term: Term(1), index, payload }).unwrap().unwrap();
+        self.spill.add(self.state.take_replaced()).unwrap();
+        self.state.trim_history();
+        if self.logged > MEMORY / 8 / SCALE {
+            self.checkpoint();
+        }
+    }
+
+    fn write(&mut self, op: WriteOp) {
+        self.writes += 1;
+        let session = self.writes.checked_rem(self.shape.sessions).map_or(0, |rest| rest + 1);
+        self.apply(&Command::Write {
+            session,
+            id: self.writes,
+            acked: 0,
+            value_bytes: 1 << 20,
+            op,
+        });
+    }
+
+    fn lease_of(&self, number: u64) -> u64 {
+        number.checked_div(self.shape.keys_per_lease).map_or(0, |lease| lease + 1)
+    }
+
+    fn put(&mut self, number: u64) {
+        let [key_bytes, value_bytes] =
+            [self.shape.key_bytes, self.shape.value_bytes].map(|it| usize::try_from(it).unwrap());
+        let key = format!("{:x<key_bytes$}", format!("k{number:08}")).into();
+        let (value, lease) = (vec![7; value_bytes].into(), self.lease_of(number));
+        self.write(WriteOp::Put { key, value, return_previous: true, lease });
+    }
+
+    /// Adds keys from the number `first` on until the store is full. Returns the next number.
+    fn fill(&mut self, first: u64) -> u64 {
+        let mut number = first;
+        while self.state.summary().size_bytes < self.limits.quota_bytes {
+            if self.shape.keys_per_lease > 0 && number.is_multiple_of(self.shape.keys_per_lease) {
+                self.write(WriteOp::GrantLease { lease: self.lease_of(number), ttl_ms: 1 });
+            }
+            self.put(number);
+            number += 1;
+        }
+        number
+    }
+
+    /// Deletes all keys at once, as a client of etcd's API can.
+    fn empty(&mut self) {
+        let all = WriteOp::DeleteRange { keys: KeyRange::all(), return_previous: false };
+        let success = vec![Step::LiftLimits, Step::Write(all)];
+        self.write(WriteOp::Transaction(Box::new(Transaction {
+            success,
+            ..Transaction::default()
+        })));
+    }
+
+    fn checkpoint(&mut self) {
+        self.logged = 0;
+        let changes = self.state.take_changes();
+        self.store.save(self.state.point_in_time(), Some(changes)).unwrap();
+    }
+
+    fn restart(mut self) -> Self {
+        self.checkpoint();
+        let Self { shape, limits, dir, writes, store, spill, state, .. } = self;
+        drop((store, spill, state));
+        let (store, state) = reopen(&dir);
+        Self {
+            spill: Spill::new(store.values(), 0),
+            shape,
+            limits,
+            dir,
+            store,
+            state,
+            writes,
+            logged: 0,
+        }
+    }
+
+    /// Receives a snapshot of the same size, while it still has its old state.
+    fn receive_snapshot(&mut self) {
+        let mut builder = Builder::of_snapshot(self.store.values());
+        self.state.records(&Bytes::new()).for_each(|it| builder.add(&it.name, &it.value).unwrap());
+        assert_eq!(builder.finish().unwrap().hash(), self.state.hash());
+    }
+}
+
+/// A closed sled releases its lock in a background thread.
+fn reopen(dir: &TempDir) -> (SledCheckpoints, StateMachine) {
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
+    loop {
+        match SledCheckpoints::open(dir.path(), SLED_CACHE) {
+            Ok((store, state)) => return (store, state.unwrap()),
+            Err(error) => assert!(std::time::Instant::now() < deadline, "{error}"),
+        }
+        std::thread::yield_now();
+    }
+}
+
+/// Takes a node through its life, and checks the peak of each step.
+fn live(seed: u64) {
+    let shape = Shape::of(seed);
+    let before = ALLOCATOR.current_usage();
+    let mut node = Node::new(shape);
+    let one_state = node.limits.quota_bytes + node.limits.memory_bytes;
+    let check = |step: &str, states: u64| {
+        let (peak, most) =
+            (ALLOCATOR.peak_usage().saturating_sub(before) as u64, states * one_state + FIXED);
+        println!("seed {seed}, {step}: {} % of {most} bytes, {shape:?}", peak * 100 / most);
+        assert!(
+            peak <= most || std::env::var("NO").is_ok(),
+            "seed {seed}, {step}: {peak} bytes of {most}, with {shape:?}"
+        );
+        ALLOCATOR.reset_peak_usage();
+    };
+    ALLOCATOR.reset_peak_usage();
+    let keys = node.fill(0);
+    check("fill", 1);
+    (0..keys * shape.versions).for_each(|number| node.put(number % keys));
+    check("overwrite", 1);
+    node = node.restart();
+    check("restart", 1);
+    node.receive_snapshot();
+    check("snapshot", 2);
+    node.empty();
+    check("delete", 1);
+    node = node.restart();
+    node.fill(keys);
+    check("fill again", 1);
+}
+
+#[test]
+fn a_full_store_of_any_shape_stays_within_the_memory_that_its_quota_promises() {
+    let seeds = std::env::var("QUORATE_SHAPES").map_or(12, |count| count.parse().unwrap());
+    (0..seeds).for_each(live);
+}
