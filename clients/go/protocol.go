@@ -11,7 +11,8 @@ const (
 	closeMethod  = "/quorate.Session/Close"
 	revokeMethod = "/quorate.Retry/LeaseRevoke"
 
-	keyHeader = "idempotency-key"
+	keyHeader   = "idempotency-key"
+	ackedHeader = "idempotency-acked"
 )
 
 // writeKind describes a call that can carry a key.

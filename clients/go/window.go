@@ -3,7 +3,12 @@ package quorate
 import (
 	"context"
 	"sync"
+	"time"
 )
+
+// holdFor is how long a waiter for a lock keeps its id unacknowledged. By then it has joined the line,
+// or it gets a new key.
+const holdFor = 10 * time.Second
 
 // A window hands out the ids of a session's writes. The session keeps the replies with the highest
 // ids, so a new write waits if it would push out the reply of the oldest unfinished one.
@@ -16,6 +21,15 @@ type window struct {
 	// All writes up to finished have ended. early has the later ones that have ended too.
 	finished uint64
 	early    map[uint64]bool
+	// holds has the waiters that have left the window, the oldest first.
+	holds []*hold
+}
+
+// A hold keeps an id unacknowledged, because the cluster executes no acknowledged id.
+type hold struct {
+	// acknowledged is the most that may be acknowledged until then.
+	acknowledged uint64
+	until        time.Time
 }
 
 func newWindow(size uint64) *window {
@@ -44,4 +58,30 @@ func (w *window) leave(id uint64) {
 		delete(w.early, w.finished)
 		<-w.places
 	}
+}
+
+// leaveAndHold frees the place of a write that is still open. Call release when it has ended.
+func (w *window) leaveAndHold(id uint64) (release func()) {
+	w.mutex.Lock()
+	held := &hold{acknowledged: w.finished, until: time.Now().Add(holdFor)}
+	w.holds = append(w.holds, held)
+	w.mutex.Unlock()
+	w.leave(id)
+	return func() {
+		w.mutex.Lock()
+		defer w.mutex.Unlock()
+		held.until = time.Time{}
+	}
+}
+
+// acknowledged returns the id up to which the cluster may forget the replies.
+func (w *window) acknowledged() uint64 {
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	for now := time.Now(); len(w.holds) > 0; w.holds = w.holds[1:] {
+		if w.holds[0].until.After(now) {
+			return w.holds[0].acknowledged
+		}
+	}
+	return w.finished
 }

@@ -3,6 +3,7 @@ package quorate
 import (
 	"context"
 	"fmt"
+	"strconv"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -78,12 +79,14 @@ func (w *write) underKey(ctx context.Context, client *client, session *session) 
 	if w.kind.waits {
 		// A waiter has no time limit, and must not hold up other writes. It needs no kept reply.
 		attempt = w.send
-		session.window.leave(id)
+		release := session.window.leaveAndHold(id)
+		defer release()
 	} else {
 		defer session.window.leave(id)
 	}
 	w.key = fmt.Sprintf("%d/%d", session.id, id)
-	keyed := metadata.AppendToOutgoingContext(ctx, keyHeader, w.key)
+	acknowledged := strconv.FormatUint(session.window.acknowledged(), 10)
+	keyed := metadata.AppendToOutgoingContext(ctx, keyHeader, w.key, ackedHeader, acknowledged)
 	for odd := new(oddAnswers); ; {
 		result, err := attempt(keyed, w.kind.keyedMethod, w.request, w.reply)
 		w.isInDoubt = w.isInDoubt || result.mayHaveExecuted()

@@ -268,6 +268,21 @@ groups:
           summary: '{{ $labels.job }} is at its quota, and refuses writes that add data'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratequota'
 
+      - alert: QuoratePrefixQuota
+        expr: max by (job, prefix) (quorate_prefix_size_bytes / quorate_prefix_quota_bytes) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The keys under {{ $labels.prefix }} have reached 80 % of their quota'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateprefixquota'
+
+      - alert: QuorateLowMemory
+        expr: max_over_time(quorate_alarm_active{alarm="low_memory"}[2m]) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has nearly used up its memory, so writes that add data are refused'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratelowmemory'
+
       - alert: QuorateLimit
         expr: quorate_limit_used_ratio >= 0.8
         for: 5m

@@ -506,6 +506,40 @@ tests:
         eval_time: 5m
         exp_samples: []
 
+  - name: 'QuoratePrefixQuota: one of two prefixes grows'
+    interval: 1m
+    input_series:
+      - series: quorate_prefix_size_bytes{job="quorate",instance="a",prefix="one/"}
+        values: 79x9 80x9
+      - series: quorate_prefix_quota_bytes{job="quorate",instance="a",prefix="one/"}
+        values: 100x19
+      - series: quorate_prefix_size_bytes{job="quorate",instance="a",prefix="two/"}
+        values: 90x19
+      - series: quorate_prefix_quota_bytes{job="quorate",instance="a",prefix="two/"}
+        values: 200x19
+    promql_expr_test:
+      - expr: count by (prefix) (ALERTS{alertname="QuoratePrefixQuota",alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (prefix) (ALERTS{alertname="QuoratePrefixQuota",alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{prefix="one/"}', value: 1}
+
+  - name: 'QuorateLowMemory: a node lacks memory for a moment'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="low_memory"}
+        values: 0 1 0x9
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateLowMemory",alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{severity="critical"}', value: 1}
+      - expr: count by (severity) (ALERTS{alertname="QuorateLowMemory",alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+
   - name: 'QuorateLimit: the connections reach 80 %'
     interval: 1m
     input_series:

@@ -41,9 +41,9 @@ pub fn prepare(
 ) -> Result<Start, Error> {
     let measure = memory::gauge(config, share);
     let config = &memory::fitted(config, share);
-    // glibc reuses freed memory only within an arena, and hands an exited thread's arena to the
-    // next new thread (`arena_thread_freeres`), which here is the state machine's.
-    // If the main thread loaded the state, memory use would double as the state is overwritten.
+    // An embedded node may have glibc's allocator. That reuses freed memory only within an arena, and
+    // hands an exited thread's arena to the next new thread (`arena_thread_freeres`), which here is
+    // the state machine's. If the main thread loaded the state, overwrites would double its memory.
     let loaded =
         std::thread::scope(|scope| scope.spawn(|| load(config, node, joins, reread)).join());
     let mut start = loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;

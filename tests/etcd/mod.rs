@@ -42,6 +42,7 @@ mod retries;
 mod reused_ids;
 mod rights;
 mod rights_table;
+mod space;
 mod streams;
 mod translation;
 mod users;

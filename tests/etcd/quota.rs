@@ -11,8 +11,12 @@ const MIB: u64 = 1 << 20;
 
 /// Puts values of 100 KB until one is refused, and returns how many were not.
 pub(crate) async fn fill(node: &Grpc) -> u64 {
+    fill_under("k/", node).await
+}
+
+pub(crate) async fn fill_under(prefix: &str, node: &Grpc) -> u64 {
     for count in 0..1_000 {
-        if let Err(status) = node.put(&format!("k/{count}"), 100_000).await {
+        if let Err(status) = node.put(&format!("{prefix}{count}"), 100_000).await {
             assert!(is_no_space(&status) && status.0 == 8, "{status:?}");
             return count;
         }
@@ -92,7 +96,7 @@ async fn the_member_with_the_least_memory_sets_the_quota_also_while_it_is_down()
     [1, 2].into_iter().for_each(|id| cluster.start_node(id));
     let leader = cluster.leader_of(&[1, 2]).await;
     await_quota(&cluster, leader, 24 * MIB).await;
-    assert_eq!(fill(&Grpc::at(cluster.endpoint(leader)).await).await, 0);
+    assert_eq!(fill_under("more/", &Grpc::at(cluster.endpoint(leader)).await).await, 0);
     cluster.start_node(3);
     await_quota(&cluster, leader, 464 * MIB).await;
     wait_until("no alarm", || alarms(&Gateway::at(cluster.endpoint(leader))).is_null());

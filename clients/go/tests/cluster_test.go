@@ -136,6 +136,7 @@ func (c *cluster) ask(node int, method, path string, answer any) bool {
 type nodeStatus struct {
 	Role     string
 	Sessions int
+	Parts    struct{ Replies int } `json:"size_parts"`
 }
 
 func (c *cluster) status(node int) (status nodeStatus) {

@@ -134,3 +134,16 @@ func TestClosingTheClientEndsItsRenewalAndItsRetries(t *testing.T) {
 	equal(t, "the context's error", c.ctx.Err(), nil)
 	until(t, "no goroutine is left", func() bool { return !has("") })
 }
+
+func TestEachWriteAcknowledgesTheEarlierOnes(t *testing.T) {
+	t.Parallel()
+	cluster := start(t, 1, "")
+	c := cluster.connect(patient)
+	check(t, c.put("a"))
+	one := cluster.status(0).Parts.Replies
+	for writes := 0; writes < 50; writes++ {
+		check(t, c.put("a"))
+	}
+	equal(t, "a reply is counted", one > 0, true)
+	equal(t, "only the last reply is kept", cluster.status(0).Parts.Replies < 2*one, true)
+}

@@ -85,10 +85,12 @@ export class Lost extends QuorateError {}
 export class SetupError extends Error {}
 
 /**
- * What an error code means for a write that was sent once (docs/protocol.md, section 3).
+ * What an error means for a write that was sent once (docs/protocol.md, section 3).
  * @param {string} code
+ * @param {string} [message]
  */
-export function outcome(code) {
+export function outcome(code, message = "") {
+  if (code === "overloaded" && message.startsWith("out of space: ")) return "not executed";
   if (["not_leader", "no_leader", "overloaded"].includes(code)) return "again";
   if (["unknown_outcome", "timeout"].includes(code)) return "again in doubt";
   if (code === "session_expired") return "expired";

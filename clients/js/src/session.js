@@ -356,7 +356,7 @@ export class Session {
     // The next connection presents the current token, which may be a new one.
     const needsNewToken = failure.code === "unauthenticated" && !call.wasUnauthenticated;
     call.wasUnauthenticated ||= needsNewToken;
-    const meaning = needsNewToken ? "again" : outcome(failure.code);
+    const meaning = needsNewToken ? "again" : outcome(failure.code, failure.message);
     call.inDoubt ||= call.isWrite && (meaning === "again in doubt" || meaning === "unknown");
     if (meaning === "not executed" || meaning === "unknown") {
       if (call.inDoubt) this.#calls.abandon(call, this.#trouble.latest);

@@ -15,3 +15,15 @@ for (const nodes of [1, 3]) {
     await assert.rejects(second, /limits\.connections_per_address/);
   });
 }
+
+test("out of space is final and holds back no delete", { timeout: 60_000 }, async (t) => {
+  const { cluster } = await setUp(t, { nodes: 1, config: "quota_bytes = 1048576" });
+  const db = await connect(cluster.endpoints, { deadline: 3_600_000 });
+  t.after(() => db.close());
+  const fill = async () => {
+    for (let number = 0; number < 100; number++) await db.put(`${number}`, "v".repeat(100_000));
+  };
+  await assert.rejects(fill, { code: "overloaded", message: /out of space/ });
+  await db.delete("0");
+  assert.equal(await db.get("0"), undefined);
+});

@@ -328,7 +328,7 @@ class Calls:
 
     def _on_error(self, call: Call, error: dict[str, Any]) -> None:
         refusal = failed(error)
-        verdict = outcome(refusal.code)
+        verdict = outcome(refusal.code, str(error.get("message", "")))
         if verdict in ("unknown", "again in doubt"):
             call.in_doubt = call.is_write
         if verdict in ("unknown", "not executed"):

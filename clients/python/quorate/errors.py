@@ -72,8 +72,10 @@ class Lost(QuorateError):  # noqa: N818
     """A lease or a lock is no longer held: it was not renewed in time, or it was revoked."""
 
 
-def outcome(code: str) -> str:
-    """Return what an error code means for a write (docs/protocol.md, section 3)."""
+def outcome(code: str, message: str = "") -> str:
+    """Return what an error means for a write (docs/protocol.md, section 3)."""
+    if code == "overloaded" and message.startswith("out of space: "):
+        return "not executed"
     if code in ("not_leader", "no_leader", "overloaded"):
         return "again"
     if code in ("unknown_outcome", "timeout"):

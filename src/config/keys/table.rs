@@ -165,7 +165,7 @@ pub const KEYS: &[Key] = &[
     key(
         "storage.quota_bytes",
         int(0, 0, u64::MAX, "bytes"),
-        "At this size the store refuses writes that add data, until keys are deleted. Each key counts its length, its value and 448 bytes. The lowest quota among the members applies. With 0, a node's quota is half of runtime.memory_bytes, less 48 MiB.",
+        "At this size the store refuses writes that add data, apart from small overwrites, until there is room. Each key counts its length, its value and 448 bytes; leases, sessions and tokens count too. The lowest quota among the members applies. With 0, a node's quota is half of runtime.memory_bytes, less 48 MiB.",
     ),
     key(
         "storage.history_bytes",

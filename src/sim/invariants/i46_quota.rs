@@ -131,8 +131,9 @@ impl Invariant for Quota {
     }
 
     fn claim(&self) -> &'static str {
-        "only writes that add data are refused, exactly at the smallest member's quota, never a \
-         retry of an executed write, and a default quota never rises while a member is unheard"
+        "only writes that add data are refused, exactly at the smallest member's quota and \
+         beyond the reserve, never a retry of an executed write, and a default quota never rises \
+         while a member is unheard"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

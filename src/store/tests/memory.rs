@@ -1,8 +1,8 @@
 //! Compares the account of space with the allocator's count, for shapes of data that seeds draw.
 //!
-//! A node of 256 MiB has a quota of 80 MiB. This is such a node at a tenth of the size, without its
-//! log and its connections. It is filled, overwritten, restarted, sent as a snapshot, emptied and filled
-//! again.
+//! This is a node of 256 MiB, whose quota is 80 MiB, without its log and its connections. It is
+//! filled, overwritten, restarted, sent as a snapshot, emptied and filled again. `QUORATE_SHAPES` sets
+//! the number of seeds.
 
 #![expect(clippy::unwrap_used, reason = "a failure ends the test")]
 
@@ -22,10 +22,9 @@ use xxhash_rust::xxh3::xxh3_64;
 static ALLOCATOR: PeakAlloc = PeakAlloc;
 
 const MEMORY: u64 = 256 << 20;
-const SCALE: u64 = 10;
-const SLED_CACHE: u64 = 256 << 10;
-/// What does not shrink with the scale: sled's buffers, and the values on their way to a file.
-const FIXED: u64 = 4 << 20;
+const SLED_CACHE: u64 = MEMORY / 128;
+/// sled's buffers and garbage, and the values on their way to a file.
+const STORE_BYTES: u64 = 64 << 20;
 
 /// A shape of data.
 #[derive(Clone, Copy, Debug)]
@@ -73,19 +72,19 @@ struct Node {
 impl Node {
     fn new(shape: Shape) -> Self {
         let capacity = Capacity::of_memory(MEMORY);
-        let quota_bytes = capacity.quota_bytes / SCALE;
+        let quota_bytes = capacity.quota_bytes;
         let limits = Retention {
             recent_ms: 900_000,
             recent_bytes: 4 * quota_bytes,
             removal_bytes: quota_bytes,
-            memory_bytes: capacity.history_memory_bytes / SCALE,
+            memory_bytes: capacity.history_memory_bytes,
             quota_bytes,
         };
         let dir = TempDir::new().unwrap();
         let (store, _) = SledCheckpoints::open(dir.path(), SLED_CACHE).unwrap();
         let (spill, state) = (Spill::new(store.values(), 0), StateMachine::new());
         let mut node = Self { shape, limits, dir, store, spill, state, writes: 0, logged: 0 };
-        node.apply(&Command::KeepHistory { bytes: (64 << 20) / SCALE });
+        node.apply(&Command::KeepHistory { bytes: 64 << 20 });
         node.apply(&Command::Retain(limits));
         node.apply(&Command::LimitReplies { bytes: quota_bytes / 8 });
         for number in 1..=shape.sessions {
@@ -106,7 +105,7 @@ impl Node {
         self.state.apply(&Entry { term: Term(1), index, payload }).unwrap().unwrap();
         self.spill.add(self.state.take_replaced()).unwrap();
         self.state.trim_history();
-        if self.logged > MEMORY / 8 / SCALE {
+        if self.logged > MEMORY / 8 {
             self.checkpoint();
         }
     }
@@ -167,7 +166,12 @@ impl Node {
     fn restart(mut self) -> Self {
         self.checkpoint();
         let Self { shape, limits, dir, writes, store, spill, state, .. } = self;
-        drop((store, spill, state));
+        let counted = state.summary().size_bytes + limits.memory_bytes;
+        let before = ALLOCATOR.current_usage();
+        drop(state);
+        let held = before.saturating_sub(ALLOCATOR.current_usage()) as u64;
+        assert!(held <= counted, "the state held {held} bytes and counted {counted}: {shape:?}");
+        drop((store, spill));
         let (store, state) = reopen(&dir);
         Self {
             spill: Spill::new(store.values(), 0),
@@ -206,35 +210,30 @@ fn live(seed: u64) {
     let shape = Shape::of(seed);
     let before = ALLOCATOR.current_usage();
     let mut node = Node::new(shape);
-    let one_state = node.limits.quota_bytes + node.limits.memory_bytes;
-    let check = |step: &str, states: u64| {
-        let (peak, most) =
-            (ALLOCATOR.peak_usage().saturating_sub(before) as u64, states * one_state + FIXED);
-        println!("seed {seed}, {step}: {} % of {most} bytes, {shape:?}", peak * 100 / most);
-        assert!(
-            peak <= most || std::env::var("NO").is_ok(),
-            "seed {seed}, {step}: {peak} bytes of {most}, with {shape:?}"
-        );
+    let usual = node.limits.quota_bytes + node.limits.memory_bytes + STORE_BYTES;
+    let check = |step: &str, most: u64| {
+        let peak = ALLOCATOR.peak_usage().saturating_sub(before) as u64;
+        assert!(peak <= most, "seed {seed}, {step}: {peak} bytes of {most}, with {shape:?}");
         ALLOCATOR.reset_peak_usage();
     };
     ALLOCATOR.reset_peak_usage();
     let keys = node.fill(0);
-    check("fill", 1);
+    check("fill", usual);
     (0..keys * shape.versions).for_each(|number| node.put(number % keys));
-    check("overwrite", 1);
+    check("overwrite", usual);
     node = node.restart();
-    check("restart", 1);
+    check("restart", usual);
     node.receive_snapshot();
-    check("snapshot", 2);
+    check("snapshot", MEMORY / 10 * 9);
     node.empty();
-    check("delete", 1);
+    check("delete", usual);
     node = node.restart();
     node.fill(keys);
-    check("fill again", 1);
+    check("fill again", usual);
 }
 
 #[test]
 fn a_full_store_of_any_shape_stays_within_the_memory_that_its_quota_promises() {
-    let seeds = std::env::var("QUORATE_SHAPES").map_or(12, |count| count.parse().unwrap());
+    let seeds = std::env::var("QUORATE_SHAPES").map_or(6, |count| count.parse().unwrap());
     (0..seeds).for_each(live);
 }

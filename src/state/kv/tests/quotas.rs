@@ -17,7 +17,8 @@ impl Replica {
     /// Whether a write is executed. One that is out of space must change nothing.
     fn takes(&mut self, op: WriteOp) -> bool {
         let before = (self.revision(), self.state.keys_hash(0), self.sizes());
-        let Err(failure) = self.write(op) else { return true };
+        let write = Command::Write { session: 0, id: 0, acked: 0, value_bytes: 1 << 20, op };
+        let Err(failure) = self.apply(&write) else { return true };
         assert!(failure.is_out_of_space(), "{failure}");
         assert_eq!((self.revision(), self.state.keys_hash(0), self.sizes()), before);
         false
