@@ -245,7 +245,8 @@ impl ClientSessionActor {
     /// Hands answers and events to the socket, until too many bytes wait there.
     fn flush(&mut self) {
         let Gateway { view, metrics, settings, .. } = &*self.gateway;
-        self.output.flush_answers(settings.queues.reply_bytes, view, |id, result| {
+        let has_session = self.phase != Phase::Open(0);
+        self.output.flush_answers(settings.queues.reply_bytes, has_session, view, |id, result| {
             if let Phase::Open(session) = self.phase {
                 log::trace!("request {session}:{id} answered, ok: {}", result.is_ok());
             }

@@ -6,6 +6,9 @@
 use crate::kv::{Account, Growth, in_words, reserve_bytes};
 use crate::types::NodeId;
 
+/// What changes of tokens and users may add beyond the reserve, so that no client can lock an operator out.
+const ACCESS_BYTES: u64 = 64 << 10;
+
 /// Why a store is full, and how large it is.
 #[derive(Clone, Copy, Debug)]
 pub struct Full {
@@ -79,12 +82,14 @@ impl Reserve {
     pub fn begin_round(&mut self, full: &Full) {
         let size = Account { sessions: 0, replies: 0, ..full.account }.total();
         let from = *self.from.insert(self.from.map_or(size, |from| from.min(size)));
-        self.left = reserve_bytes(full.quota_bytes).saturating_sub(size - from);
+        self.left = (reserve_bytes(full.quota_bytes) + ACCESS_BYTES).saturating_sub(size - from);
     }
 
     /// Whether a write is taken. If so, its growth is spent.
     pub fn admits(&mut self, growth: Growth) -> bool {
-        let left = self.left.checked_sub(growth.most_bytes).filter(|_| growth.is_small);
+        let kept = if growth.changes_access || growth.most_bytes == 0 { 0 } else { ACCESS_BYTES };
+        let left = self.left.checked_sub(growth.most_bytes);
+        let left = left.filter(|left| growth.is_small && *left >= kept);
         self.left = left.unwrap_or(self.left);
         left.is_some()
     }
@@ -99,20 +104,21 @@ mod tests {
     }
 
     fn small(most_bytes: u64) -> Growth {
-        Growth { most_bytes, is_small: true }
+        Growth { most_bytes, is_small: true, changes_access: false }
     }
 
     #[test]
     fn the_reserve_counts_from_the_lowest_size_of_a_full_store_and_ends() {
         let mut reserve = Reserve::default();
         reserve.begin_round(&full(9_000));
-        assert!(!reserve.admits(Growth { most_bytes: 1, is_small: false }));
+        assert!(!reserve.admits(Growth { is_small: false, ..small(1) }));
         assert_eq!(
             [60, 60, 40, 1, 0].map(|it| reserve.admits(small(it))),
             [true, false, true, false, true]
         );
         reserve.begin_round(&full(9_100));
         assert_eq!([1, 0].map(|it| reserve.admits(small(it))), [false, true]);
+        assert!(reserve.admits(Growth { changes_access: true, ..small(2_000) }));
         reserve.begin_round(&full(5_000));
         assert_eq!([101, 100].map(|it| reserve.admits(small(it))), [false, true]);
     }

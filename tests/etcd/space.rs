@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use quorate_client::Error;
-use quorate_harness::bare::http;
+use quorate_core::wire::client::{Append, Delete, ErrorCode, Op};
+use quorate_harness::bare::{Socket, http};
 use quorate_harness::greedy::is_no_space;
 use quorate_harness::{Cluster, wait_for};
 use serde_json::{Value, json};
@@ -62,6 +63,11 @@ async fn a_full_store_takes_small_overwrites_deletes_and_tokens_but_no_more_data
     let Err(Error::NotExecuted { message, .. }) = refused else { panic!("{refused:?}") };
     assert!(message.contains("delete keys, which take"), "{message}");
     deleted.unwrap();
+    let (mut socket, _) = Socket::in_session(cluster.endpoint(cluster.leader().await), Some(0)).await;
+    let append = Op::Append(Append { key: "new".into(), value: "v".into() });
+    assert_eq!(socket.ask(1, append).await.unwrap_err().code, ErrorCode::TooLarge);
+    let delete = Op::Delete(Delete { key: "absent".into(), ..Delete::default() });
+    socket.ask(2, delete).await.unwrap();
     let root = cluster.dir.path().join("root");
     cluster.quorate(&["auth", "init", "--out", root.to_str().unwrap()]).success();
 }

@@ -151,18 +151,24 @@ impl<H: Host> Admission<H> {
 ///
 /// A write that is out of space holds up no later one, which may be the delete that makes room. But an
 /// older client resends it, as does any client that has lost the refusal. So before a later write
-/// passes it, the log bars its id.
+/// passes it, the log bars its id. Without a session, [no client resends it](Failure::without_session).
 fn keep_order<H: Host>(
     proposal: &Proposal<H::Reply>,
     checked: Result<(), Failure>,
     raft: &mut Consensus<H>,
 ) -> Result<(), Failure> {
-    if checked.as_ref().is_err_and(Failure::is_out_of_space)
-        && let Some(write) = Command::write_id(&proposal.command)
-        && raft.shared.members_reach(V0_2)
-    {
-        raft.tickets.note_denial(proposal, write);
-        return checked;
+    if checked.as_ref().is_err_and(Failure::is_out_of_space) {
+        match Command::write_id(&proposal.command) {
+            None => {
+                raft.tickets.note_answer(proposal);
+                return checked;
+            }
+            Some(write) if raft.shared.members_reach(V0_2) => {
+                raft.tickets.note_denial(proposal, write);
+                return checked;
+            }
+            Some(_) => {}
+        }
     }
     raft.tickets.check_order(proposal, raft.now, checked)?;
     while let Some(passed) = raft.tickets.denial_before(proposal) {

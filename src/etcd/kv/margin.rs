@@ -4,7 +4,7 @@
 //! under the limit could never be deleted (kubernetes/kubernetes issue 128238).
 
 use quorate_core::gateway::VALUE_MARGIN_BYTES;
-use quorate_core::kv::SMALL_GROWTH_BYTES;
+use quorate_core::kv::{SMALL_GROWTH_BYTES, WriteOp};
 use quorate_core::wire::client::Limits;
 
 use super::steps::Part;
@@ -20,6 +20,9 @@ pub(super) async fn limits_for(store: &impl Store, request: &TxnRequest) -> Resu
         (limits.value_bytes + 1..=higher.value_bytes).contains(&(put.value.len() as u64))
     };
     let Some(put) = only_put(request).filter(needs_margin) else { return Ok(limits) };
+    // Otherwise the answer would show whether a forbidden key is near the limit.
+    let write = WriteOp::Delete { key: put.key.clone(), return_previous: false };
+    Box::pin(store.permit(&write)).await?;
     let stored = Box::pin(store.state()).await?.value_length(&put.key);
     let adds_little =
         |stored: usize| put.value.len().saturating_sub(stored) as u64 <= SMALL_GROWTH_BYTES;

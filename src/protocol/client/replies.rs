@@ -190,7 +190,9 @@ impl Session {
         let is_write = self.book.call(token).is_some_and(|call| call.op.is_write());
         match failure.code {
             ErrorCode::NotLeader if self.config.pinned => self.not_executed(token, failure),
-            ErrorCode::Overloaded if failure.is_out_of_space() => self.not_executed(token, failure),
+            _ if failure.is_out_of_space() => {
+                self.not_executed(token, Failure { code: ErrorCode::Overloaded, ..failure });
+            }
             ErrorCode::NotLeader | ErrorCode::NoLeader | ErrorCode::Overloaded => {
                 self.book.refuse(token, &failure);
                 self.back_off(failure);

@@ -14,8 +14,8 @@ type Keys = BTreeMap<Bytes, KeyValue>;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Quota {
     bytes: u64,
-    /// Where its reserve ends.
-    end: u64,
+    /// Where its reserve begins.
+    from: u64,
 }
 
 fn size(keys: &Keys, prefix: &[u8]) -> u64 {
@@ -25,8 +25,8 @@ fn size(keys: &Keys, prefix: &[u8]) -> u64 {
 
 impl Oracle {
     pub(super) fn set_quota(&mut self, prefix: Bytes, bytes: u64) {
-        let end = bytes.max(size(&self.data, &prefix)) + (bytes / 16).min(4 << 20);
-        self.quotas.insert(prefix, Quota { bytes, end });
+        let from = bytes.max(size(&self.data, &prefix));
+        self.quotas.insert(prefix, Quota { bytes, from });
         self.quotas.retain(|_, quota| quota.bytes > 0);
     }
 
@@ -42,18 +42,28 @@ impl Oracle {
         let (before, writes) = (self.data.clone(), self.writes);
         self.has_appended = false;
         let success = self.operate(op, value_bytes, index)?;
-        if self.quotas.iter().all(|(prefix, quota)| self.has_room(prefix, *quota, &before)) {
+        let after = |(prefix, quota): (&Bytes, &Quota)| {
+            Some((prefix.clone(), self.after_write(prefix, *quota, &before)?))
+        };
+        if let Some(quotas) = self.quotas.iter().map(after).collect() {
+            self.quotas = quotas;
             return Ok(success);
         }
         (self.data, self.writes) = (before, writes);
         refused(ErrorCode::Overloaded)
     }
 
-    fn has_room(&self, prefix: &[u8], quota: Quota, before: &Keys) -> bool {
+    /// `None` if the quota has no room.
+    fn after_write(&self, prefix: &[u8], quota: Quota, before: &Keys) -> Option<Quota> {
         let (was, is) = (size(before, prefix), size(&self.data, prefix));
         let creates =
             self.data.keys().any(|key| key.starts_with(prefix) && !before.contains_key(key));
         let is_small_overwrite = !creates && !self.has_appended && is <= was + 4_096;
-        is <= quota.bytes.max(was) || (is_small_overwrite && is <= quota.end)
+        if is <= quota.bytes.max(was) {
+            return Some(quota);
+        }
+        let from = quota.from.min(was).max(quota.bytes);
+        let end = from + (quota.bytes / 16).min(4 << 20);
+        (is_small_overwrite && is <= end).then_some(Quota { from, ..quota })
     }
 }

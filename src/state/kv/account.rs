@@ -77,6 +77,8 @@ pub struct Growth {
     /// Whether it may use the reserve: it would add nothing now, or only a little to existing keys or
     /// to the tokens and users.
     pub is_small: bool,
+    /// Whether it changes tokens or users.
+    pub changes_access: bool,
 }
 
 /// A size for people, rounded down.

@@ -26,7 +26,7 @@ pub struct Quota {
     pub quota_bytes: u64,
     /// What the keys under the prefix count.
     pub size_bytes: u64,
-    /// Where the reserve begins: at the limit, or at the size that the keys had when it was set.
+    /// Where the reserve begins: at the limit, or at the lowest size that a write has found above it.
     reserve_from: u64,
 }
 
@@ -37,13 +37,15 @@ impl Quota {
         self.size_bytes >= self.quota_bytes / 5 * 4
     }
 
-    /// Whether a write may have raised the size to what it is now.
-    fn admits(&self, size_before: u64, is_overwrite: bool) -> bool {
+    /// Where the reserve begins for a write that has raised the size to what it is now, if it may.
+    fn admitting(&self, size_before: u64, is_overwrite: bool) -> Option<u64> {
         let added = self.size_bytes.saturating_sub(size_before);
-        let end = self.reserve_from.saturating_add(reserve_bytes(self.quota_bytes));
-        self.size_bytes <= self.quota_bytes
-            || added == 0
-            || (may_use_reserve(added, is_overwrite) && self.size_bytes <= end)
+        if self.size_bytes <= self.quota_bytes || added == 0 {
+            return Some(self.reserve_from);
+        }
+        let from = self.reserve_from.min(size_before).max(self.quota_bytes);
+        let end = from.saturating_add(reserve_bytes(self.quota_bytes));
+        (may_use_reserve(added, is_overwrite) && self.size_bytes <= end).then_some(from)
     }
 }
 
@@ -166,14 +168,18 @@ impl Quotas {
 
     /// Checks the quotas of a key that was just written. `before` has the sizes before the write.
     pub(super) fn check(
-        &self,
+        &mut self,
         key: &[u8],
         before: &Self,
         is_overwrite: bool,
     ) -> Result<(), Failure> {
-        for ((prefix, now), (_, before)) in self.of(key).zip(before.of(key)) {
-            if !now.admits(before.size_bytes, is_overwrite) {
-                return Err(exceeded(prefix, before.size_bytes, now));
+        for (prefix, before) in before.of(key) {
+            let Some(now) = self.map.get(prefix).copied() else { continue };
+            let reserve_from = now.admitting(before.size_bytes, is_overwrite);
+            let reserve_from = reserve_from.ok_or_else(|| exceeded(prefix, &now))?;
+            if reserve_from != now.reserve_from {
+                self.map.insert(Bytes::copy_from_slice(prefix), Quota { reserve_from, ..now });
+                self.derive();
             }
         }
         Ok(())
@@ -184,12 +190,12 @@ fn shortened(prefix: &[u8]) -> &[u8] {
     prefix.split_last().map_or(&[], |(_, rest)| rest)
 }
 
-fn exceeded(prefix: &[u8], size_before: u64, quota: &Quota) -> Failure {
+/// It does not name the size, because the writer may have no right to some of these keys.
+fn exceeded(prefix: &[u8], quota: &Quota) -> Failure {
     Failure::out_of_space(&format!(
-        "the keys under \"{}\" have {} and their quota is {}, which this write would exceed: nothing \
-         was done. Delete keys there (see quorate du PREFIX), or raise it with quorate quota set",
+        "the keys under \"{}\" have a quota of {}, which this write would exceed: nothing was done. \
+         Delete keys there (see quorate du PREFIX), or raise it with quorate quota set",
         prefix.escape_ascii(),
-        in_words(size_before),
         in_words(quota.quota_bytes)
     ))
 }

@@ -36,7 +36,15 @@ impl Failure {
     /// somebody makes room, so clients do not resend the write.
     #[must_use]
     pub fn is_out_of_space(&self) -> bool {
-        self.code == ErrorCode::Overloaded && self.message.starts_with(OUT_OF_SPACE)
+        matches!(self.code, ErrorCode::Overloaded | ErrorCode::TooLarge)
+            && self.message.starts_with(OUT_OF_SPACE)
+    }
+
+    /// This failure as a websocket without a session gets it. Older clients resend a write after
+    /// `overloaded`, and only a session keeps it from overtaking the writes that followed it.
+    #[must_use]
+    pub fn without_session(self) -> Self {
+        if self.is_out_of_space() { Self { code: ErrorCode::TooLarge, ..self } } else { self }
     }
 }
 

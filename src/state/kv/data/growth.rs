@@ -24,6 +24,8 @@ struct Forecast<'a> {
     other_bytes: u64,
     /// Whether it appends, grants a lease or copies.
     stores_more: bool,
+    /// How many more keys its ranges may visit. Ranges may overlap, and a refusal must be cheap.
+    visits: usize,
 }
 
 impl Data {
@@ -35,6 +37,7 @@ impl Data {
                 lengths: BTreeMap::new(),
                 other_bytes: 0,
                 stores_more: false,
+                visits: REMOVED,
             };
             forecast.add(op, is_certain);
             forecast.sum()
@@ -44,7 +47,7 @@ impl Data {
             let (added_bytes, is_overwrite) = forecast(true);
             may_use_reserve(added_bytes, is_overwrite)
         };
-        Growth { most_bytes, is_small }
+        Growth { most_bytes, is_small, changes_access: op.changes_access() }
     }
 }
 
@@ -122,9 +125,10 @@ impl<'a> Forecast<'a> {
 
     fn remove_range(&mut self, keys: &KeyRange) {
         let end = keys.end();
-        let room = REMOVED.saturating_sub(self.lengths.len());
-        let found = self.data.map.keys_between(keys.start(), end.as_deref()).take(room);
-        self.lengths.extend(found.map(|key| (&key[..], None)));
+        for key in self.data.map.keys_between(keys.start(), end.as_deref()).take(self.visits) {
+            self.visits -= 1;
+            self.lengths.insert(&key[..], None);
+        }
     }
 
     /// Conditions are judged only before the first write, since later ones see its effects.

@@ -153,7 +153,7 @@ impl Data {
     }
 
     /// Checks the quotas of the keys that were written and exist now.
-    fn check_quotas(&self, run: &Run) -> Result<(), Failure> {
+    fn check_quotas(&mut self, run: &Run) -> Result<(), Failure> {
         if self.sums.quotas.is_empty() {
             return Ok(());
         }

@@ -64,10 +64,11 @@ fn only_a_write_that_adds_nothing_or_a_little_to_existing_keys_is_small() {
         ),
     ];
     for (op, most_bytes, is_small) in cases {
+        let changes_access = op.changes_access();
         let write = Command::Write { session: 0, id: 0, acked: 0, value_bytes: VALUE_BYTES, op };
         assert_eq!(
             replica.state.growth(&write.encode()),
-            Growth { most_bytes, is_small },
+            Growth { most_bytes, is_small, changes_access },
             "{write:?}"
         );
     }

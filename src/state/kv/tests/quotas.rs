@@ -54,6 +54,8 @@ fn small_overwrites_have_a_reserve_even_if_the_quota_is_set_below_the_size() {
     let sizes = [500_000, 504_097, 504_096, 508_000, 510_001, 510_000, 300_000];
     let taken = sizes.map(|size| replica.takes(sized("t/1", size)));
     assert_eq!(taken, [true, false, true, true, false, true, true]);
+    let taken = [304_000, 308_000, 312_000].map(|size| replica.takes(sized("t/1", size)));
+    assert_eq!(taken, [true, true, false], "the reserve follows a prefix that has shrunk");
 }
 
 #[test]
