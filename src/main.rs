@@ -79,6 +79,7 @@ fn hint_for_command(error: &clap::Error) -> Option<&'static str> {
     let usage = error.get(ContextKind::Usage)?.to_string();
     // The text begins with "Usage: quorate COMMAND".
     Some(match usage.split_whitespace().nth(2)? {
+        "snapshot" => "to save a file, as `etcdctl snapshot save` does: quorate backup save FILE",
         "cas" => "write: quorate cas KEY --expect OLD NEW, with quotes around a value with spaces",
         "lock" => "the command goes after --: quorate lock NAME -- COMMAND",
         "elect" => "the command goes after --: see quorate elect --help",

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_client::{Client, Watch, Watched};
-use quorate_core::levels::LEVEL;
+use quorate_core::levels::{LEVEL, V0_4};
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::{Place, Rules, Way};
 use quorate_harness::{Cluster, Setup, wait_for, wait_until};
@@ -30,7 +30,7 @@ async fn with_levels_saved() -> Cluster {
             std::fs::read_to_string(dir.join(file)).is_ok_and(|text| text.contains(&line))
         };
         wait_until("the saved levels", || {
-            has("identity.toml", format!("format = {LEVEL}")) && has("level", LEVEL.to_string())
+            has("identity.toml", format!("format = {V0_4}")) && has("level", LEVEL.to_string())
         });
     }
     cluster.restart_all();

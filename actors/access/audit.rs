@@ -1,6 +1,8 @@
-//! The audit log: one line for each operator action and large delete, with the token, address, action and result.
+//! The audit log: one line for each operator action, large delete and broken lock, with the token,
+//! address, action and result.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use quorate_core::kv::WriteOp;
 use quorate_core::kv::copy::CopyOp;
@@ -9,6 +11,8 @@ use quorate_core::wire::client::rights::{shown, told};
 use quorate_core::wire::client::{Failure, KeyRange, OpResult, Success};
 
 use crate::runtime::logging::or_unknown;
+use crate::view::View;
+use crate::view::timeline::{self, Timeline};
 
 /// A write that removes at least this many keys is logged.
 const LARGE_DELETE: u64 = 100;
@@ -73,37 +77,61 @@ pub(crate) fn describe(op: &WriteOp) -> Option<String> {
     }
 }
 
-/// An operator action whose result is not logged yet.
+/// The kind that an action has in the timeline, by its first word.
+fn kind_of(what: &str) -> &'static str {
+    match what.split([' ', '_']).next().unwrap_or_default() {
+        "token" | "access" | "user" | "role" | "auth" => timeline::ACCESS,
+        "delete" => timeline::DELETE,
+        "revoke" => timeline::LEASE,
+        "rollback" => timeline::ROLLBACK,
+        "compact" => timeline::COMPACTION,
+        _ => timeline::ACTION,
+    }
+}
+
+/// An operator action whose result is not logged yet. If it succeeds, it is in the timeline too.
 #[derive(Debug)]
 pub(crate) struct Act {
     text: String,
-    /// Whether it is logged only if it removes many keys.
-    is_removal: bool,
+    kind: &'static str,
+    timeline: Arc<Timeline>,
+    /// If this is not 0, it is logged only if it removes that many keys.
+    least_removed: u64,
 }
 
 impl Act {
-    pub(crate) fn new(what: &str, by: &str, from: Option<IpAddr>) -> Self {
-        Self { text: format!("{by:?} from {}: {what}", or_unknown(from)), is_removal: false }
+    pub(crate) fn new(view: &View, what: &str, by: &str, from: Option<IpAddr>) -> Self {
+        Self::by(view, what, &format!("{by:?} from {}", or_unknown(from)))
     }
 
     /// An action that a user of this machine asked for through the data directory.
-    pub(crate) fn local(what: &str, user: u32) -> Self {
-        Self { text: format!("auth recover by system user {user}: {what}"), is_removal: false }
+    pub(crate) fn local(view: &View, what: &str, user: u32) -> Self {
+        Self::by(view, what, &format!("auth recover by system user {user}"))
     }
 
-    /// The same action, logged only if it removes many keys.
-    pub(crate) fn if_large(self) -> Self {
-        Self { is_removal: true, ..self }
+    fn by(view: &View, what: &str, who: &str) -> Self {
+        let timeline = Arc::clone(&view.timeline);
+        Self { text: format!("{who}: {what}"), kind: kind_of(what), timeline, least_removed: 0 }
+    }
+
+    /// The same action, logged only if it removes many keys, or any key that `is_of_another` client.
+    pub(crate) fn if_it_removes(self, is_of_another: bool) -> Self {
+        Self { least_removed: if is_of_another { 1 } else { LARGE_DELETE }, ..self }
     }
 
     /// Logs the result of a request.
     pub(crate) fn answered(self, index: Index, result: &OpResult) {
         match result {
-            _ if !self.is_removal => self.ended(index, result.as_ref().map(drop)),
-            Ok(success) if deleted(success) >= LARGE_DELETE => {
+            _ if self.least_removed == 0 => self.ended(index, result.as_ref().map(drop)),
+            Ok(success) if deleted(success) >= self.least_removed => {
                 let revision = success.place().map_or(0, |(revision, _)| revision);
-                let keys = deleted(success);
-                log::info!("audit: {}: removed {keys} keys, at revision {revision}", self.text);
+                let keys = match deleted(success) {
+                    1 => "1 key".to_owned(),
+                    keys => format!("{keys} keys"),
+                };
+                let text = format!("{}: removed {keys}, at revision {revision}", self.text);
+                log::info!("audit: {text}");
+                self.timeline.add(self.kind, &text);
             }
             Ok(_) | Err(_) => {}
         }
@@ -111,6 +139,9 @@ impl Act {
 
     /// Logs the action's result, with its log index if it has one.
     pub(crate) fn ended(self, index: Index, result: Result<(), &Failure>) {
+        if result.is_ok() {
+            self.timeline.add(self.kind, &self.text);
+        }
         match result {
             Ok(()) if index.0 != 0 => {
                 log::info!("audit: {}: done, at log index {index}", self.text);

@@ -95,6 +95,15 @@ impl Meter {
         }
     }
 
+    /// Notes a scrape. An HTTP/2 connection counts as gRPC from its start, but one that only scrapes
+    /// is no client.
+    pub fn scrapes(&self) {
+        if self.token.load(Relaxed) == u64::MAX && self.way.swap(u8::MAX, Relaxed) != u8::MAX {
+            self.register.connections.dec();
+            self.tally().who.protocol = "";
+        }
+    }
+
     /// Records the program's name, unless the connection has given one before.
     pub fn introduce<'a>(&self, program: impl FnOnce() -> Option<&'a [u8]>) {
         if !self.has_program.load(Relaxed)
@@ -149,6 +158,11 @@ impl Meter {
 
     pub(crate) fn holds(&self, lease: u64) {
         self.tally().hold(lease);
+    }
+
+    /// Whether this connection has granted or renewed a lease.
+    pub(crate) fn has_held(&self, lease: u64) -> bool {
+        self.tally().leases.contains(&lease)
     }
 
     pub(crate) fn asks_for_watch(&self, watch: &Activity) {

@@ -41,7 +41,9 @@ mod text;
 
 pub(crate) use activity::Activity;
 pub use meter::Meter;
-pub use report::{Busy, ClientRow, Habit, Order, Question, Rates, Scope, SlowRow, Top, Who};
+pub use report::{
+    Busy, ClientRow, Habit, Holder, Order, Question, Rates, Scope, SlowRow, Top, Who,
+};
 use tally::{Identity, Slow, Tally};
 pub use text::is_unprintable;
 

@@ -107,6 +107,19 @@ pub struct Who {
     pub protocol: String,
 }
 
+/// A client that has granted or renewed a lease.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Holder {
+    /// The lease.
+    pub lease: u64,
+    /// Who it is.
+    #[serde(flatten)]
+    pub who: Who,
+    /// Whether its connection is still open.
+    pub is_open: bool,
+}
+
 /// What clients use: rates over the last five to ten seconds, and what they hold now.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

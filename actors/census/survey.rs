@@ -11,7 +11,7 @@ use super::activity::Reach;
 use super::busy::Usage;
 use super::habit::habit;
 use super::ranking::{rank, slowest};
-use super::report::{Busy, ClientRow, Habit, Question, Rates, Scope, SlowRow, Top, Who};
+use super::report::{Busy, ClientRow, Habit, Holder, Question, Rates, Scope, SlowRow, Top, Who};
 use super::samples::Sample;
 use super::tally::{Identity, Slow, Tally};
 use super::{Census, lock, programs, text};
@@ -19,6 +19,8 @@ use crate::runtime::tasks;
 
 /// The most keys and prefixes in a node's report. The cluster's report shows fewer of them.
 const BUSY_ROWS: usize = 100;
+/// The most holders of leases in a node's report, which must fit in one message.
+const HOLDERS: usize = 4_000;
 /// How many of a client's written keys are looked up, to see whether they are new.
 const LOOKUPS: usize = 8;
 /// A shorter time would turn a connection's first request into a high rate.
@@ -36,6 +38,23 @@ impl Census {
     pub async fn survey(&self, question: Question, page: Page) -> Option<Top> {
         let census = self.clone();
         tasks::spawn_blocking(move || census.report(question, page)).await.ok()
+    }
+
+    /// The clients that have granted or renewed `lease`, or with 0 any lease that exists. The caller
+    /// has checked the rights. Returns `None` if the node is stopping.
+    pub async fn holders(&self, lease: u64, scope: Scope) -> Option<Vec<Holder>> {
+        let census = self.clone();
+        let find = move || {
+            let clients =
+                census.open_clients(scope).into_iter().chain(census.closed_clients(scope));
+            let all = clients.flat_map(|Found { row, tally }| {
+                let is_open = row.rates.connections > 0;
+                let holder = move |lease| Holder { lease, who: row.who.clone(), is_open };
+                tally.leases.into_iter().filter(|own| [0, *own].contains(&lease)).map(holder)
+            });
+            all.filter(|it| census.own.has_lease(it.lease)).take(HOLDERS).collect()
+        };
+        tasks::spawn_blocking(find).await.ok()
     }
 
     fn report(&self, Question { scope, order }: Question, page: Page) -> Top {

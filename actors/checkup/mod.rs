@@ -1,5 +1,5 @@
 //! The thread on which a node checks, every second, that it could restart now. It also reloads the
-//! certificates and secrets, and answers `quorate auth recover`.
+//! certificates and secrets, saves the timeline, and answers `quorate auth recover`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -12,6 +12,7 @@ use crate::gateway::Gateway;
 use crate::peer::dial::Dialler;
 use crate::runtime::tasks;
 use crate::settings::Settings;
+use crate::view::timeline::{Record, Unsaved};
 
 mod recovery;
 mod values;
@@ -34,6 +35,12 @@ pub trait Inspector: Send {
 
     /// Answers that request.
     fn answer(&self, request: &TokenRequest, result: Result<(), String>);
+
+    /// Reads the timeline of the node's earlier runs.
+    fn load_timeline(&self) -> Vec<Record>;
+
+    /// Saves records. Returns whether the next call should get all, as after a failure.
+    fn save_timeline(&self, records: Unsaved) -> bool;
 }
 
 /// The result of [`Inspector::reload`].
@@ -54,11 +61,16 @@ struct Checkup {
     had_fault: bool,
     /// The alarms that are in the log.
     logged: BTreeMap<String, String>,
+    /// Whether the timeline's file must be written anew.
+    wants_all_records: bool,
 }
 
 /// Starts the thread.
 pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Arc<Gateway>) {
-    let mut checkup = Checkup { inspector, dialler, had_fault: false, logged: BTreeMap::new() };
+    dialler.view.timeline.add_earlier(inspector.load_timeline());
+    let logged = BTreeMap::new();
+    let mut checkup =
+        Checkup { inspector, dialler, had_fault: false, logged, wants_all_records: true };
     tasks::spawn_thread("checkup", move || {
         let mut values = values::Values::default();
         loop {
@@ -68,7 +80,9 @@ pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Ar
             if let Some((request, user)) = checkup.inspector.take_request() {
                 checkup.inspector.answer(&request, recovery::execute(&gateway, &request, user));
             }
-            if !tasks::pause(INTERVAL) {
+            let goes_on = tasks::pause(INTERVAL);
+            checkup.save_timeline();
+            if !goes_on {
                 return;
             }
         }
@@ -98,6 +112,17 @@ impl Checkup {
         let mut found = view.findings.lock();
         found.restart = fault.filter(|_| is_repeated);
         found.listed = listed;
+    }
+
+    /// The log needs the last of the space more, and a lost directory may be another one by now.
+    fn save_timeline(&mut self) {
+        let view = &self.dialler.view;
+        let is_short = view.with_signs(|it| it.lacks_bytes || it.inode_shortage.is_some());
+        if is_short || view.shared.is_directory_lost() {
+            return;
+        }
+        let records = view.timeline.take_unsaved(self.wants_all_records);
+        self.wants_all_records = self.inspector.save_timeline(records);
     }
 
     fn log_alarms(&mut self) {

@@ -55,7 +55,7 @@ async fn change(
 ) -> Result<(), String> {
     let access = gateway.view.access.get();
     let token = access.and_then(|(access, _)| access.admin_except(except)).unwrap_or(0);
-    let act = Act::local(&told(&op), user);
+    let act = Act::local(&gateway.view, &told(&op), user);
     let outcome = gateway.forward(Call::Write { token, op: WriteOp::Access(Box::new(op)) }).await;
     act.ended(outcome.index, outcome.result.as_ref().map(drop));
     outcome.result.map(drop).map_err(|failure| failure.message)

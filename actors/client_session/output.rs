@@ -80,7 +80,8 @@ impl Output {
             while message.len() < MESSAGE_BYTES
                 && let Some((id, result)) = self.answers.pop_front()
             {
-                let result = result.map_err(|it| if has_session { it } else { it.without_session() });
+                let result =
+                    result.map_err(|it| if has_session { it } else { it.without_session() });
                 if id == 0 {
                     let members: Vec<_> = view.members().into_iter().map(|it| it.client).collect();
                     encode_hello_answer(

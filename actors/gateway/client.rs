@@ -5,8 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use crate::census::is_unprintable;
+use bytes::Bytes;
 use quorate_core::gateway::{Admission, Way, WriteRoute};
 use quorate_core::types::Index;
+use quorate_core::wire::client::KeyRange;
+use quorate_core::wire::client::rights::Need;
 use quorate_core::wire::client::{Admin, Failure, Op};
 
 use super::Gateway;
@@ -185,7 +189,15 @@ impl Client {
         self.act(what).ended(Index(0), result);
     }
 
+    /// Records a step of a rollback, for a caller that may write the keys under `prefix`.
+    pub async fn audit_rollback(&self, prefix: Bytes, what: &str) -> Result<(), Failure> {
+        let needs = || vec![Need::Write(KeyRange::Prefix(prefix.clone()))];
+        self.permit(|caller| caller.rights()?.check(caller.name(), needs)).await?;
+        self.audit(&format!("rollback {}", what.replace(is_unprintable, "?")), Ok(()));
+        Ok(())
+    }
+
     pub(super) fn act(&self, what: &str) -> Act {
-        Act::new(what, self.caller.borrow().name(), self.from)
+        Act::new(&self.gateway.view, what, self.caller.borrow().name(), self.from)
     }
 }

@@ -108,6 +108,12 @@ impl Client {
 }
 
 impl Gateway {
+    /// The name of the token or user that has granted a lease, if it still exists.
+    #[must_use]
+    pub fn lease_owner(&self, lease: u64) -> Option<String> {
+        self.view.state.read().lease_owner(lease).map(str::to_owned)
+    }
+
     /// Reports on this node's clients. Returns `None` if the node is stopping.
     pub async fn top(&self, question: Question) -> Option<Top> {
         self.census.survey(question, self.settings.queues.range_page).await

@@ -118,6 +118,7 @@ fn start_upkeep(inspector: Option<Box<dyn Inspector>>, dialler: &Dialler, gatewa
     if let Some(inspector) = inspector {
         checkup::start(inspector, dialler.clone(), Arc::clone(gateway));
     }
+    tasks::spawn(crate::view::timeline::record_alarms(Arc::clone(&gateway.view)));
     tasks::spawn(peer::recheck::keep_checking(dialler.clone()));
     if gateway.settings.joined {
         tasks::spawn(super::announce(Arc::clone(gateway)));

@@ -45,6 +45,12 @@ pub fn ends_soon(tls: &Tls) -> bool {
     ends(tls).iter().any(|(_, end)| is_near(end))
 }
 
+/// When the first of the certificates expires, in seconds since 1970.
+#[must_use]
+pub fn first_end(tls: &Tls) -> Option<u64> {
+    ends(tls).iter().map(|(_, end)| end.at).min()
+}
+
 /// Short-lived certificates are usually renewed when a third of their lifetime is left.
 fn is_near(end: &End) -> bool {
     end.at < now() + SOON.min(end.lifetime / 4)

@@ -182,7 +182,7 @@ macro_rules! event_kinds {
             Unknown(String),
         }
 
-        /// Each kind needs a sentence in `src/server/ui/story/sentences.rs` and a row in
+        /// Each kind needs a sentence in `sentences.rs` and a row in
         /// `src/server/ui/page/events.js`.
         pub const ALL_KINDS: &[(EventKind, &str)] = &[$((EventKind::$kind, $name)),*];
     };

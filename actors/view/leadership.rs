@@ -19,6 +19,8 @@ pub struct Leadership {
     known: watch::Sender<KnownLeader>,
     /// When the node last ceased to know a leader; 0 if it never did.
     lost: AtomicU64,
+    /// When `known` last changed.
+    changed: AtomicU64,
     members_changed: AtomicU64,
     /// The client addresses of recently removed members.
     pub former: FormerAddresses,
@@ -27,7 +29,9 @@ pub struct Leadership {
 impl Leadership {
     pub(crate) fn follow(&self, old: &Status, new: &Status, now: Moment) {
         let leader = new.leader.map(|leader| (leader, new.term));
-        self.known.send_if_modified(|known| std::mem::replace(known, leader) != leader);
+        if self.known.send_if_modified(|known| std::mem::replace(known, leader) != leader) {
+            self.changed.store(now.0, Ordering::Relaxed);
+        }
         if old.leader.is_some() && new.leader.is_none() {
             self.lost.store(now.0, Ordering::Relaxed);
         }
@@ -48,6 +52,11 @@ impl Leadership {
     pub fn since_lost(&self, now: Moment) -> Option<Duration> {
         let lost = self.lost.load(Ordering::Relaxed);
         (lost != 0).then(|| now.since(Moment(lost)))
+    }
+
+    /// The time since the known leader or its term last changed.
+    pub fn since_change(&self, now: Moment) -> Duration {
+        now.since(Moment(self.changed.load(Ordering::Relaxed)))
     }
 
     /// A counter that increases whenever the membership or its [standing](super::Standing) changes.

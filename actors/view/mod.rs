@@ -34,9 +34,11 @@ pub mod links;
 mod members;
 pub mod pulse;
 mod readiness;
+pub mod sentences;
 pub mod space;
 pub(crate) mod state;
 mod status;
+pub mod timeline;
 pub mod tokens;
 pub mod traffic;
 pub(crate) mod witness;
@@ -49,6 +51,7 @@ pub use members::Standing;
 use pulse::Pulses;
 use space::{MemoryGauge, Space};
 use state::SharedState;
+pub use status::ClusterTime;
 
 /// The value of [`Transfers::receiving`] while no snapshot is being received.
 pub const NOT_RECEIVING: u64 = 101;
@@ -81,6 +84,8 @@ pub struct View {
     pub tls: Tls,
     /// Recent Raft events.
     pub events: EventLog,
+    /// What an operator needs to know afterwards.
+    pub timeline: Arc<timeline::Timeline>,
     /// Recent latencies of writes and log syncs.
     pub pulses: Pulses,
     identity: Identity,
@@ -143,6 +148,7 @@ impl View {
             findings: findings::SharedFindings::default(),
             tls: settings.tls.clone(),
             events: EventLog::default(),
+            timeline: Arc::default(),
             pulses: Pulses::default(),
             identity: Identity {
                 cluster: settings.cluster.clone(),
@@ -233,8 +239,9 @@ impl View {
         Some(self.store()).filter(|store| store.is_known()).unwrap_or(StoreId(self.cluster_id().0))
     }
 
-    /// Notes that a client has received the end of a backup.
-    pub fn note_backup(&self) {
+    /// Notes that a client has received the end of a backup of this revision.
+    pub fn note_backup(&self, revision: u64) {
+        self.timeline.add(timeline::BACKUP, &format!("A backup of revision {revision} was sent."));
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         self.transfers.backed_up.store(now.as_secs(), Ordering::Relaxed);
     }

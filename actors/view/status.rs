@@ -4,7 +4,7 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_core::health::report;
+use quorate_core::health::{report, widest_difference};
 use quorate_core::kv::copy::{CopyState, Stage};
 use quorate_core::replica::Mark;
 use quorate_core::types::NodeId;
@@ -12,6 +12,18 @@ use quorate_core::wire::client::{self, CopyStatus, PeerStatus, StateHash};
 
 use super::View;
 use crate::runtime::clock::millis;
+
+/// The answer to `GET /v1/time`.
+#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct ClusterTime {
+    /// The leader's clock, in milliseconds since 1970.
+    pub leader_ms: u64,
+    /// How far the members' clocks differ; 0 if that is a second or less.
+    pub difference_ms: u64,
+    /// For how long this node has known the present leader.
+    pub led_ms: u64,
+}
 
 impl View {
     /// Adds the progress of each follower's snapshot.
@@ -21,6 +33,18 @@ impl View {
             if let Some(percent) = sending.get(&NodeId(peer.id)) {
                 peer.state = format!("snapshot {percent}%");
             }
+        }
+    }
+
+    /// The time of day, as the leader would record it.
+    pub fn cluster_time(&self) -> ClusterTime {
+        let leader = self.raft().leader;
+        let clocks = self.findings.lock().clocks.clone();
+        let lead = leader.and_then(|id| clocks.get(&id)).map_or(0, |offset| offset.millis());
+        ClusterTime {
+            leader_ms: super::timeline::unix_ms().saturating_add_signed(lead),
+            difference_ms: widest_difference(&clocks),
+            led_ms: millis(self.leadership.since_change(self.clock.now())),
         }
     }
 
@@ -37,6 +61,8 @@ impl View {
             let causes = signs.causes();
             (signs.alarms(&causes), causes)
         });
+        let since = |alarm: &String| (alarm.clone(), self.timeline.alarm_since(alarm));
+        let alarms_since = alarms.iter().map(since).collect();
         let never_met = self.findings.lock().never_met.clone();
         client::Status {
             cluster: self.cluster().to_owned(),
@@ -50,6 +76,7 @@ impl View {
             free_bytes: self.space.free_bytes(log_bytes),
             alarms,
             causes,
+            alarms_since,
             never_met,
             snapshot_bytes: self.space.checkpoint_bytes.load(Ordering::Relaxed),
             state_bytes: summary.state_bytes,

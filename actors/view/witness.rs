@@ -1,4 +1,4 @@
-//! Records events for the web UI, including the ones that the core has no notes for: when a node
+//! Records events for the web UI and the timeline, including the ones that the core has no notes for: when a node
 //! was last heard, when it came back, and when this process stood still. Raft never reads them.
 
 use std::collections::BTreeMap;
@@ -11,8 +11,9 @@ use quorate_core::space::way_out;
 use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::client::DISK_HANGS;
 
-use super::View;
 use super::events::{Event, EventKind};
+use super::sentences::sentence;
+use super::{View, timeline};
 
 /// A longer gap between two ticks means that the process did not run.
 const STANDSTILL: Duration = Duration::from_millis(500);
@@ -44,6 +45,8 @@ enum Contact {
 impl Witness {
     pub(crate) fn new(view: &Arc<View>) -> Self {
         view.events.add(view.clock.now(), Event::about(EventKind::Starts, NodeId(0)));
+        let (node, version) = (view.node(), view.version());
+        view.timeline.add(timeline::NODE, &format!("n{node} has started, with version {version}."));
         Self {
             quota: (view.shared.capacities().own().quota_bytes, false),
             view: Arc::clone(view),
@@ -85,8 +88,11 @@ impl Witness {
     }
 
     pub(crate) fn lost(&mut self, peer: NodeId) {
-        if let Some(contact) = self.followers.get_mut(&peer) {
-            *contact = Contact::Missed(self.view.clock.now());
+        let missed = Contact::Missed(self.view.clock.now());
+        let before = self.followers.get_mut(&peer).map(|it| std::mem::replace(it, missed));
+        if matches!(before, Some(Contact::Heard(_))) {
+            let text = sentence(&[self.view.node().0], &Event::about(EventKind::Lost, peer));
+            self.view.timeline.add(timeline::NODE, &text);
         }
         self.add(EventKind::Lost, peer, None);
     }
@@ -174,14 +180,33 @@ impl Witness {
             event.last_index = Some(status.last_index.0);
             event.count = Some(status.membership.voters().count() as u64);
         }
-        self.view.events.add(now, event);
+        self.record(Event { at: now.0, ..event });
+    }
+
+    /// Followers would repeat what the leader records, so only some events are in the timeline.
+    fn record(&self, event: Event) {
+        let kind = match event.what {
+            EventKind::Leads | EventKind::StepsDown | EventKind::HandsOver => {
+                Some(timeline::ELECTION)
+            }
+            EventKind::Members if self.view.leads() => Some(timeline::MEMBERS),
+            EventKind::Misses | EventKind::StoodStill | EventKind::InstalledSnapshot => {
+                Some(timeline::NODE)
+            }
+            EventKind::Hears if event.since.is_some() => Some(timeline::NODE),
+            _ => None,
+        };
+        if let Some(kind) = kind {
+            self.view.timeline.add(kind, &sentence(&[self.view.node().0], &event));
+        }
+        self.view.events.add(Moment(event.at), event);
     }
 
     fn add(&self, what: EventKind, other: NodeId, since: Option<Moment>) {
         // A version that does not know the kind shows its name followed by `why`.
         let why = if other == NodeId(0) { String::new() } else { format!("n{other}") };
         let event = Event { since: since.map(|since| since.0), why, ..Event::about(what, other) };
-        self.view.events.add(self.view.clock.now(), event);
+        self.record(Event { at: self.view.clock.now().0, ..event });
     }
 }
 

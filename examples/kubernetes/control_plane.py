@@ -12,6 +12,8 @@ from store import Store
 
 PROGRAMS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
+MANAGER_LEASE = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
+
 # Both controllers exit if they cannot renew their lease in time, and the machine may be busy.
 LEADER_ELECTION = flags(leader_elect_lease_duration="150s", leader_elect_renew_deadline="120s")
 
@@ -30,10 +32,14 @@ class ControlPlane:
 
     def start(self, store: Store | Etcd) -> None:
         """Starts all four programs, and waits for the API servers."""
-        first, second = self.servers
         for server in self.servers:
             self._start_api_server(server, store)
             self._wait_until_ready(server)
+        self.start_manager()
+        self._start_controller("kube-scheduler", self.servers[1], [])
+
+    def start_manager(self) -> None:
+        """Starts the controller manager."""
         manager_flags = flags(
             root_ca_file=self._certificates / "ca.crt",
             service_account_private_key_file=self._certificates / "sa.key",
@@ -41,8 +47,12 @@ class ControlPlane:
             # The fake Nodes send no heartbeats.
             node_monitor_grace_period="1h",
         )
-        self._start_controller("kube-controller-manager", first, manager_flags)
-        self._start_controller("kube-scheduler", second, [])
+        self._start_controller("kube-controller-manager", self.servers[0], manager_flags)
+
+    def kill_manager(self) -> None:
+        """Ends the controller manager, and frees its lease for the next one."""
+        self._machine.kill("kube-controller-manager")
+        self.servers[0].call("DELETE", MANAGER_LEASE)
 
     def kill_api_servers(self) -> None:
         """Ends the API servers at once. They have no state, and SIGTERM waits for open watches."""

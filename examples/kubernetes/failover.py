@@ -4,6 +4,7 @@
 import sys
 from contextlib import ExitStack
 
+from accidents import clean_up_a_full_store, undo_a_delete
 from checks import check_events, check_no_failure
 from clients import Clients, wait_for_writes
 from control_plane import ControlPlane
@@ -58,7 +59,8 @@ def kill_leader(machine: Machine, store: Store, clients: Clients) -> None:
 def run_steps(machine: Machine, cleanup: ExitStack) -> None:
     """Runs the steps in their order."""
     store = Store(machine)
-    servers = start(machine, store).servers
+    control_plane = start(machine, store)
+    servers = control_plane.servers
     deployment = Deployment(servers[0])
     deployment.create()
     machine.wait_for("the Deployment's pods", deployment.advance)
@@ -85,6 +87,8 @@ def run_steps(machine: Machine, cleanup: ExitStack) -> None:
     deployment.update(2)
     machine.wait_for("the rolling update", deployment.advance)
     say(f"a rolling update replaced all {REPLICAS} pods")
+    undo_a_delete(machine, control_plane)
+    clean_up_a_full_store(machine, store, control_plane)
 
 
 if __name__ == "__main__":

@@ -78,6 +78,16 @@ class Store:
             "Quorate to be ready", lambda: all(node.api.answers("/readyz") for node in nodes)
         )
 
+    def limit(self, room_bytes: int) -> None:
+        """Restarts the nodes with a quota that leaves this much room."""
+        size = int(self.leader().api.call("GET", "/v1/status")["size_bytes"])
+        with (self._machine.directory / "config.toml").open("a") as config:
+            config.write(f"\n[storage]\nquota_bytes = {size + room_bytes}\n")
+        for node in self.nodes:
+            self.wait_until_safe_to_stop(node)
+            self._machine.stop(node.name)
+            self.start(node)
+
     def wait_until_safe_to_stop(self, node: Node) -> None:
         """Waits until writes would continue without the node."""
         self._machine.run(

@@ -518,13 +518,13 @@ tests:
       - series: quorate_prefix_quota_bytes{job="quorate",instance="a",prefix="two/"}
         values: 200x19
     promql_expr_test:
-      - expr: count by (prefix) (ALERTS{alertname="QuoratePrefixQuota",alertstate="firing"})
+      - expr: count by (prefix, severity) (ALERTS{alertname="QuoratePrefixQuota",alertstate="firing"})
         eval_time: 9m
         exp_samples: []
-      - expr: count by (prefix) (ALERTS{alertname="QuoratePrefixQuota",alertstate="firing"})
+      - expr: count by (prefix, severity) (ALERTS{alertname="QuoratePrefixQuota",alertstate="firing"})
         eval_time: 16m
         exp_samples:
-          - {labels: '{prefix="one/"}', value: 1}
+          - {labels: '{prefix="one/",severity="warning"}', value: 1}
 
   - name: 'QuorateLowMemory: a node lacks memory for a moment'
     interval: 1m

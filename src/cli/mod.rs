@@ -14,8 +14,10 @@ pub mod shared;
 
 use clap::CommandFactory;
 
-use args::{Cli, Command, Common, ConfigCommand, help};
-use cluster::{certs, configuration, launch, members, node, playground, status, tokens, top};
+use args::{Cli, Command, Common, ConfigCommand, MigrateArgs, help};
+use cluster::{
+    certs, configuration, events, launch, members, node, playground, status, tokens, top,
+};
 use data::{bulk, export, history, keys, range, txn, watch};
 use locks::{lease, lock};
 use repair::{backup, bench, doctor, du, fsync, migrate, quota, recover, restore, rollback};
@@ -40,6 +42,7 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
             | Command::Playground(_)
             | Command::Lock(_)
             | Command::Elect(_)
+            | Command::Migrate(MigrateArgs { finish: true, .. })
     );
     if !handles_signals {
         signals::end_as_first_process();
@@ -82,6 +85,7 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Status { watch: false, .. } => block_on(status::status(common)),
         Command::Status { watch: true, .. } => block_on(status::watch(common)),
         Command::Top(args) => top::top(common, &args),
+        Command::Events(args) => events::events(common, &args),
         Command::Members => block_on(members::members(common)),
         Command::Member { command } => block_on(members::member(common, &command)),
         Command::Leader { command } => block_on(members::leadership(common, command.as_ref())),

@@ -75,7 +75,9 @@ fn load(
     if let Some(hash) = opened.1.restored_history() {
         data.set_restored_history(hash)?;
     }
-    let settings = settings(config, node, &data);
+    let mut settings = settings(config, node, &data);
+    // Times are held back only to keep the way back to 0.3.0 open, and a restore has closed it.
+    settings.queues.history_times |= data.requires_level(quorate_core::levels::V0_4);
     let keep = Keep { after: opened.1.applied(), bytes: settings.raft.piece_bytes() };
     let log_files = Arc::new(Disk::new(&node.data_dir));
     let (log_store, boot) =

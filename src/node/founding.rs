@@ -18,8 +18,10 @@ use crate::Error;
 use crate::settings::{cluster_id, membership};
 
 /// What a volume holds after a first start.
-const OWN_FILES: [&str; 11] = [
+const OWN_FILES: [&str; 13] = [
     "applied",
+    "events",
+    "events.new",
     "LOCK",
     "first-start",
     "identity.toml",

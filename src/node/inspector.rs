@@ -4,6 +4,7 @@ use std::net::TcpListener;
 
 use quorate_actors::checkup::{Inspector, Reloaded};
 use quorate_actors::settings::Settings;
+use quorate_actors::view::timeline::{Record, Unsaved};
 use quorate_config::{Config, Node};
 use quorate_core::store::TokenRequest;
 use quorate_core::types::Membership;
@@ -11,7 +12,7 @@ use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::presence::Presence;
 use quorate_store::token_request;
 
-use crate::{boot, exposure, tls};
+use crate::{boot, exposure, timeline_file, tls};
 
 /// Reads the configuration as the next start would, or returns the report of its errors.
 pub type Reread = Box<dyn Fn() -> Result<Config, String> + Send + Sync>;
@@ -29,6 +30,15 @@ pub(crate) struct Files {
 }
 
 impl Inspector for Files {
+    fn load_timeline(&self) -> Vec<Record> {
+        timeline_file::load(&self.node.data_dir)
+    }
+
+    fn save_timeline(&self, records: Unsaved) -> bool {
+        let saved = timeline_file::save(&self.node.data_dir, &records);
+        saved.inspect_err(|error| log::debug!("events: not saved: {error}")).unwrap_or(true)
+    }
+
     fn directory(&self) -> Result<(), String> {
         self.presence.check()?;
         self.is_own_directory(&self.node, &self.wanted)

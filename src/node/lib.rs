@@ -29,6 +29,7 @@ pub mod open_files;
 pub mod process;
 #[doc(hidden)]
 pub mod settings;
+mod timeline_file;
 #[doc(hidden)]
 pub mod tls;
 

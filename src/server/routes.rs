@@ -124,7 +124,8 @@ impl HttpServiceFactory for Routes {
         if is_open {
             return;
         }
-        for resource in [http::node_status()].into_iter().chain(http::top::routes()) {
+        let for_operators = http::top::routes().into_iter().chain(http::events::routes());
+        for resource in [http::node_status()].into_iter().chain(for_operators) {
             resource.wrap(from_fn(by_known_name)).wrap(from_fn(above_limit)).register(config);
         }
         if self.page {

@@ -5,6 +5,7 @@
 //! data/n1/LOCK            held by the process that uses the directory; its pid is inside
 //! data/n1/identity.toml   cluster, node, incarnation, format
 //! data/n1/peers.toml      the incarnations of the other members
+//! data/n1/events          the node's timeline, for `quorate events`
 //! data/n1/level           the level that all members are known to have
 //! data/n1/applied         the last entry that the node has applied
 //! data/n1/first-start     only until the node has taken part in a cluster
@@ -228,6 +229,12 @@ impl DataDir {
     pub fn remember_level(&self, level: u64) -> DeferredWrite {
         let path = self.path.clone();
         Box::new(move || write(&path, "level", &format!("{level}\n")))
+    }
+
+    /// Whether versions below this level refuse the directory.
+    #[must_use]
+    pub fn requires_level(&self, level: u64) -> bool {
+        self.identity.format >= level
     }
 
     /// Returns the write that makes versions below this level refuse the directory.

@@ -22,7 +22,7 @@ fn printed(cluster: &Cluster, words: &[&str]) -> Value {
 fn guarded_put(key: &str, bytes: usize) -> Value {
     json!({
         "compare": [{"key": b64(key), "target": "VERSION", "result": "GREATER", "version": 0}],
-        "success": [{"request_put": {"key": b64(key), "value": b64(&"v".repeat(bytes))}}],
+        "success": [{"request_put": {"key": b64(key), "value": b64("v".repeat(bytes))}}],
         "failure": [{"request_range": {"key": b64(key)}}],
     })
 }
@@ -63,7 +63,8 @@ async fn a_full_store_takes_small_overwrites_deletes_and_tokens_but_no_more_data
     let Err(Error::NotExecuted { message, .. }) = refused else { panic!("{refused:?}") };
     assert!(message.contains("delete keys, which take"), "{message}");
     deleted.unwrap();
-    let (mut socket, _) = Socket::in_session(cluster.endpoint(cluster.leader().await), Some(0)).await;
+    let (mut socket, _) =
+        Socket::in_session(cluster.endpoint(cluster.leader().await), Some(0)).await;
     let append = Op::Append(Append { key: "new".into(), value: "v".into() });
     assert_eq!(socket.ask(1, append).await.unwrap_err().code, ErrorCode::TooLarge);
     let delete = Op::Delete(Delete { key: "absent".into(), ..Delete::default() });
@@ -110,7 +111,7 @@ async fn a_client_that_acknowledges_nothing_cannot_fill_the_store_and_no_write_i
     let cluster = start(1, "quota_bytes = 4_000_000\n");
     let address = cluster.endpoint(1);
     let session = open_session(&Gateway::at(address));
-    let swap = json!({"key": b64("k"), "value": b64(&"v".repeat(100_000)), "prev_kv": true});
+    let swap = json!({"key": b64("k"), "value": b64("v".repeat(100_000)), "prev_kv": true});
     let keyed = |id: u64| Gateway::at(address).with("Idempotency-Key", &format!("{session}/{id}"));
     let is_limited = async || (part(&cluster, "replies").await <= 1 << 20).then_some(());
     for id in 1..=60 {
@@ -135,7 +136,7 @@ async fn du_adds_up_to_the_size_and_an_owners_leases_can_be_revoked() {
     let gateway = Gateway::at(cluster.endpoint(1)).with("authorization", &token);
     for lease in 1..=5 {
         gateway.ok("/lease/grant", &json!({"ID": lease, "TTL": 600}));
-        gateway.ok("/kv/put", &json!({"key": b64(&format!("a/{lease}")), "lease": lease}));
+        gateway.ok("/kv/put", &json!({"key": b64(format!("a/{lease}")), "lease": lease}));
     }
     open_session(&gateway);
 

@@ -77,6 +77,7 @@ async fn metrics_of_a_leader() -> String {
     cluster.start_node(2);
     cluster.leader().await;
     cluster.quorate(&split("put a 1")).success();
+    cluster.quorate(&split("quota set a 1MB")).success();
     let mut text = String::new();
     wait_until("a leader that has measured a round trip", || {
         let mut all = [1, 2].into_iter().map(|id| metrics(&cluster, id));

@@ -6,8 +6,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use quorate_harness::disk::Shim;
 use quorate_harness::load::Load;
-use quorate_harness::{Cluster, Finished, split, wait_until};
+use quorate_harness::{Cluster, Finished, Setup, split, wait_until};
 use serde_json::Value;
 
 use super::quorate;
@@ -147,7 +148,9 @@ async fn a_rollback_reports_what_it_overwrites_and_leaves_what_others_wrote_agai
     assert!(run(&cluster, &format!("{rollback} --yes")).success().ends_with("nothing to write\n"));
 
     run(&cluster, "put p/same old --ttl 1h").success();
-    run(&cluster, &format!("{rollback} --yes")).success();
+    assert!(run(&cluster, &format!("{rollback} --yes")).success().contains("held by a live lease"));
+    assert!(json(&cluster, "get p/same")["lease"].is_u64());
+    run(&cluster, &format!("{rollback} --force --yes")).success();
     assert_eq!(json(&cluster, "get p/same")["lease"], Value::Null);
     let emptying = run(&cluster, "rollback --prefix p/ --to 1 --yes");
     assert!(
@@ -198,4 +201,67 @@ async fn a_key_that_is_written_during_a_rollback_is_kept_and_an_interrupted_one_
     assert!(lines.contains(&"  app/029999".to_owned()), "{lines:?}");
     assert_eq!(run(&cluster, "get app/029999").success(), "mine");
     assert_eq!(run(&cluster, "range --prefix app/ --count").success().trim(), "30000");
+}
+
+#[test]
+fn a_rollback_of_patterns_can_be_taken_back_but_not_in_another_cluster() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    for key in ["r/ns/shop", "r/pods/shop/a", "r/x.io/things/shop/b", "r/pods/other/shop", "q/1"] {
+        run(&cluster, &format!("put {key} old")).success();
+    }
+    run(&cluster, "backup save DIR/backup").success();
+    run(&cluster, "del --prefix r/ --yes").success();
+    ["put q/1 new", "put q/2 new"].iter().for_each(|line| drop(run(&cluster, line).success()));
+    let before = run(&cluster, "range").success();
+    let done = json(
+        &cluster,
+        "rollback --pattern r/**/shop/* --pattern r/ns/shop --prefix q/ --to 6 --yes",
+    );
+    assert_eq!(
+        run(&cluster, "ls --prefix=").success(),
+        "q/1\nr/ns/shop\nr/pods/shop/a\nr/x.io/things/shop/b\n"
+    );
+    let undo = format!("rollback --undo {} --yes", done["plan"].as_str().unwrap());
+    run(&cluster, "put r/ns/shop mine").success();
+    assert_eq!(run(&cluster, &undo).code, Some(1));
+    assert_eq!(run(&cluster, "range").success(), format!("{before}r/ns/shop\tmine\n"));
+
+    let other = Cluster::start(quorate(), 1, "");
+    assert_eq!(run(&other, &undo).code, Some(78));
+    let backup = cluster.dir.path().join("backup");
+    let foreign =
+        run(&other, &format!("rollback --prefix q/ --from {} --dry-run", backup.display()));
+    assert!(foreign.err.contains("backup of another cluster"), "{}", foreign.text());
+}
+
+#[test]
+fn a_restored_cluster_records_times_and_takes_a_printed_time_back() {
+    let mut cluster = Cluster::start(quorate(), 1, "");
+    run(&cluster, "put k first").success();
+    run(&cluster, "backup save DIR/backup").success();
+    cluster.wipe(1);
+    run(&cluster, "restore DIR/backup --revision-jump 0").success();
+    cluster.start_node(1);
+    run(&cluster, "put k second").success();
+    between_writes();
+    run(&cluster, "put k third").success();
+    let history = run(&cluster, "history k --times").success();
+    let printed = history.lines().last().unwrap().split('\t').next().unwrap();
+    assert_eq!(cluster.quorate(&["get", "k", "--at", printed]).success(), "second");
+    assert!(run(&cluster, "get k --at 2999-01-01").err.contains("in the future"));
+}
+
+#[test]
+fn a_time_is_counted_by_the_leaders_clock_and_a_doubtful_one_writes_nothing() {
+    let cluster = Setup::new(quorate(), 1).disk_faults(Shim::compile().unwrap()).start();
+    run(&cluster, "put orders/0 paid").success();
+    cluster.disk(1).clock_ms(3_600_000);
+    run(&cluster, "put orders/1 paid").success();
+    let local = between_writes();
+    cluster.disk(1).clock_ms(4_200_000);
+    run(&cluster, "del orders/0").success();
+    let refused = run(&cluster, &format!("rollback --prefix orders/ --to {local} --yes"));
+    assert!(refused.code == Some(1) && refused.err.contains("clocks"), "{}", refused.text());
+    run(&cluster, "rollback --prefix orders/ --to -5m --yes").success();
+    assert_eq!(run(&cluster, "ls orders/").success(), "orders/0\norders/1\n");
 }

@@ -22,6 +22,7 @@ mod recovery;
 mod self_checks;
 mod service;
 mod surveys;
+mod timeline;
 mod top;
 
 fn quorate() -> &'static Path {

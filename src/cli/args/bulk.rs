@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::Escapes;
-use super::past_time::past_time;
+use super::past_time::{PastTime, past_time};
 
 /// How to read the input: the format of its cells, and the records to skip.
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -66,15 +66,15 @@ pub struct VerifyArgs {
 #[derive(Debug, Args)]
 pub struct ExportArgs {
     /// Export only keys with this prefix
-    #[arg(default_value = "")]
-    pub prefix: String,
+    #[command(flatten)]
+    pub prefix: super::Prefix,
     /// Read the keys at this revision, if it is still in the history
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     pub revision: Option<u64>,
     /// Read as of this time: 14:03, -10m or a full date
     #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true)]
     #[arg(conflicts_with = "revision")]
-    pub at: Option<jiff::Zoned>,
+    pub at: Option<PastTime>,
     /// Read the keys from this backup or snapshot of etcd. No cluster is needed
     #[arg(long, value_name = "BACKUP", conflicts_with_all = ["revision", "at"])]
     pub from: Option<std::path::PathBuf>,

@@ -26,6 +26,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "playground",
             "status",
             "top",
+            "events",
             "members",
             "member",
             "leader",

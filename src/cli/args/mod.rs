@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use crate::cli::args::values::{lease_id, milliseconds, node_id, typed, waiting};
-use past_time::past_time;
+use crate::cli::args::values::{node_id, waiting};
+pub use past_time::PastTime;
 
 /// A fault-tolerant key-value store on Raft.
 #[derive(Debug, Parser)]
@@ -98,7 +98,9 @@ impl Common {
 
 mod bench;
 mod bulk;
+mod events;
 pub(crate) mod help;
+mod keys;
 mod migrate;
 mod operator;
 pub mod parsing;
@@ -117,6 +119,8 @@ pub mod values;
 
 pub use bench::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, FsyncArgs, word};
 pub use bulk::{CellArgs, ExportArgs, ImportArgs, VerifyArgs};
+pub use events::EventsArgs;
+pub use keys::{AppendArgs, CasArgs, DelArgs, Freshness, GetArgs, IncrArgs, PutArgs, WatchArgs};
 pub use migrate::MigrateArgs;
 pub use operator::{
     AddArgs, BackupCommand, BackupFormat, LeaderCommand, MemberCommand, RecoverArgs, ReplaceArgs,
@@ -208,9 +212,11 @@ pub enum Command {
     },
     /// Show who uses the cluster, the busiest keys and the slowest requests
     Top(TopArgs),
+    /// Show what has happened: alarms, elections, large deletes and operators' actions
+    Events(EventsArgs),
     /// List the members
     Members,
-    /// Add, promote, remove or replace a member
+    /// List, add, promote, remove or replace members
     Member {
         /// The subcommand
         #[command(subcommand)]
@@ -326,172 +332,20 @@ pub struct Escapes {
     pub escaped: bool,
 }
 
-/// The arguments of `put`.
-#[derive(Debug, Args)]
-pub struct PutArgs {
-    /// The key
-    #[arg(value_parser = typed)]
-    pub key: String,
-    /// The value. `@FILE` reads a file; `-`, or no value at all, reads standard input. For a
-    /// literal leading `@`, write `--escaped '\x40alice'`
-    #[arg(allow_negative_numbers = true, value_parser = typed)]
-    pub value: Option<String>,
-    /// Print the previous value
-    #[arg(long)]
-    pub previous: bool,
-    /// Remove the key after this time, such as 30s, 5m or 2h
-    #[arg(long, value_name = "TIME", value_parser = milliseconds, conflicts_with = "lease")]
-    pub ttl: Option<u64>,
-    /// Remove the key when this lease expires or is revoked
-    #[arg(long, value_name = "NUMBER", value_parser = lease_id)]
-    pub lease: Option<u64>,
-    /// Whether to decode escape sequences
-    #[command(flatten)]
-    pub escapes: Escapes,
+/// A prefix, which may also be written as `--prefix P`, as in the commands that take keys too.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Prefix {
+    /// The prefix of the keys
+    prefix: Option<String>,
+    /// The same as PREFIX
+    #[arg(long = "prefix", value_name = "P", conflicts_with = "prefix")]
+    named_prefix: Option<String>,
 }
 
-/// The arguments of `get`.
-#[derive(Debug, Args)]
-pub struct GetArgs {
-    /// The key
-    pub key: String,
-    /// How fresh the answer must be
-    #[arg(long, value_enum, default_value_t = Freshness::Linearizable)]
-    pub consistency: Freshness,
-    /// With `--consistency stale`: the maximum age of the answer
-    #[arg(long, value_name = "MS")]
-    pub max_age_ms: Option<u64>,
-    /// Read the value at this revision, if it is still in the history
-    #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
-    pub revision: Option<u64>,
-    /// Read as of this time: 14:03, -10m or a full date
-    #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true)]
-    #[arg(conflicts_with = "revision")]
-    pub at: Option<jiff::Zoned>,
-    /// Also print the key's version, revisions and size
-    #[arg(long)]
-    pub meta: bool,
-    /// Print nothing, only set the exit code
-    #[arg(long)]
-    pub exists: bool,
-    /// Whether to decode escape sequences
-    #[command(flatten)]
-    pub escapes: Escapes,
-}
-
-/// How fresh a read must be.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Freshness {
-    /// Up to date, confirmed by a quorum
-    Linearizable,
-    /// The node's local data, which may be out of date
-    Stale,
-}
-
-/// The arguments of `append`.
-#[derive(Debug, Args)]
-pub struct AppendArgs {
-    /// The key
-    #[arg(value_parser = typed)]
-    pub key: String,
-    /// The bytes to append. `@FILE` reads a file; `-`, or no value at all, reads standard input.
-    /// For a literal leading `@`, write `--escaped '\x40alice'`
-    #[arg(allow_negative_numbers = true, value_parser = typed)]
-    pub value: Option<String>,
-    /// Whether to decode escape sequences
-    #[command(flatten)]
-    pub escapes: Escapes,
-}
-
-/// The arguments of `del`.
-#[derive(Debug, Args)]
-pub struct DelArgs {
-    /// The keys
-    #[arg(required_unless_present = "prefix")]
-    pub keys: Vec<String>,
-    /// Remove all keys with this prefix: up to 10,000 atomically, more in several steps
-    #[arg(long, conflicts_with = "keys")]
-    pub prefix: Option<String>,
-    /// With `--prefix`: do not ask for confirmation
-    #[arg(long, requires = "prefix")]
-    pub yes: bool,
-    /// Whether to decode escape sequences
-    #[command(flatten)]
-    pub escapes: Escapes,
-}
-
-/// The arguments of `cas`.
-#[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("expected").required(true))]
-#[command(group = clap::ArgGroup::new("wanted").required(true))]
-pub struct CasArgs {
-    /// The key
-    #[arg(value_parser = typed)]
-    pub key: String,
-    /// The new value. `@FILE` reads a file; `-` reads standard input. For a literal leading `@`,
-    /// write `--escaped '\x40alice'`
-    #[arg(group = "wanted", allow_hyphen_values = true, value_parser = typed)]
-    pub value: Option<String>,
-    /// Remove the key instead of setting it
-    #[arg(long, group = "wanted")]
-    pub delete: bool,
-    /// Expect this value; `@FILE` and `-` work here too
-    #[arg(
-        long,
-        group = "expected",
-        value_name = "VALUE",
-        allow_negative_numbers = true,
-        value_parser = typed
-    )]
-    pub expect: Option<String>,
-    /// Expect that the key was last written at this revision
-    #[arg(long, group = "expected", value_name = "REVISION")]
-    pub expect_revision: Option<u64>,
-    /// Expect that the key does not exist
-    #[arg(long, group = "expected")]
-    pub expect_absent: bool,
-    /// Whether to decode escape sequences
-    #[command(flatten)]
-    pub escapes: Escapes,
-}
-
-/// The arguments of `incr`.
-#[derive(Debug, Args)]
-pub struct IncrArgs {
-    /// The key
-    pub key: String,
-    /// The amount to add; may be negative
-    #[arg(default_value_t = 1, allow_negative_numbers = true)]
-    pub by: i64,
-    /// Whether to decode escape sequences
-    #[command(flatten)]
-    pub escapes: Escapes,
-}
-
-/// The arguments of `watch`.
-#[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("watched").required(true))]
-pub struct WatchArgs {
-    /// The key
-    #[arg(group = "watched")]
-    pub key: Option<String>,
-    /// Watch all keys with this prefix. An empty prefix matches every key
-    #[arg(long, group = "watched", value_name = "P")]
-    pub prefix: Option<String>,
-    /// Begin with this revision instead of the next one
-    #[arg(long, value_name = "REVISION")]
-    pub from: Option<u64>,
-    /// Print the existing keys first, as put events
-    #[arg(long, conflicts_with = "from")]
-    pub present: bool,
-    /// Exit once all changes up to this revision are printed
-    #[arg(long, value_name = "REVISION")]
-    pub until_revision: Option<u64>,
-    /// Run this shell command for each event in turn, instead of printing the event. It gets the
-    /// variables QUORATE_EVENT (put or delete), QUORATE_KEY, QUORATE_VALUE and QUORATE_REVISION
-    #[arg(long, value_name = "CMD")]
-    pub exec: Option<String>,
-    /// Whether to decode escape sequences
-    #[command(flatten)]
-    pub escapes: Escapes,
+impl Prefix {
+    /// The prefix; empty if there is none.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        self.prefix.as_deref().or(self.named_prefix.as_deref()).unwrap_or_default()
+    }
 }

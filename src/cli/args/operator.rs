@@ -16,6 +16,8 @@ fn address(text: &str) -> Result<String, String> {
 /// The subcommands of `member`.
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
+    /// List the members, as `quorate members` does
+    List,
     /// Add a node: it receives the log, and votes once it has caught up
     Add(AddArgs),
     /// Make a member a voter now

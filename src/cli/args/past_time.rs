@@ -2,30 +2,49 @@
 
 use jiff::civil::{DateTime, Time};
 use jiff::fmt::temporal::Pieces;
-use jiff::tz::TimeZone;
+use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Span, Timestamp, Zoned};
 
 const FORMS: &str = "write a time such as 14:03, 14:03:20, -10m, \"2026-01-31 14:03\" or \
                      2026-01-31T14:03:00Z";
 
-/// Parses a time in the past. Without a zone, it is in that of this machine.
-pub(super) fn past_time(word: &str) -> Result<Zoned, String> {
+/// A time as the user has written it.
+#[derive(Clone, Debug)]
+pub struct PastTime {
+    /// The time by this machine's clock.
+    pub(crate) local: Zoned,
+    /// Whether it counts back from now, so that it can be counted by another clock.
+    pub(crate) is_relative: bool,
+    pub(crate) written: String,
+}
+
+/// Parses a time. Without a zone, it is in that of this machine. Only the cluster's clock can say
+/// whether it is in the future.
+pub(super) fn past_time(word: &str) -> Result<PastTime, String> {
     let zone = TimeZone::try_system();
     if zone.is_err() && std::env::var_os("TZ").is_some() {
         return Err("the variable TZ names no time zone that this machine knows".to_owned());
     }
-    parse(word.trim(), &Timestamp::now().to_zoned(zone.unwrap_or(TimeZone::UTC)))
+    let word = word.trim();
+    let local = parse(word, &Timestamp::now().to_zoned(zone.unwrap_or(TimeZone::UTC)))?;
+    Ok(PastTime { local, is_relative: word.starts_with('-'), written: word.to_owned() })
 }
 
 fn parse(word: &str, now: &Zoned) -> Result<Zoned, String> {
-    let time = if word.starts_with('-') {
-        word.parse::<Span>().and_then(|span| now.checked_add(span)).map_err(|_| FORMS)?
+    if word.starts_with('-') {
+        word.parse::<Span>().and_then(|span| now.checked_add(span)).map_err(|_| FORMS.to_owned())
     } else if word.find(':').is_some_and(|colon| colon <= 2) {
-        time_of_day(word, now)?
+        time_of_day(word, now)
     } else {
-        full_date(word, now.time_zone())?
-    };
-    if time > *now { Err(format!("{} is in the future", shown(&time))) } else { Ok(time) }
+        full_date(&compact(word), now.time_zone())
+    }
+}
+
+/// Turns the forms of [`shown`] and of `date` into RFC 3339.
+fn compact(word: &str) -> String {
+    let word =
+        word.rsplit_once(" (").filter(|(_, zone)| zone.ends_with(')')).map_or(word, |it| it.0);
+    word.replace(" UTC", "Z").replace(" +", "+").replace(" -", "-")
 }
 
 /// The latest such time, which may be yesterday's.
@@ -47,9 +66,16 @@ fn full_date(word: &str, zone: &TimeZone) -> Result<Zoned, String> {
 }
 
 fn in_zone(time: DateTime, zone: &TimeZone) -> Result<Zoned, String> {
-    zone.to_ambiguous_zoned(time).unambiguous().map_err(|_| {
-        format!("the clocks were changed at that time: add the offset, as in {time}+02:00")
-    })
+    let zoned = zone.to_ambiguous_zoned(time);
+    let (AmbiguousOffset::Gap { before, after } | AmbiguousOffset::Fold { before, after }) =
+        zoned.offset()
+    else {
+        return zoned.unambiguous().map_err(|_| FORMS.to_owned());
+    };
+    let [before, after] = [before, after].map(|offset| {
+        Timestamp::UNIX_EPOCH.to_zoned(TimeZone::fixed(offset)).strftime("%:z").to_string()
+    });
+    Err(format!("the clocks were changed at that time: write {time}{before} or {time}{after}"))
 }
 
 /// A time with its zone. A fraction of a second is shown to a tenth.
@@ -79,6 +105,9 @@ mod tests {
             ("2026-10-01", "2026-09-30T22:00:00Z"),
             ("2026-10-01 14:03", "2026-10-01T12:03:00Z"),
             ("2026-10-01T14:03:00Z", "2026-10-01T14:03:00Z"),
+            ("2026-10-01 14:03:02.7 -05:00", "2026-10-01T19:03:02.7Z"),
+            ("2026-10-01 14:03:02.7 +02:00 (Europe/Berlin)", "2026-10-01T12:03:02.7Z"),
+            ("2026-10-01 14:03 UTC", "2026-10-01T14:03:00Z"),
             ("2026-10-25T02:30+02:00", "2026-10-25T00:30:00Z"),
         ] {
             assert_eq!(parsed(word).as_deref(), Ok(utc), "{word}");
@@ -88,8 +117,7 @@ mod tests {
     #[test]
     fn a_time_that_is_unclear_is_refused() {
         for (word, why) in [
-            ("02:30", "clocks were changed"),
-            ("2027-01-01", "future"),
+            ("02:30", "T02:30:00+02:00 or 2026-10-25T02:30:00+01:00"),
             ("09:30+05:00", "such as"),
             ("25:00", "such as"),
             ("10m", "such as"),

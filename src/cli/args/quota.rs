@@ -2,15 +2,17 @@
 
 use clap::Subcommand;
 
-use super::Escapes;
+use super::{Escapes, Prefix};
 
 /// The subcommands of `quota`.
 #[derive(Debug, Subcommand)]
 pub enum QuotaCommand {
     /// Limit the size of the keys under a prefix, as `quorate du` shows it
+    #[command(allow_missing_positional = true)]
     Set {
-        /// The prefix, such as `tenant/`
-        prefix: String,
+        /// The prefix
+        #[command(flatten)]
+        prefix: Prefix,
         /// The limit in bytes, or with a unit, such as 500MB or 2GiB
         #[arg(value_parser = size)]
         size: u64,
@@ -23,7 +25,8 @@ pub enum QuotaCommand {
     /// Remove the quota of a prefix
     Remove {
         /// The prefix
-        prefix: String,
+        #[command(flatten)]
+        prefix: Prefix,
         /// Whether to decode escape sequences
         #[command(flatten)]
         escapes: Escapes,

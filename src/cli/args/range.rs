@@ -2,15 +2,15 @@
 
 use clap::Args;
 
-use super::past_time::past_time;
+use super::past_time::{PastTime, past_time};
 use super::{Escapes, Freshness};
 
 /// The arguments of `ls`.
 #[derive(Debug, Args)]
 pub struct ListArgs {
     /// List only keys with this prefix
-    #[arg(default_value = "")]
-    pub prefix: String,
+    #[command(flatten)]
+    pub prefix: super::Prefix,
     /// The most keys to print
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
@@ -23,8 +23,8 @@ pub struct ListArgs {
 #[derive(Debug, Args)]
 pub struct DuArgs {
     /// Count only keys with this prefix
-    #[arg(default_value = "")]
-    pub prefix: String,
+    #[command(flatten)]
+    pub prefix: super::Prefix,
     /// How many levels below the prefix to show. Slashes separate the levels
     #[arg(short, long, value_name = "N", default_value_t = 2)]
     pub depth: u64,
@@ -67,7 +67,7 @@ pub struct RangeArgs {
     /// Read as of this time: 14:03, -10m or a full date
     #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true)]
     #[arg(conflicts_with = "revision")]
-    pub at: Option<jiff::Zoned>,
+    pub at: Option<PastTime>,
     /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,

@@ -46,9 +46,12 @@ fn released_commands_and_flags_are_still_there() {
     words(&Cli::command(), "quorate", &mut today);
     let released: Vec<&str> = include_str!("../released.txt").lines().collect();
     assert!(released.len() > 250);
-    // No script breaks if an argument is no longer required.
+    // No script breaks if an argument is no longer required, or may be repeated.
     let is_there = |word: &str| {
-        today.iter().any(|it| it == word || *it == word.replace(", required", ", optional"))
+        let optional = word.replace(", required", ", optional");
+        today
+            .iter()
+            .any(|it| [word, &optional, &optional.replace("a value", "values")].contains(&&**it))
     };
     let gone: Vec<_> = released.iter().filter(|word| !is_there(word)).collect();
     assert!(gone.is_empty(), "scripts rely on {gone:#?}");

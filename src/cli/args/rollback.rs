@@ -5,25 +5,36 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::Escapes;
-use super::past_time::past_time;
+use super::past_time::{PastTime, past_time};
 
 /// The arguments of `rollback`.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("source").required(true))]
+#[command(group = clap::ArgGroup::new("plan").conflicts_with_all(["prefix", "pattern", "missing_only"]))]
 pub struct RollbackArgs {
-    /// Undo the changes to keys with this prefix
+    /// Undo the changes to keys with this prefix. It may be repeated
+    #[arg(long, required_unless_present_any = ["pattern", "plan"])]
+    pub prefix: Vec<String>,
+    /// Undo the changes to keys that match: `*` stands for any bytes but `/`, and `**` for any. It may
+    /// be repeated
     #[arg(long)]
-    pub prefix: String,
+    pub pattern: Vec<String>,
     /// Go back to this revision, or to this time: 14:02, -10m or a full date
     #[arg(long, group = "source", value_name = "WHEN", value_parser = then, allow_hyphen_values = true)]
     pub to: Option<Then>,
     /// Go back to this backup or snapshot of etcd
     #[arg(long, group = "source", value_name = "BACKUP")]
     pub from: Option<PathBuf>,
+    /// Finish the rollback that has saved this plan
+    #[arg(long, groups = ["source", "plan"], value_name = "PLAN", conflicts_with = "force")]
+    pub resume: Option<PathBuf>,
+    /// Take back the rollback that has saved this plan
+    #[arg(long, groups = ["source", "plan"], value_name = "PLAN")]
+    pub undo: Option<PathBuf>,
     /// Only bring back deleted keys, and leave all others as they are
     #[arg(long, conflicts_with = "force")]
     pub missing_only: bool,
-    /// Also overwrite keys that were deleted and then written again, and allow removing all keys
+    /// Also change keys that have a lease, or were deleted and written again; allow removing all keys
     #[arg(long)]
     pub force: bool,
     /// List every key that would change, and write nothing
@@ -43,7 +54,7 @@ pub enum Then {
     /// A revision.
     Revision(u64),
     /// A time.
-    Time(jiff::Zoned),
+    Time(PastTime),
 }
 
 fn then(word: &str) -> Result<Then, String> {

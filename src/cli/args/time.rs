@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::Escapes;
-use super::past_time::past_time;
+use super::past_time::{PastTime, past_time};
 use crate::cli::args::values::{lease_id, milliseconds, waiting, write_id};
 
 /// The subcommands of `lease`.
@@ -66,7 +66,7 @@ pub struct HistoryArgs {
     pub key: String,
     /// Print only the changes before this time: 14:03, -10m or a full date
     #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true)]
-    pub at: Option<jiff::Zoned>,
+    pub at: Option<PastTime>,
     /// Begin each line with the time and the author, also if the output is not a terminal
     #[arg(long)]
     pub times: bool,

@@ -80,8 +80,12 @@ fn tolerance(voters: usize, health: &Health) -> String {
 /// # Errors
 /// If the leader refuses the change, or the request fails.
 pub async fn member(common: &Common, command: &MemberCommand) -> Result<(), Failed> {
+    if matches!(command, MemberCommand::List) {
+        return members(common).await;
+    }
     let client = for_changes(common).await?;
     match command {
+        MemberCommand::List => members(common).await,
         MemberCommand::Add(add) => self::add(common, &client, add).await,
         MemberCommand::Promote { id, force } => {
             changed(common, &client.promote_member(NodeId(*id), safety(*force)).await?).await
@@ -295,9 +299,9 @@ fn print_leader(common: &Common, leader: &Leader, term: u64) -> Result<(), Faile
 /// Runs `quorate snapshot`: writes a checkpoint on every node that answers.
 ///
 /// # Errors
-/// If no node answers.
+/// If a node has not confirmed its checkpoint.
 pub async fn snapshot(common: &Common) -> Result<(), Failed> {
-    let mut done = Vec::new();
+    let (mut done, mut failed) = (Vec::new(), Vec::new());
     let mut last = String::from("no endpoint belongs to the cluster");
     // A failure to print must not prevent checkpoints on the remaining nodes.
     let mut printed = Ok(());
@@ -322,6 +326,7 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
             Err(error) => {
                 last = error;
                 crate::cli::shared::output::warn(common.json(), &format!("{address}: {last}"));
+                failed.push(address);
             }
         }
     }
@@ -333,7 +338,11 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
         ));
     }
     if common.json() {
-        return print_line(json!({"checkpoints": done}));
+        printed = print_line(json!({"checkpoints": done}));
+    }
+    if !failed.is_empty() {
+        let text = format!("no checkpoint is confirmed at {}", failed.join(", "));
+        return Err(Failed::new(exit::NO, "incomplete", text));
     }
     printed
 }

@@ -22,7 +22,7 @@ use crate::cli::shared::times;
 /// If a request fails. Exit code 1 if the key does not exist and has no changes in the history.
 pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
-    let until = args.at.as_ref().map(|time| times::revision_at(common, time)).transpose()?;
+    let until = Some(times::revision(common, None, args.at.as_ref())?).filter(|it| *it > 0);
     let client = short::sessionless(common).await?;
     let answer = client
         .call(
@@ -68,8 +68,13 @@ pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> 
     }
     if changes.is_empty() {
         if entry.is_none() {
+            let hint = if key.ends_with(b"/") {
+                ". For a prefix: quorate watch --prefix P --from REVISION"
+            } else {
+                ""
+            };
             let text =
-                format!("that key does not exist and has no changes since revision {oldest}");
+                format!("that key does not exist and has no changes since revision {oldest}{hint}");
             return Err(Failed::new(exit::NO, "not_found", text));
         }
         say(format_args!(

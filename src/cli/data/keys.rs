@@ -146,9 +146,11 @@ fn print_entry(common: &Common, entry: &KeyValue, revision: u64, meta: bool) -> 
     }
     if meta {
         let KeyValue { create_revision, mod_revision, version, .. } = entry;
+        let lease =
+            if entry.lease == 0 { String::new() } else { format!("  lease {}", entry.lease) };
         print_line(format_args!(
             "key {}  version {version}  create_revision {create_revision}  \
-             mod_revision {mod_revision}  revision {revision}  {} bytes",
+             mod_revision {mod_revision}  revision {revision}  {} bytes{lease}",
             escape(&entry.key),
             entry.value.len()
         ))?;

@@ -25,7 +25,7 @@ pub async fn list(common: &Common, args: &ListArgs) -> Result<(), Failed> {
     let range_args = RangeArgs {
         start: None,
         end: None,
-        prefix: Some(args.prefix.clone()),
+        prefix: Some(args.prefix.text().to_owned()),
         limit: args.limit,
         keys: true,
         count: false,

@@ -8,11 +8,13 @@ use quorate_client::{Client, Error};
 use quorate_core::wire::client::{ErrorCode, Lease, LeaseOp, Op, Success};
 use serde_json::{Value, json};
 
+use super::holders::{Holders, address, text};
 use crate::cli::args::{Common, LeaseCommand};
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::http::{Nodes, percent};
 use crate::cli::shared::connect::short;
 use crate::cli::shared::output::{Failed, escape, exit, print_line, print_list};
+use crate::cli::shared::say::say;
 
 /// How many of an owner's leases are revoked at a time.
 const AT_ONCE: usize = 128;
@@ -97,7 +99,7 @@ async fn revoke_all(
         Err(Error::NotExecuted { code: ErrorCode::NotFound, .. }) => Ok((0, 0)),
         Err(error) => Err(Failed::from(error)),
     };
-    let mut results = stream::iter(leases).map(|lease| revoke(lease)).buffer_unordered(AT_ONCE);
+    let mut results = stream::iter(leases).map(revoke).buffer_unordered(AT_ONCE);
     let (mut revoked, mut deleted) = (0_u64, 0);
     while let Some((leases, keys)) = results.try_next().await? {
         (revoked, deleted) = (revoked + leases, deleted + keys);
@@ -128,13 +130,21 @@ fn leases_of(common: &Common, owner: &str) -> Result<(Vec<u64>, u64), Failed> {
 async fn show(common: &Common, client: &Client, lease: u64) -> Result<(), Failed> {
     let lease = call_lease(client, LeaseOp::Info(lease)).await?;
     let keys = lease.keys.clone().unwrap_or_default();
+    let holders = Holders::of(common, lease.lease);
+    let holder = holders.get(&lease.lease.to_string());
     if common.json() {
         let mut object = as_json(&lease);
+        object["owner"] = holders.owner.clone();
+        object["from"] = holder.map(address).into();
         let names = keys.iter().map(|key| String::from_utf8_lossy(key).into_owned());
         object["keys"] = names.collect::<Vec<_>>().into();
         return print_line(object);
     }
     print_line(in_words(&lease))?;
+    // Scripts take every later line of the output for a key.
+    let owner = holders.owner.is_string().then(|| format!("granted to {}", text(&holders.owner)));
+    let from = holder.map(|it| format!("held by {} {}", address(it), text(&it["program"])));
+    owner.into_iter().chain(from).filter(|_| !common.quiet).for_each(|line| say(line.trim_end()));
     keys.iter().try_for_each(|key| print_line(escape(key)))
 }
 

@@ -1,4 +1,5 @@
 //! The commands for locks, elections and leases.
 
+mod holders;
 pub mod lease;
 pub mod lock;

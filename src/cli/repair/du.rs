@@ -14,7 +14,7 @@ use crate::cli::shared::output::{Failed, escape, print_line};
 /// # Errors
 /// If no node answers.
 pub fn du(common: &Common, args: &DuArgs) -> Result<(), Failed> {
-    let prefix = percent(&key(&args.prefix, &args.escapes)?);
+    let prefix = percent(&key(args.prefix.text(), &args.escapes)?);
     let query = format!("/v1/usage?prefix={prefix}&depth={}&limit={}", args.depth, args.limit);
     let answer: Value = Nodes::new(common)?.retry(&query)?;
     let rows = answer["rows"].as_array().map_or(&[][..], Vec::as_slice);

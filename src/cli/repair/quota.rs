@@ -28,7 +28,7 @@ pub fn quota(common: &Common, command: &QuotaCommand) -> Result<(), Failed> {
     let mut nodes = Nodes::new(common)?;
     match command {
         QuotaCommand::Set { prefix, size, escapes } => {
-            let prefix = key(prefix, escapes)?;
+            let prefix = key(prefix.text(), escapes)?;
             let query = format!("{PATH}?prefix={}&bytes={size}", percent(&prefix));
             let answer = nodes.change(Method::PUT, &query)?;
             // The quota is set, whether or not it can be read now.
@@ -42,7 +42,7 @@ pub fn quota(common: &Common, command: &QuotaCommand) -> Result<(), Failed> {
             if common.json() { print_line(answer) } else { Ok(()) }
         }
         QuotaCommand::Remove { prefix, escapes } => {
-            let prefix = key(prefix, escapes)?;
+            let prefix = key(prefix.text(), escapes)?;
             let text = "this prefix has no quota: see quorate quota list";
             find(&mut nodes, &prefix)?.ok_or_else(|| Failed::new(exit::NO, "not_found", text))?;
             let answer =

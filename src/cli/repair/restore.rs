@@ -73,6 +73,9 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     if history.is_some() {
         print_line(format_args!("the history begins at revision {}", state.oldest_revision()))?;
     }
+    if state.access().users().is_enabled {
+        warn(common.json(), crate::cli::shared::access::LOGINS_APPLY);
+    }
     if jump == Jump::ToClock {
         print_line("their first leader raises the revision to the Unix time in microseconds")?;
         warn_of_wrong_clock(common, revision);
@@ -231,13 +234,8 @@ fn fill(
         log.sync()
     };
     begin().map_err(disk)?;
-    if state.awaits_revision() || backup.of_etcd().is_some() || state.access().users().has_bcrypt()
-    {
-        // An older version would take the checkpoint for damaged.
-        data.require_level(V0_4)().map_err(|error| nothing_restored(&error))?;
-    }
-    if state.has_quotas() {
-        data.require_level(V0_5)().map_err(|error| nothing_restored(&error))?;
-    }
+    // An older version could take the checkpoint for damaged. The level also starts the times.
+    let level = if state.has_quotas() { V0_5 } else { V0_4 };
+    data.require_level(level)().map_err(|error| nothing_restored(&error))?;
     data.set_initialized().map_err(|error| refused(&error))
 }

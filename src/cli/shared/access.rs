@@ -70,6 +70,11 @@ pub(crate) fn is_needed(command: &Command) -> bool {
     )
 }
 
+/// What an operator reads after a move that has brought etcd's users.
+pub(crate) const LOGINS_APPLY: &str = "etcd's logins apply here too, so `quorate status` and /metrics \
+    need a token. On a running node's machine: `quorate auth recover --out admin.token`, then \
+    `quorate --token-file admin.token token create metrics --role reader --out metrics.token`";
+
 /// Loads the TLS settings and the token for a client command.
 ///
 /// # Errors

@@ -1,12 +1,15 @@
-//! The revision that the store had at a time.
+//! The revision that the store had at a time. The history has the leaders' times, and this machine's
+//! clock may differ from theirs.
 
+use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use quorate_actors::view::ClusterTime;
+use quorate_core::health::{Offset, TOLERANCE_MS};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::cli::args::Common;
 use crate::cli::args::past_time::shown;
+use crate::cli::args::{Common, PastTime};
 use crate::cli::shared::connect::http::Nodes;
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::cli::shared::say::say;
@@ -30,16 +33,69 @@ struct Found {
 pub(crate) fn revision(
     common: &Common,
     revision: Option<u64>,
-    at: Option<&Zoned>,
+    at: Option<&PastTime>,
 ) -> Result<u64, Failed> {
-    at.map_or(Ok(revision.unwrap_or(0)), |time| revision_at(common, time))
+    at.map_or(Ok(revision.unwrap_or(0)), |time| revision_at(common, time, Purpose::Read))
+}
+
+/// What happens if clocks disagree about a revision.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// The command warns.
+    Read,
+    /// The command refuses.
+    Write,
+}
+
+/// A time by the leader's clock, in milliseconds since 1970.
+pub(crate) struct Placed {
+    pub(crate) time_ms: i64,
+    /// What it may be by the other clocks that matter.
+    doubt: [i64; 2],
+}
+
+/// Puts a time on the leader's clock. Nodes of version 0.4.0 do not show theirs.
+pub(crate) fn place(nodes: &mut Nodes, time: &PastTime) -> Result<Placed, Failed> {
+    let (clock, lead) = match leaders_clock(nodes) {
+        Err(failed) if failed.code == "unsupported" => (ClusterTime::default(), 0),
+        measured => measured?,
+    };
+    let placed = by_clocks(time, Timestamp::now().as_millisecond(), lead, clock);
+    placed.ok_or_else(|| Failed::usage(format!("{} is in the future", shown(&time.local))))
+}
+
+/// Also returns how far that clock is certainly ahead of this machine's.
+fn leaders_clock(nodes: &mut Nodes) -> Result<(ClusterTime, i64), Failed> {
+    // The first request may have to wait for a node, which would make the measurement rough.
+    nodes.retry::<ClusterTime>("/v1/time")?;
+    let asked = Timestamp::now().as_millisecond();
+    let clock: ClusterTime = nodes.retry("/v1/time")?;
+    let answered = Timestamp::now().as_millisecond();
+    Ok((clock, Offset::measured(asked, clock.leader_ms.cast_signed(), answered).millis()))
+}
+
+/// `None` if the time is in the future by both clocks.
+fn by_clocks(time: &PastTime, now_ms: i64, lead: i64, clock: ClusterTime) -> Option<Placed> {
+    let local = time.local.timestamp().as_millisecond();
+    let time_ms = if time.is_relative { local + lead } else { local };
+    // The user may have read the time from this machine's clock, or from the history.
+    let other = if lead.abs() > TOLERANCE_MS { local + lead } else { time_ms };
+    let [first, last] = [time_ms.min(other), time_ms.max(other)];
+    let difference = clock.difference_ms.cast_signed();
+    let is_of_this_leader = now_ms + lead - first + difference < clock.led_ms.cast_signed();
+    let margin = if is_of_this_leader { 0 } else { difference };
+    let doubt = [first - margin, last + margin];
+    (local <= now_ms + lead.max(0)).then_some(Placed { time_ms, doubt })
 }
 
 /// Asks for the revision at a time, and names both on standard error.
-pub(crate) fn revision_at(common: &Common, time: &Zoned) -> Result<u64, Failed> {
-    let query = format!("/v1/revision?time_ms={}", time.timestamp().as_millisecond().max(0));
-    let Found { revision, earliest, latest, oldest_ms } = Nodes::new(common)?.retry(&query)?;
-    let time = shown(time);
+pub(crate) fn revision_at(common: &Common, time: &PastTime, to: Purpose) -> Result<u64, Failed> {
+    let mut nodes = Nodes::new(common)?;
+    let Placed { time_ms, doubt } = place(&mut nodes, time)?;
+    let mut ask = |ms: i64| nodes.retry::<Found>(&format!("/v1/revision?time_ms={}", ms.max(0)));
+    let Found { revision, earliest, latest, oldest_ms } = ask(time_ms)?;
+    let placed = Timestamp::from_millisecond(time_ms).unwrap_or_default();
+    let time = shown(&placed.to_zoned(time.local.time_zone().clone()));
     let Some(revision) = revision else {
         let start = oldest_ms.map(|ms| format!(": it begins at {}", local(ms))).unwrap_or_default();
         let text = format!(
@@ -48,10 +104,20 @@ pub(crate) fn revision_at(common: &Common, time: &Zoned) -> Result<u64, Failed> 
         );
         return Err(Failed::new(exit::NO, "compacted", text));
     };
-    if let Some(latest) = latest.filter(|latest| *latest > revision) {
+    let (mut first, mut last) = (revision, latest.unwrap_or(revision));
+    if doubt != [time_ms; 2] {
+        first = ask(doubt[0])?.revision.unwrap_or(1);
+        last = last.max(ask(doubt[1])?.latest.unwrap_or(revision));
+    }
+    if first < last {
         let text = format!(
-            "the leaders' clocks disagree about that time: it is between revisions {revision} and {latest}"
+            "the clocks of this machine or the members disagree about that time: it is between \
+             revisions {first} and {last}"
         );
+        if to == Purpose::Write {
+            let advice = "Name a revision, which `history KEY` shows. Nothing was written";
+            return Err(Failed::new(exit::NO, "clocks_differ", format!("{text}. {advice}")));
+        }
         warn(common.json(), &text);
     }
     if let Some(earliest) = earliest.filter(|earliest| *earliest < revision) {
@@ -67,4 +133,27 @@ pub(crate) fn revision_at(common: &Common, time: &Zoned) -> Result<u64, Failed> 
         say(format_args!("{time} is revision {revision}"));
     }
     Ok(revision)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Places a time that is 60 s ago by this machine's clock, and returns seconds from now.
+    fn placed(is_relative: bool, lead: i64, difference: u64, led: u64) -> Option<[i64; 3]> {
+        let local = Timestamp::from_second(-60).unwrap().to_zoned(TimeZone::UTC);
+        let time = PastTime { local, is_relative, written: String::new() };
+        let clock =
+            ClusterTime { leader_ms: 0, difference_ms: difference * 1_000, led_ms: led * 1_000 };
+        let Placed { time_ms, doubt } = by_clocks(&time, 0, lead * 1_000, clock)?;
+        Some([doubt[0], time_ms, doubt[1]].map(|ms| ms / 1_000))
+    }
+
+    #[test]
+    fn a_time_is_in_doubt_only_by_the_clocks_that_it_may_come_from() {
+        assert_eq!(placed(false, 1, 0, 0), Some([-60, -60, -60]));
+        assert_eq!(placed(false, 20, 0, 900), Some([-60, -60, -40]));
+        assert_eq!(placed(true, 20, 20, 900), Some([-40, -40, -40]));
+        assert_eq!(placed(true, -20, 20, 70), Some([-100, -80, -60]));
+    }
 }

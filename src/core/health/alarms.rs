@@ -183,15 +183,34 @@ pub fn disables_node(alarm: &str) -> bool {
     TABLE.iter().any(|it| it.disables && it.name == alarm)
 }
 
-/// Explains each of a node's alarms, with advice, and warns of what may become one.
+/// Explains each of a node's alarms, with advice and its start, and warns of what may become one.
 #[must_use]
 pub fn alarms(status: &Status) -> Vec<String> {
-    let caused = status.causes.values().map(|cause| format!("n{} {cause}", status.node));
+    let dated = |name: &str, text: String| match status.alarms_since.get(name) {
+        Some(time) => format!("{text} (since {time})"),
+        None => text,
+    };
+    let caused = status.causes.iter();
+    let caused = caused.map(|(name, cause)| dated(name, format!("n{} {cause}", status.node)));
     let is_plain = |it: &&Alarm| status.has_alarm(it.name) && !status.causes.contains_key(it.name);
-    let plain = TABLE.iter().filter(is_plain).map(|it| (it.explain)(status));
-    let others = [copy(status), quota(status), prefixes(status)].into_iter();
+    let plain = TABLE.iter().filter(is_plain).map(|it| Some(dated(it.name, (it.explain)(status)?)));
+    let full = quota(status).map(|text| dated(QUOTA_REACHED, text));
+    let others = [copy(status), full, prefixes(status)].into_iter();
     let others = others.chain(plain).chain([slow_link(status)]);
     caused.chain(others.flatten()).collect()
+}
+
+/// The name of each of a node's alarms, with its explanation.
+#[must_use]
+pub fn explained(status: &Status) -> Vec<(String, String)> {
+    let text = |it: &Alarm| match status.causes.get(it.name) {
+        Some(cause) => format!("n{} {cause}", status.node),
+        None => {
+            (it.explain)(status).or_else(|| quota(status)).unwrap_or("the store is full".into())
+        }
+    };
+    let raised = TABLE.iter().filter(|it| status.has_alarm(it.name));
+    raised.map(|it| (it.name.to_owned(), text(it))).collect()
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "it is a column of the table")]

@@ -1,4 +1,4 @@
-//! Compares the members' wall clocks. The result is only reported: nothing decides by it.
+//! Compares the members' wall clocks. The result is only reported: no node decides by it.
 //!
 //! A peer reads its clock at some moment between the sending of a ping and the arrival of the
 //! answer. That bounds the difference from both sides, however slow or lopsided the link is, and
@@ -10,7 +10,7 @@ use super::names;
 use crate::types::NodeId;
 
 /// Clocks may differ by this many milliseconds.
-const TOLERANCE_MS: i64 = 1_000;
+pub const TOLERANCE_MS: i64 = 1_000;
 /// The narrowest of this many measurements counts, so that one slow answer does not end an alarm.
 const SAMPLES: usize = 3;
 
@@ -45,6 +45,14 @@ impl Offset {
     fn differs_from(self, other: Self) -> bool {
         self.gap(other) > TOLERANCE_MS
     }
+}
+
+/// The largest difference between two clocks, this node's included, in milliseconds; 0 if all agree.
+#[must_use]
+pub fn widest_difference(peers: &BTreeMap<NodeId, Offset>) -> u64 {
+    let all = || peers.values().copied().chain([Offset::default()]);
+    let gaps = all().flat_map(|one| all().map(move |other| one.gap(other)));
+    gaps.filter(|gap| *gap > TOLERANCE_MS).max().map_or(0, i64::unsigned_abs)
 }
 
 /// The latest measurements of one peer's clock.

@@ -27,8 +27,8 @@ mod tests;
 mod words;
 
 pub use crate::raft::longest_lag;
-pub use alarms::{Signs, alarms, disables_node};
-pub use clocks::{Offset, Offsets, differing_clocks};
+pub use alarms::{Signs, alarms, disables_node, explained};
+pub use clocks::{Offset, Offsets, TOLERANCE_MS, differing_clocks, widest_difference};
 pub use distance::too_far;
 pub use findings::Findings;
 pub use report::{member_rows, report};

@@ -13,7 +13,7 @@ use crate::levels::V0_2;
 use crate::raft::Refusal;
 use crate::space::Reserve;
 use crate::types::{Ticket, WriteId};
-use crate::wire::client::Failure;
+use crate::wire::client::{ErrorCode, Failure};
 
 /// The commands that a leader holds, and what it lets them add to a full store.
 pub(super) struct Admission<H: Host> {
@@ -88,7 +88,13 @@ impl<H: Host> Admission<H> {
         let has_reserve = shortage.is_some_and(|it| it.has_reserve);
         let check = |reason| raft.shared.with_upgrade(|it| check_proposal(command, reason, it));
         let mut checked = check(shortage.map(|it| it.reason.as_str()));
-        let may_fit = has_reserve && checked.as_ref().is_err_and(Failure::is_out_of_space);
+        let lacks_space = checked.as_ref().is_err_and(Failure::is_out_of_space);
+        if lacks_space && !has_reserve && raft.node.expects_relief(raft.now) {
+            let text =
+                "the leader's disk is nearly full, and another node may take over: try again";
+            checked = Err(Failure::new(ErrorCode::Overloaded, text));
+        }
+        let may_fit = has_reserve && lacks_space;
         if may_fit && growth.is_some_and(|growth| self.reserve.admits(growth)) {
             checked = check(None);
         }

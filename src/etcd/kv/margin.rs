@@ -34,5 +34,5 @@ fn only_put(request: &TxnRequest) -> Option<&PutRequest> {
     let only_reads = request.failure.iter().all(|op| matches!(Part::of(op), Ok(Part::Range(_))));
     let [op] = &request.success[..] else { return None };
     let Ok(Part::Put(put)) = Part::of(op) else { return None };
-    only_reads.then_some(put)
+    (only_reads && !request.compare.is_empty()).then_some(put)
 }

@@ -46,6 +46,17 @@ impl Node {
         }
     }
 
+    /// Whether a voter with less trouble may soon take over from this leader. A new leader has not
+    /// heard the bids yet.
+    #[must_use]
+    pub fn expects_relief(&self, now: Moment) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        let is_new = now.since(leader.since) < self.config.election_timeout;
+        let is_better = |it: &Bidder| it.bid.is_fit && it.bid.trouble < self.trouble();
+        let may_relieve = |id: NodeId| is_new || self.bidder(now, id).is_some_and(is_better);
+        self.membership.voters().any(|id| id != self.config.id && may_relieve(id))
+    }
+
     /// The ready voter of higher rank that takes over next, and how long it must still wait.
     pub(crate) fn next_by_rank(&self, now: Moment) -> Option<(NodeId, Duration)> {
         if !self.priorities.surroundings.allows_priorities {

@@ -31,6 +31,8 @@ pub(super) struct Leader {
     pub(super) own_disk: KeepingUp,
     /// The index of this term's no-op; until it is committed, no read is served.
     pub(super) term_start: Index,
+    /// When it won the election.
+    pub(super) since: Moment,
     /// The requests that wait for entries of this term, ordered by index.
     pub(super) waiting: VecDeque<(Index, Ticket)>,
     /// Bytes of entries of this term that are not committed.
@@ -93,6 +95,7 @@ impl Node {
             progress: progress.collect(),
             own_disk: KeepingUp::default(),
             term_start: last.next(),
+            since: now,
             waiting: VecDeque::new(),
             uncommitted_bytes: 0,
             reads: Reads::default(),

@@ -29,6 +29,7 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
     }
     let nameless = state.clone().nameless();
     let head = Head::of(&nameless, view.cluster(), view.cluster_id(), view.version());
+    let revision = head.revision;
     let planned = tasks::spawn_blocking(move || (file::snapshot(state, head), download));
     let ((mut remaining_bytes, pieces), download) = planned.await.map_err(|_| Error::STOPPED)?;
     let view = Arc::clone(view);
@@ -40,7 +41,7 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
         };
         remaining_bytes -= blob.len() as u64;
         if remaining_bytes == 0 {
-            view.note_backup();
+            view.note_backup(revision);
         }
         let version = version.clone();
         Some(Ok(encoding.encode(&SnapshotResponse { header, remaining_bytes, blob, version })))

@@ -24,6 +24,7 @@ pub(super) async fn serve(
     is_open: bool,
 ) -> HttpResponse {
     let answer = async {
+        web.gateway.census.meter(request.peer_addr()).inspect(|meter| meter.scrapes());
         nothing(&request, body).await?;
         if !web.gateway.settings.metrics {
             return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));

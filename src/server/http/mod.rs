@@ -21,6 +21,7 @@ mod answers;
 mod body;
 mod clients;
 mod conditions;
+pub(crate) mod events;
 pub(crate) mod exposition;
 pub(crate) mod idempotency;
 mod keys;
@@ -137,10 +138,11 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         let client = web.client(request.head()).await?;
         let (state, slot) = client.backup(consistency == Consistency::Stale).await?;
         let view = &web.gateway.view;
+        let revision = state.revision();
         let pieces = Writer::new(state, view.cluster(), view.cluster_id(), view.version());
         let end = std::iter::from_fn(move || {
             let _held = &slot;
-            client.gateway.view.note_backup();
+            client.gateway.view.note_backup(revision);
             None
         });
         let pieces = pieces.chain(end).map(Ok::<_, actix_web::Error>);

@@ -151,6 +151,8 @@ fn node(state: &NodeState) -> Value {
         "free": status.free_bytes >> 30,
         "snapshot": status.snapshot_index,
         "version": status.version,
+        "backup": report.backup_ms,
+        "certificate": report.certificate_ends,
         "alarms": status.alarms,
     })
 }

@@ -23,4 +23,4 @@ pub use collector::Collector;
 pub(crate) use live::Feed;
 pub use playground::{PROOF, Playground, PlaygroundReply, SOCKET};
 pub use report::{Report, Reporter};
-pub use top::{ClusterTop, NodeRow};
+pub use top::{ClusterTop, Events, NodeEvent, NodeRow};

@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use actix_ws::{AggregatedMessageStream, Session};
-use quorate_actors::census::{Question, Scope, Top};
+use quorate_actors::census::{Holder, Question, Scope, Top};
 use quorate_actors::gateway::Gateway;
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::settings::ProcessUse;
 use quorate_actors::sockets::next_frame;
+use quorate_actors::sockets::tls::first_end;
 use quorate_actors::view::NOT_RECEIVING;
 use quorate_actors::view::events::Event;
+use quorate_actors::view::timeline::{self, Record};
 use quorate_core::wire::client::Status;
 use quorate_core::wire::peer::{decode_picture, encode_picture};
 use serde::{Deserialize, Serialize};
@@ -28,6 +30,10 @@ pub(super) struct ReportRequest {
     pub top: Option<Question>,
     /// Closes the connection from this address, if it is in this scope.
     pub close: Option<(String, Scope)>,
+    /// Asks for the node's timeline from this time on. Version 0.4 ignores this and the next field.
+    pub timeline_ms: Option<u64>,
+    /// Asks who holds this lease, or with 0 any lease.
+    pub holders: Option<(u64, Scope)>,
 }
 
 impl ReportRequest {
@@ -73,6 +79,16 @@ pub struct Report {
     /// Whether there was a connection to close, if that was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub has_closed: Option<bool>,
+    /// The node's timeline, if it was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<Vec<Record>>,
+    /// The holders of leases, if they were asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub holders: Option<Vec<Holder>>,
+    /// When the node last sent a backup, in milliseconds since 1970.
+    pub backup_ms: Option<u64>,
+    /// When the first of its certificates expires, in seconds since 1970.
+    pub certificate_ends: Option<u64>,
 }
 
 /// Builds this node's reports.
@@ -87,7 +103,11 @@ pub struct Reporter {
 impl Reporter {
     /// Builds a report. Returns `None` if the node is stopping.
     pub(super) async fn report(&self, request: ReportRequest) -> Option<Report> {
-        let ReportRequest { since, top, close } = request;
+        let ReportRequest { since, top, close, timeline_ms, holders } = request;
+        let holders = match holders {
+            Some((lease, scope)) => Some(self.gateway.census.holders(lease, scope).await?),
+            None => None,
+        };
         let has_closed = close.map(|(address, scope)| self.gateway.census.close(&address, scope));
         let top = match top {
             Some(question) => Some(Box::new(self.gateway.top(question).await?)),
@@ -114,6 +134,10 @@ impl Reporter {
             events: view.events.since(since, EVENTS),
             top,
             has_closed,
+            timeline: timeline_ms.map(|time_ms| view.timeline.since(time_ms)),
+            holders,
+            backup_ms: view.timeline.last(timeline::BACKUP),
+            certificate_ends: first_end(&view.tls),
         })
     }
 

@@ -1,9 +1,10 @@
-//! Asks all nodes about their clients or their status, or one node to close a connection. Each
-//! question takes a connection of its own on the lane for reports, so nothing runs while nobody asks.
+//! Asks all nodes about their clients, timelines or status, or one node to close a connection.
+//! Each question takes a connection of its own on the lane for reports, so nothing runs while nobody asks.
 
 use futures_util::future::join_all;
-use quorate_actors::census::{Question, Scope, Top};
+use quorate_actors::census::{Holder, Question, Scope, Top};
 use quorate_actors::peer::link::connect;
+use quorate_actors::view::timeline::Record;
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{ErrorCode, Failure, Status};
 use serde::{Deserialize, Serialize};
@@ -31,37 +32,91 @@ pub struct ClusterTop {
     pub top: Top,
 }
 
-/// A member that was asked about its clients.
+/// The answer to `GET /v1/events`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Events {
+    /// Whether the events that name keys, tokens or clients are left out.
+    pub is_limited: bool,
+    /// Every member, whether it has answered or not.
+    pub nodes: Vec<NodeRow>,
+    /// Oldest first.
+    pub events: Vec<NodeEvent>,
+}
+
+/// A record of a node's timeline.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeEvent {
+    /// What has happened.
+    #[serde(flatten)]
+    pub record: Record,
+    /// The node that has recorded it.
+    pub node: u64,
+}
+
+/// A member that was asked.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeRow {
     /// The member's id.
     pub node: u64,
-    /// Why its clients are missing, if they are.
+    /// Why its part is missing, if it is.
     pub missing: Option<String>,
 }
 
 impl Collector {
     /// Reports on the clients of all members. The caller has checked the rights.
     pub(crate) async fn top(&self, question: Question) -> Result<ClusterTop, Failure> {
-        let _turn = self.take_turn().await?;
-        let view = &self.0.dialler.view;
-        let ids = self.all_nodes();
         let request = ReportRequest { top: Some(question), ..ReportRequest::default() };
-        let reports = join_all(ids.iter().map(|id| self.ask_node(*id, request.clone()))).await;
-        let mut nodes = Vec::new();
-        let mut tops = Vec::new();
-        for (id, report) in ids.into_iter().zip(reports) {
-            let top = report.and_then(|report| report.top.ok_or_else(|| OLDER.to_owned()));
-            nodes.push(NodeRow { node: id.0, missing: top.as_ref().err().cloned() });
-            tops.extend(top.map(|top| *top));
-        }
+        let (nodes, tops) = self.ask_all(request, |report| report.top).await?;
         Ok(ClusterTop {
-            cluster: view.cluster().to_owned(),
+            cluster: self.0.dialler.view.cluster().to_owned(),
             is_limited: question.scope != Scope::All,
             nodes,
-            top: Top::of_nodes(tops, question.order),
+            top: Top::of_nodes(tops.into_iter().map(|(_, top)| *top).collect(), question.order),
         })
+    }
+
+    /// Merges the members' timelines from a time on.
+    pub(crate) async fn events(&self, since_ms: u64, scope: Scope) -> Result<Events, Failure> {
+        let request = ReportRequest { timeline_ms: Some(since_ms), ..ReportRequest::default() };
+        let (nodes, timelines) = self.ask_all(request, |report| report.timeline).await?;
+        let is_limited = scope != Scope::All;
+        let mut events = Vec::new();
+        for (node, records) in timelines {
+            let shown = records.into_iter().filter(|it| !is_limited || it.is_for_everybody());
+            events.extend(shown.map(|record| NodeEvent { record, node }));
+        }
+        events.sort_by_key(|event| event.record.time_ms);
+        Ok(Events { is_limited, nodes, events })
+    }
+
+    /// Finds who holds `lease`, or with 0 any lease. Open connections come first.
+    pub(crate) async fn holders(&self, lease: u64, scope: Scope) -> Result<Vec<Holder>, Failure> {
+        let request = ReportRequest { holders: Some((lease, scope)), ..ReportRequest::default() };
+        let (_, found) = self.ask_all(request, |report| report.holders).await?;
+        let mut holders: Vec<_> = found.into_iter().flat_map(|(_, holders)| holders).collect();
+        holders.sort_by_key(|holder| (holder.lease, !holder.is_open));
+        Ok(holders)
+    }
+
+    /// Returns a row for every member, and the `part` of each answer.
+    async fn ask_all<T>(
+        &self,
+        request: ReportRequest,
+        part: fn(Report) -> Option<T>,
+    ) -> Result<(Vec<NodeRow>, Vec<(u64, T)>), Failure> {
+        let _turn = self.take_turn().await?;
+        let ids = self.all_nodes();
+        let reports = join_all(ids.iter().map(|id| self.ask_node(*id, request.clone()))).await;
+        let (mut nodes, mut parts) = (Vec::new(), Vec::new());
+        for (id, report) in ids.into_iter().zip(reports) {
+            let found = report.and_then(|report| part(report).ok_or_else(|| OLDER.to_owned()));
+            nodes.push(NodeRow { node: id.0, missing: found.as_ref().err().cloned() });
+            parts.extend(found.map(|found| (id.0, found)));
+        }
+        Ok((nodes, parts))
     }
 
     /// The status of each node that answers in time.

@@ -80,7 +80,8 @@ impl ClientOutcomes {
         let id = execution.id;
         let index = execution.index;
         let Some(call) = self.posted.get(&(session, id)) else {
-            if does_nothing(execution) {
+            let is_an_operators = matches!(execution.op, Some(WriteOp::SetQuota { .. }));
+            if does_nothing(execution) || is_an_operators {
                 return Ok(());
             }
             return Err(format!("request {session}:{id} is executed, and no client sent it"));

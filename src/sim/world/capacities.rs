@@ -90,10 +90,10 @@ impl World {
         } else if !matches!(Command::decode(command), Ok(Command::Retain(_))) {
             return match Command::decode(command) {
                 Ok(Command::LimitReplies { .. }) => {
-                    self.observer.sometimes(Sometimes::RepliesLimited)
+                    self.observer.sometimes(Sometimes::RepliesLimited);
                 }
                 Ok(Command::Resolve { .. }) => {
-                    self.observer.sometimes(Sometimes::DeniedWriteBarred)
+                    self.observer.sometimes(Sometimes::DeniedWriteBarred);
                 }
                 _ => {}
             };

@@ -166,7 +166,8 @@ impl Node {
     fn restart(mut self) -> Self {
         self.checkpoint();
         let Self { shape, limits, dir, writes, store, spill, state, .. } = self;
-        let counted = state.summary().size_bytes + limits.memory_bytes;
+        // The keys of a large delete stay in the history for a while, within the quota.
+        let counted = state.summary().size_bytes.max(limits.quota_bytes) + limits.memory_bytes;
         let before = ALLOCATOR.current_usage();
         drop(state);
         let held = before.saturating_sub(ALLOCATOR.current_usage()) as u64;

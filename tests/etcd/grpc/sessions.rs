@@ -63,11 +63,7 @@ async fn an_expired_session_and_a_forgotten_reply_are_told_apart() {
         keyed(&node, session, id).put("a", 1).await.unwrap();
     }
     retry(&keyed(&node, session, 2)).await.unwrap();
-    assert_cause(
-        retry(&keyed(&node, session, 1)).await,
-        "fell out of its window",
-        " [stale_request]",
-    );
+    assert_cause(retry(&keyed(&node, session, 1)).await, "exceeded its window", " [stale_request]");
     close(&node, session.id).await.unwrap();
     assert_cause(retry(&keyed(&node, session, 2)).await, "has expired", " [session_expired]");
     assert_eq!(node.everything().await.unwrap().kvs[0].version, 3);

@@ -38,13 +38,10 @@ fn a_snapshot_goes_there_and_back_with_its_revisions_leases_and_users() {
     let [back_name, token] = [&back, &token].map(|path| path.to_str().unwrap());
     let saved =
         cluster.quorate(&["backup", "save", "--format=etcd", back_name, "--token-file", token]);
-    assert!(
-        saved.err.contains("passwords of \"root\":") && saved.err.contains("open to everybody")
-    );
+    assert!(!saved.err.contains("passwords") && !saved.err.contains("open to"), "{}", saved.err);
     let again = Etcd::restored(&back);
-    assert_same(&original, &contents(&again.gateway(), compacted));
-    again.gateway().ok("/auth/user/changepw", &login);
-    again.gateway().ok("/auth/enable", &json!({}));
+    assert_ne!(again.gateway().post("/kv/range", &everything(0)).0, 200);
+    assert_same(&original, &contents(&log_in(&again.gateway(), "root"), compacted));
     for store in [node, again.gateway()] {
         let ann = log_in(&store, "ann");
         assert_eq!(put(&ann, "k/new", "", 0), original["revision"].as_u64().unwrap() + 1);
@@ -53,8 +50,19 @@ fn a_snapshot_goes_there_and_back_with_its_revisions_leases_and_users() {
 
     // The part that the node has added is still in etcd's file, but out of date.
     let later = again.snapshot(&["--user", "root:root's word"]);
-    let (_cluster, node) = restored(1, &[later.to_str().unwrap(), "--planned-move"]);
+    let (cluster, node) = restored(1, &[later.to_str().unwrap(), "--planned-move"]);
     assert_eq!(revision(&log_in(&node, "root")), original["revision"].as_u64().unwrap() + 1);
+
+    // A password that is set here cannot go back.
+    log_in(&node, "root").ok("/auth/user/changepw", &login);
+    let new = node.ok("/auth/authenticate", &login)["token"].take();
+    std::fs::write(token, new.as_str().unwrap()).unwrap();
+    let words = ["backup", "save", "--format=etcd", "--force", back_name, "--token-file", token];
+    let said = cluster.quorate(&words).err;
+    assert!(
+        said.contains("passwords of \"root\":") && said.contains("open to everybody"),
+        "{said}"
+    );
 }
 
 #[test]

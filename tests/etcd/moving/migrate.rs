@@ -1,6 +1,6 @@
 //! `quorate migrate`. A second cluster of Quorate stands in for etcd where it can.
 
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_core::kv::copy::{CopyOp, CopyState, CopyStep, Version};
@@ -203,7 +203,8 @@ fn a_move_brings_the_users_and_removals_that_exceed_a_request() {
     }
     root.ok("/lease/revoke", &json!({"ID": 7}));
     root.ok("/kv/deleterange", &json!({"key": b64("k/"), "range_end": b64("k0")}));
-    finish(&cluster, from, &login).success();
+    let done = finish(&cluster, from, &login);
+    assert!(done.code == Some(0) && done.err.contains("auth recover"), "{}", done.text());
     assert_ne!(node.post("/kv/range", &json!({"key": b64("first")})).0, 200);
     assert_same(&contents(&root, 2), &contents(&log_in(&node, "root"), 2));
     put(&log_in(&node, "ann"), "k/new", "", 0);
@@ -225,4 +226,85 @@ fn a_delete_that_etcd_has_dropped_with_its_compaction_reaches_the_copy() {
     etcd.gateway().ok("/kv/compaction", &json!({"revision": last + 1, "physical": true}));
     finish(&cluster, from, &["--freeze"]).success();
     assert!(node.ok("/kv/range", &key)["kvs"].is_null() && revision(&node) == last + 1);
+}
+
+fn is_frozen(etcd: &Etcd) -> bool {
+    etcd.gateway().post("/kv/put", &json!({"key": b64("probe")})).1.to_string().contains("corrupt")
+}
+
+fn copied(from: &str, revision: u64) -> Cluster {
+    let cluster = start(1, "");
+    let _following = follow(&cluster, from, &[]);
+    wait_for_revision(&Gateway::at(cluster.endpoint(1)), revision);
+    cluster
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_copy_of_a_damaged_member_is_not_opened_and_a_missing_member_is_named() {
+    let mut etcd = Etcd::start(3);
+    let last = put(&etcd.gateway(), "account", "balance=100", 0);
+    // A hash is computed from the database, so that is written by then.
+    etcd.gateway().ok("/maintenance/hashkv", &json!({}));
+    etcd.kill(0);
+    let db = etcd.data_dir(0).join("member/snap/db");
+    let mut bytes = std::fs::read(&db).unwrap();
+    while let Some(place) = bytes.windows(11).position(|it| it == b"balance=100") {
+        bytes[place + 8] = b'0';
+    }
+    std::fs::write(db, bytes).unwrap();
+    etcd.start_member(0);
+    etcd.gateway().wait_until_healthy();
+    let cluster = copied(&etcd.addresses[0], last);
+    let refused = finish(&cluster, &etcd.addresses[0], &["--freeze"]);
+    assert!(refused.err.contains("members differ in the hash"), "{}", refused.text());
+    assert!(!refused.out.contains("freezing") && !is_frozen(&etcd));
+
+    let alarm = |action| json!({"action": action, "memberID": 7, "alarm": "CORRUPT"});
+    etcd.gateway().ok("/maintenance/alarm", &alarm("ACTIVATE"));
+    let refused = finish(&cluster, &etcd.addresses[1], &["--freeze"]).err;
+    assert!(refused.contains("has not raised it"), "{refused}");
+    etcd.gateway().ok("/maintenance/alarm", &alarm("DEACTIVATE"));
+
+    etcd.kill(0);
+    let good = Gateway::at(&etcd.addresses[1]);
+    good.wait_until_healthy();
+    let cluster = copied(&etcd.addresses[1], revision(&good));
+    let done = finish(&cluster, &etcd.addresses[1], &["--freeze"]);
+    assert!(done.code == Some(0) && done.err.contains("member m0"), "{}", done.text());
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_second_try_after_a_switch_that_was_called_off_freezes_nothing() {
+    let etcd = Etcd::start(1);
+    let from = &etcd.addresses[0];
+    let long = "k".repeat(5_000);
+    put(&etcd.gateway(), &long, "", 0);
+    etcd.gateway().ok("/kv/deleterange", &json!({"key": b64(&long)}));
+    let cluster = copied(from, put(&etcd.gateway(), "a", "1", 0));
+    for _ in 0..2 {
+        finish(&cluster, from, &["--freeze"]).success();
+        assert!(is_frozen(&etcd));
+    }
+    quorate_harness::run(Command::new("etcdctl").args(["--endpoints", from, "alarm", "disarm"]))
+        .success();
+    put(&etcd.gateway(), "later", "1", 0);
+    for more in [&[][..], &["--finish", "--freeze"]] {
+        let refused = cluster.quorate(&[&["migrate", "--from", from], more].concat());
+        assert!(
+            refused.out.is_empty() && refused.err.contains("empty their data"),
+            "{}",
+            refused.text()
+        );
+        assert!(refused.code == Some(1) && !is_frozen(&etcd));
+    }
+
+    let proxy = quorate_harness::free_addresses(1).remove(0);
+    let words = ["grpc-proxy", "start", "--endpoints", from, "--listen-addr", &proxy];
+    let mut command = Command::new("etcd");
+    let _proxy =
+        Running::start(command.args(words).current_dir(etcd.dir.path()).stderr(Stdio::null()));
+    let refused = start(1, "").quorate(&["--timeout-ms", "20000", "migrate", "--from", &proxy]).err;
+    assert!(refused.contains("names a gRPC proxy"), "{refused}");
 }

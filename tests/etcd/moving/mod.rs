@@ -9,6 +9,7 @@ mod etcd;
 mod files;
 mod import;
 mod migrate;
+mod second_try;
 
 fn number(value: &Value) -> u64 {
     value.as_str().map_or(0, |digits| digits.parse().unwrap())

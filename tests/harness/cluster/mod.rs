@@ -103,6 +103,7 @@ impl Cluster {
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
         command.arg("--config").arg(&self.config).args(args).stdin(Stdio::null());
+        command.env("XDG_STATE_HOME", self.dir.path().join("state"));
         command
     }
 

@@ -19,34 +19,36 @@ const fn column<T>(head: &'static str, rank: u8, cell: Cell<T>) -> Column<T> {
 
 const CLIENTS: [Column<ClientRow>; 12] = [
     column("CLIENT", 0, Text(client)),
-    column("PROGRAM", 1, Text(|it| cut(&it.who.program, PROGRAM_CHARS))),
-    column("USER", 8, Text(|it| it.who.user.clone())),
+    column("PROGRAM", 2, Text(|it| cut(&it.who.program, PROGRAM_CHARS))),
+    column("USER", 0, Text(|it| cut(&it.who.user, PROGRAM_CHARS))),
     column("PROTOCOL", 9, Text(|it| it.who.protocol.clone())),
     column("REQ/S", 0, Number(|it| it.rates.requests_per_s)),
     column("IN B/S", 7, Number(|it| it.rates.received_bytes_per_s)),
     column("OUT B/S", 4, Number(|it| it.rates.sent_bytes_per_s)),
     column("NEW/S", 3, Number(|it| it.rates.new_keys_per_s)),
-    column("WATCHES", 2, Number(|it| it.rates.watches as f64)),
+    column("WATCHES", 1, Number(|it| it.rates.watches as f64)),
     column("LEASES", 5, Number(|it| it.rates.leases as f64)),
     column("WAIT MS/S", 6, Number(|it| it.rates.waiting_ms_per_s)),
     column("MOSTLY", 0, Text(|it| it.mostly.as_ref().map(habit).unwrap_or_default())),
 ];
 
-const fn busy(head: &'static str, key: fn(&Busy) -> String) -> [Column<Busy>; 5] {
+const fn busy(head: &'static str, key: fn(&Busy) -> String) -> [Column<Busy>; 6] {
     [
         column(head, 0, Text(key)),
         column("READS/S", 0, Number(|it| it.reads_per_s)),
         column("WRITES/S", 0, Number(|it| it.writes_per_s)),
         column("MOST BY", 1, Text(|it| name(&it.client))),
+        column("USER", 0, Text(|it| cut(&it.client.user, PROGRAM_CHARS))),
         column("PROGRAM", 2, Text(|it| cut(&it.client.program, PROGRAM_CHARS))),
     ]
 }
 
-const SLOWEST: [Column<SlowRow>; 5] = [
+const SLOWEST: [Column<SlowRow>; 6] = [
     column("SLOWEST REQUEST", 0, Text(|it| habit(&it.request))),
     column("MS", 0, Number(|it| it.took_ms)),
     column("WHEN", 3, Text(|it| format!("{} s ago", it.ago_s))),
     column("CLIENT", 1, Text(|it| name(&it.client))),
+    column("USER", 0, Text(|it| cut(&it.client.user, PROGRAM_CHARS))),
     column("PROGRAM", 2, Text(|it| cut(&it.client.program, PROGRAM_CHARS))),
 ];
 
@@ -95,7 +97,7 @@ fn summary(report: &ClusterTop) -> Vec<String> {
         let Some(remark) = &row.remark else { continue };
         let program = cut(&row.who.program, PROGRAM_CHARS);
         let who = format!("{} {program}", name(&row.who));
-        lines.push(format!("! {}: {remark}", who.trim_end()));
+        lines.push(format!("! {}{}: {remark}", who.trim_end(), user(&row.who)));
     }
     lines.extend(report.top.programs.iter().filter_map(program_remark));
     lines
@@ -104,11 +106,15 @@ fn summary(report: &ClusterTop) -> Vec<String> {
 /// No row of the table stands out for such a program, so the line also says what it does.
 fn program_remark(ClientRow { who, rates, mostly, remark }: &ClientRow) -> Option<String> {
     let name = format!("{} {}", who.address, cut(&who.program, PROGRAM_CHARS));
-    let user = if who.user.is_empty() { String::new() } else { format!(" as {}", who.user) };
+    let user = user(who);
     let connections = rates.connections + rates.closed_connections;
     let mostly = mostly.as_ref().map(|it| format!(", mostly {}", habit(it))).unwrap_or_default();
     let remark = remark.as_ref()?;
     Some(format!("! {}{user} ({connections} connections): {remark}{mostly}", name.trim_end()))
+}
+
+fn user(who: &Who) -> String {
+    if who.user.is_empty() { String::new() } else { format!(" as {}", who.user) }
 }
 
 fn clients(report: &ClusterTop, most: usize, width: Option<usize>) -> Vec<String> {

@@ -17,9 +17,10 @@ mod http;
 /// # Errors
 /// If no node answers, or standard output cannot be written.
 pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
-    let prefix = key(&args.prefix, &args.escapes)?;
+    let prefix = key(args.prefix.text(), &args.escapes)?;
     if let Some(file) = &args.from {
-        return saved::each_entry(common, file, &prefix, |it| print_entry(&it.key, &it.value));
+        return saved::each_entry(common, file, &prefix, |it| print_entry(&it.key, &it.value))
+            .map(drop);
     }
     let revision = times::revision(common, args.revision, args.at.as_ref())?;
     let mut has_connected = false;

@@ -4,12 +4,21 @@ use comfy_table::{Table, presets::NOTHING};
 use serde_json::Value;
 
 use crate::cli::args::Common;
+use crate::cli::locks::holders::{Holders, address, text};
 use crate::cli::shared::connect::http::{Nodes, decode};
 use crate::cli::shared::output::{Failed, escape, print_line, print_list, warn};
 use crate::cli::shared::say::say;
 
 pub(super) fn list(common: &Common) -> Result<(), Failed> {
-    let answer: Value = Nodes::new(common)?.retry("/v1/locks?limit=10000")?;
+    let mut answer: Value = Nodes::new(common)?.retry("/v1/locks?limit=10000")?;
+    let holders = Holders::of(common, 0);
+    for lock in answer["locks"].as_array_mut().into_iter().flatten() {
+        let add = |place: &mut Value| {
+            place["from"] = holders.get(&text(&place["lease"])).map(address).into();
+        };
+        add(&mut lock["holder"]);
+        lock["waiters"].as_array_mut().into_iter().flatten().for_each(add);
+    }
     let locks = answer["locks"].as_array().map_or(&[][..], Vec::as_slice);
     if let Some(omitted @ 1..) = answer["omitted"].as_u64() {
         warn(common.json(), &format!("{omitted} newer locks are not listed"));
@@ -24,7 +33,7 @@ pub(super) fn list(common: &Common) -> Result<(), Failed> {
     let mut table = Table::new();
     table
         .load_preset(NOTHING)
-        .set_header(["NAME", "KIND", "STATE", "FOR", "HOLDER", "BY", "LEASE"]);
+        .set_header(["NAME", "KIND", "STATE", "FOR", "HOLDER", "BY", "LEASE", "FROM"]);
     for lock in locks {
         table.add_row(row(lock, &lock["holder"], "holds")?);
         let waiters = lock["waiters"].as_array().map_or(&[][..], Vec::as_slice);
@@ -43,7 +52,7 @@ pub(super) fn list(common: &Common) -> Result<(), Failed> {
     print_line(table.trim_fmt())
 }
 
-fn row(lock: &Value, place: &Value, state: &str) -> Result<[String; 7], Failed> {
+fn row(lock: &Value, place: &Value, state: &str) -> Result<[String; 8], Failed> {
     let about = if place["is_exact"] == true { "" } else { "about " };
     let time =
         place["for_ms"].as_u64().map_or("unknown".to_owned(), |ms| format!("{about}{}", span(ms)));
@@ -55,11 +64,8 @@ fn row(lock: &Value, place: &Value, state: &str) -> Result<[String; 7], Failed> 
         bytes(&place["value_base64"])?,
         text(&place["by"]),
         format!("{} ({})", text(&place["lease"]), text(&place["lease_hex"])),
+        text(&place["from"]),
     ])
-}
-
-fn text(value: &Value) -> String {
-    escape(value.as_str().unwrap_or_default().as_bytes())
 }
 
 fn bytes(base64: &Value) -> Result<String, Failed> {

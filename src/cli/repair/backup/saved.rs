@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use quorate_core::kv::Record;
+use quorate_core::kv::backup::Head;
 use quorate_core::wire::client::KeyValue;
 
 use super::damaged;
@@ -11,13 +12,14 @@ use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, escape};
 use crate::cli::shared::say::say;
 
-/// Verifies the whole file, then passes each entry of the prefix to `found`, in order.
+/// Verifies the whole file, then passes each entry of the prefix to `found`, in order. Returns the
+/// file's head.
 pub(crate) fn each_entry(
     common: &Common,
     file: &Path,
     prefix: &[u8],
     mut found: impl FnMut(KeyValue) -> Result<(), Failed>,
-) -> Result<(), Failed> {
+) -> Result<Head, Failed> {
     let (backup, _) = Verified::read(common, file, &std::env::temp_dir(), 0)?;
     let head = &backup.head;
     if !common.quiet && !common.json() {
@@ -32,5 +34,6 @@ pub(crate) fn each_entry(
             }
         }
         Ok(())
-    })
+    })?;
+    Ok(head.clone())
 }

@@ -1,7 +1,6 @@
 //! Collects and prints the findings of `doctor`, as text or JSON.
 
 use std::fmt::Display;
-use std::io::IsTerminal;
 
 use serde_json::{Value, json};
 
@@ -42,8 +41,8 @@ impl Findings {
         } else if ok {
             print_line(fine)?;
         }
-        // Scripts split the message at semicolons.
-        let separator = if !self.json && std::io::stderr().is_terminal() { "\n" } else { "; " };
+        // Scripts split the message at semicolons, so each line ends in one.
+        let separator = if self.json { "; " } else { ";\n" };
         if ok { Ok(()) } else { Err(Failed::new(code, "unhealthy", self.problems.join(separator))) }
     }
 }

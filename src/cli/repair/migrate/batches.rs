@@ -42,7 +42,9 @@ impl<'a> Batches<'a> {
     }
 
     pub(super) async fn add(&mut self, change: Version) -> Result<(), Halt> {
-        Longest::of(&change).check(self.limits.key_bytes, self.limits.value_bytes)?;
+        // The copy starts again after it, and fails before it begins if the key is still there.
+        let fits = Longest::of(&change).check(self.limits.key_bytes, self.limits.value_bytes);
+        fits.map_err(|_| Halt::TooLarge(change.mod_revision))?;
         if self.open.last().is_some_and(|last| last.mod_revision < change.mod_revision) {
             self.close_revision().await?;
         }

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use quorate_core::kv::copy::{CopyState, CopyStep, Stage, leases_digest};
 use quorate_core::kv::users::Users;
-use quorate_etcd::messages::{AlarmAction, AlarmRequest};
 
 use super::compare::{KeysHash, different};
+use super::freeze::and;
+use super::members::Members;
 use super::{Halt, Migration, unreadable};
 use crate::cli::repair::backup::etcd::Snapshot;
+use crate::cli::shared::access::LOGINS_APPLY;
 use crate::cli::shared::output::{Failed, exit, warn};
+use crate::cli::shared::signals;
 
 /// Without `--freeze`, etcd's revision must stand still for this long before the comparison starts.
 const QUIET: Duration = Duration::from_secs(2);
@@ -17,66 +20,72 @@ const QUIET: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(20);
 /// A `migrate` that still runs may change the leases at the last moment.
 const ATTEMPTS: usize = 3;
-const STAYS_FROZEN: &str = "etcd may still be frozen: `etcdctl alarm disarm` unfreezes it";
+
+/// What the switch has found before it pauses etcd.
+struct Compared<'a> {
+    members: Members,
+    hash: KeysHash<'a>,
+    users: &'a Users,
+}
 
 impl Migration<'_> {
     pub(super) async fn finish(&self, freezes: bool) -> Result<(), Failed> {
+        let opened = tokio::select! {
+            biased;
+            () = signals::stop() => Err(Failed::new(exit::NO, "interrupted", "interrupted")),
+            opened = self.open(freezes) => opened,
+        };
+        match opened {
+            Ok(copy) => self.finished(&copy).await,
+            Err(failed) => Err(self.way_out(failed).await),
+        }
+    }
+
+    /// Opens the copy, unless an earlier run has.
+    async fn open(&self, freezes: bool) -> Result<CopyState, Failed> {
+        self.source.revision().await?;
+        self.freeze.is_earlier.set(self.source.is_frozen().await?);
+        let freezes = freezes && !self.freeze.is_earlier.get();
         let copy = self.report().await?.1.filter(|copy| copy.stage != Stage::Keys);
         let text = "the copy does not have all keys yet: run this command without --finish, until it \
                     says that it is following etcd";
         let copy = copy.ok_or_else(|| not_opened(Failed::new(exit::NO, "not_copied", text)))?;
-        self.set_patience(PATIENCE);
-        let alarm = self.source.missing_alarm().await?;
-        let switched = match (copy.stage, alarm) {
-            (Stage::Done, Some(alarm)) if freezes => self.freeze(&alarm).await.map(|()| copy),
-            (Stage::Done, _) => Ok(copy),
-            (_, None) => {
-                self.compare_and_switch(None, None).await.map_err(|it| and(it, STAYS_FROZEN))
-            }
-            (_, Some(alarm)) if freezes => self.compare_and_switch(Some(&alarm), None).await,
-            (_, Some(_)) => self.compare_and_switch(None, Some(self.stands_still().await?)).await,
-        };
-        self.finished(switched?).await
-    }
-
-    /// Raises `alarm` for the switch. Without one, etcd must be frozen already or stand `still`.
-    async fn compare_and_switch(
-        &self,
-        alarm: Option<&AlarmRequest>,
-        still: Option<u64>,
-    ) -> Result<CopyState, Failed> {
-        let snapshot = self.compared().await.map_err(not_opened)?;
-        let users = snapshot.file.access.users();
-        let mut hash = KeysHash::new(self, &snapshot);
-        // What was written meanwhile should not lengthen the pause.
-        self.catch_up(&mut hash).await.map_err(not_opened)?;
-        let Some(alarm) = alarm else { return self.switch(&mut hash, users, still).await };
-        let switched = async {
-            self.freeze(alarm).await.map_err(not_opened)?;
-            self.switch(&mut hash, users, None).await
-        };
-        match switched.await {
-            Err(failed) if failed.exit != exit::UNKNOWN => {
-                let thawed = self.source.change(alarm, AlarmAction::Deactivate).await;
-                Err(and(failed, thawed.map_or(STAYS_FROZEN, |()| "etcd takes writes again")))
-            }
-            switched => switched,
+        if copy.stage == Stage::Done {
+            return self.confirm(&copy, freezes).await.map(|()| copy);
         }
+        self.set_patience(PATIENCE);
+        let switched = self.bounded(Box::pin(self.compare_and_switch(freezes))).await;
+        switched.map_err(|it| if self.freeze.is_opening.get() { it } else { not_opened(it) })
     }
 
-    async fn freeze(&self, alarm: &AlarmRequest) -> Result<(), Failed> {
-        let text = "freezing etcd. If this is interrupted, run it again, or unfreeze etcd with \
-                    `etcdctl alarm disarm`";
-        self.tell("freezing", self.source.revision().await?, text)?;
-        self.source.change(alarm, AlarmAction::Activate).await
+    async fn confirm(&self, copy: &CopyState, freezes: bool) -> Result<(), Failed> {
+        self.require_no_later_write(copy).await?;
+        if freezes { self.frozen(self.require_no_later_write(copy)).await } else { Ok(()) }
+    }
+
+    async fn compare_and_switch(&self, freezes: bool) -> Result<CopyState, Failed> {
+        let must_stand_still = !freezes && !self.freeze.is_earlier.get();
+        let still = if must_stand_still { Some(self.stands_still().await?) } else { None };
+        let members = self.source.agreeing_members(self.common.json()).await?;
+        let snapshot = self.compared().await?;
+        let (hash, users) = (KeysHash::new(self, &snapshot), snapshot.file.access.users());
+        let mut compared = Compared { members, hash, users };
+        // What was written meanwhile should not lengthen the pause.
+        self.catch_up(&mut compared.hash).await?;
+        // etcd may have found damage meanwhile.
+        self.source.is_frozen().await?;
+        let switch = self.switch(&mut compared, still);
+        let copy = if freezes { self.frozen(switch).await } else { switch.await }?;
+        if users.is_enabled {
+            warn(self.common.json(), LOGINS_APPLY);
+        }
+        Ok(copy)
     }
 
     async fn stands_still(&self) -> Result<u64, Failed> {
-        let revision = self.source.revision().await.map_err(not_opened)?;
+        let revision = self.source.revision().await?;
         tokio::time::sleep(QUIET).await;
-        require_still(revision, self.source.revision().await.map_err(not_opened)?)
-            .map_err(not_opened)?;
-        Ok(revision)
+        require_still(revision, self.source.revision().await?).map(|()| revision)
     }
 
     /// A new snapshot, which the copy equals at its revision. Only a snapshot has the passwords.
@@ -103,33 +112,33 @@ impl Migration<'_> {
     /// Opens the copy. etcd must be frozen, or `still` at this revision.
     async fn switch(
         &self,
-        hash: &mut KeysHash<'_>,
-        users: &Users,
+        compared: &mut Compared<'_>,
         still: Option<u64>,
     ) -> Result<CopyState, Failed> {
         let mut refusal = String::new();
         for _ in 0..ATTEMPTS {
-            let (attempt, revision) = self.verify(hash, users, still).await.map_err(not_opened)?;
+            let (attempt, revision) = self.verify(compared, still).await?;
             let leases =
                 leases_digest(self.leases.borrow().iter().map(|(lease, ttl)| (*lease, *ttl)));
-            let step = CopyStep::Finish { revision, leases, users: users.clone() };
+            let step = CopyStep::Finish { revision, leases, users: compared.users.clone() };
+            self.freeze.is_opening.set(true);
             let sent = self.target.step(attempt, step).await;
             // After a lost answer, the new users may have refused the retry.
             match (self.report().await.map(|(_, copy)| copy), sent) {
                 (Ok(Some(copy)), _) if copy.stage == Stage::Done => return Ok(copy),
-                (_, Err(Halt::Refused(why))) => refusal = why,
-                (Err(failed), _) | (_, Err(Halt::Failed(failed))) => return Err(unknown(&failed)),
-                (Ok(_), _) => {}
+                (Err(failed), _) | (_, Err(Halt::Failed(failed))) => return Err(failed),
+                (Ok(_), Err(Halt::Refused(why))) => refusal = why,
+                (Ok(_), _) => continue,
             }
+            self.freeze.is_opening.set(false);
         }
-        Err(not_opened(Halt::Refused(refusal).failed()))
+        Err(Halt::Refused(refusal).failed())
     }
 
     /// Checks that the copy equals etcd now. Returns the attempt and the revision.
     async fn verify(
         &self,
-        hash: &mut KeysHash<'_>,
-        users: &Users,
+        Compared { members, hash, users }: &mut Compared<'_>,
         still: Option<u64>,
     ) -> Result<(u64, u64), Failed> {
         let revision = self.catch_up(hash).await?;
@@ -141,7 +150,9 @@ impl Migration<'_> {
             let text = "etcd's users or roles have changed during the comparison: try again";
             return Err(Failed::new(exit::NO, "source_written", text));
         }
+        let others = members.require_revision(revision).await;
         require_still(still.unwrap_or(revision), self.source.revision().await?)?;
+        others?;
         let wanted = hash.at(revision).await.map_err(Halt::failed)?;
         if copy.stage != Stage::Done && (report.revision, report.keys_hash) != (revision, wanted) {
             return Err(different("in the hash of all keys", revision));
@@ -149,8 +160,19 @@ impl Migration<'_> {
         Ok((copy.attempt, revision))
     }
 
-    /// Says what to do next, and whether etcd was written after the switch.
-    async fn finished(&self, copy: CopyState) -> Result<(), Failed> {
+    /// Says what to do next, unless etcd was written after the switch.
+    async fn finished(&self, copy: &CopyState) -> Result<(), Failed> {
+        self.source.remote.patience.set(Duration::ZERO);
+        match self.require_no_later_write(copy).await {
+            Err(failed) if failed.code == "source_written" => {
+                return Err(and(failed, "Quorate is open for writes"));
+            }
+            Err(failed) => {
+                let text = format!("could not check etcd for later writes: {}", failed.message);
+                warn(self.common.json(), &text);
+            }
+            Ok(()) => {}
+        }
         let revision = copy.source_revision;
         let shortest = self.leases.borrow().values().min().map(|ttl_ms| ttl_ms / 1_000);
         let soon =
@@ -159,26 +181,7 @@ impl Migration<'_> {
             "Quorate equals etcd at revision {revision}, and is open for writes. Stop etcd now, because \
              it still renews leases that expire here. Then point its clients here{soon}"
         );
-        self.tell("finished", revision, &text)?;
-        self.source.remote.patience.set(Duration::ZERO);
-        match self.source.revision().await {
-            Ok(now) if now > revision => {
-                let text = format!(
-                    "etcd accepted writes after the switch: its revisions {} to {now} were not \
-                     copied",
-                    revision + 1
-                );
-                return Err(Failed::new(exit::NO, "source_written", text));
-            }
-            Ok(_) => {}
-            Err(failed) => {
-                warn(
-                    self.common.json(),
-                    &format!("could not check etcd for later writes: {}", failed.message),
-                );
-            }
-        }
-        Ok(())
+        self.tell("finished", revision, &text)
     }
 }
 
@@ -195,17 +198,4 @@ fn require_still(before: u64, now: u64) -> Result<(), Failed> {
 
 fn not_opened(failed: Failed) -> Failed {
     and(failed, "Quorate was not opened for writes")
-}
-
-fn and(failed: Failed, sentence: &str) -> Failed {
-    Failed { message: format!("{}. {sentence}", failed.message), ..failed }
-}
-
-fn unknown(failed: &Failed) -> Failed {
-    let text = format!(
-        "{}. Quorate may already be open for writes. Keep etcd's writers stopped, and run this \
-         command again",
-        failed.message
-    );
-    Failed::new(exit::UNKNOWN, "unknown_outcome", text)
 }

@@ -1,12 +1,14 @@
 //! Starts a copy from a snapshot of etcd: its keys at the last compaction, and all changes since.
 
-use quorate_core::kv::copy::{Begin, CopyOp, CopyStep};
+use std::collections::BTreeSet;
+
+use quorate_core::kv::copy::{Begin, CopyOp, CopyStep, Version};
 use quorate_etcd::file::EtcdFile;
 use quorate_etcd::messages::CopyReport;
 
 use super::batches::{Batches, room, size_of};
 use super::{Halt, Migration, unreadable};
-use crate::cli::repair::backup::etcd::{Input, Snapshot, bytes_bar};
+use crate::cli::repair::backup::etcd::{Input, Longest, Snapshot, bytes_bar};
 use crate::cli::shared::output::{Failed, exit, warn};
 
 impl Migration<'_> {
@@ -25,6 +27,7 @@ impl Migration<'_> {
         let newest = outline.summary().revision;
         let file = snapshot.into_file();
         let revision = file.compacted.saturating_sub(1).max(limits.revision).max(earliest);
+        let revision = revision.max(last_too_long(&file, &limits, revision)?);
         if revision > newest {
             return Err(super::ahead_of_source(revision, newest).into());
         }
@@ -85,4 +88,23 @@ impl Migration<'_> {
         }
         batches.flush(newest).await
     }
+}
+
+/// The last revision after `start` that writes, replaces or removes a key or value which is too long.
+/// The keys that exist now were checked before.
+fn last_too_long(file: &EtcdFile<Input>, limits: &CopyReport, start: u64) -> Result<u64, Failed> {
+    let fits = |it: &Version| Longest::of(it).check(limits.key_bytes, limits.value_bytes).is_ok();
+    let scan = file.scan(start, 0, |_| ()).map_err(unreadable)?;
+    let mut too_long = BTreeSet::new();
+    let mut last = 0;
+    for version in file.keys(&scan).chain(file.changes_after(start)) {
+        let version = version.map_err(unreadable)?;
+        if too_long.remove(&version.key) | !fits(&version) {
+            last = last.max(version.mod_revision);
+        }
+        if !fits(&version) {
+            too_long.insert(version.key);
+        }
+    }
+    Ok(last)
 }

@@ -4,6 +4,7 @@
 //! step that does not fit ([`quorate_core::kv::copy`]). So it can be killed at any time.
 
 use std::cell::{Cell, RefCell};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -21,7 +22,9 @@ mod compare;
 mod events;
 mod finish;
 mod follow;
+mod freeze;
 mod load;
+mod members;
 mod source;
 mod target;
 mod users;
@@ -30,7 +33,7 @@ mod users;
 enum Halt {
     /// etcd has compacted changes that the copy lacks.
     Compacted,
-    /// This revision does not fit in a request.
+    /// This revision does not fit in a request, or has a key or value that is too long.
     TooLarge(u64),
     /// The cluster has refused a step.
     Refused(String),
@@ -48,7 +51,9 @@ impl Halt {
         let text = match self {
             Self::Failed(failed) => return failed,
             Self::Compacted => "etcd has compacted changes that were not copied yet".to_owned(),
-            Self::TooLarge(revision) => format!("revision {revision} exceeds limits.request_bytes"),
+            Self::TooLarge(revision) => {
+                format!("revision {revision} exceeds a limit on keys, values or requests")
+            }
             Self::Refused(why) => why,
         };
         Failed::new(exit::NO, "refused", text)
@@ -64,6 +69,7 @@ struct Migration<'a> {
     /// The leases that this command has sent, with their times to live.
     leases: RefCell<BTreeMap<u64, u64>>,
     reported: Cell<Option<Instant>>,
+    freeze: freeze::Freeze,
 }
 
 /// Runs `quorate migrate`.
@@ -78,12 +84,18 @@ pub async fn migrate(common: &Common, args: &MigrateArgs) -> Result<(), Failed> 
         attempt: Cell::new(None),
         leases: RefCell::default(),
         reported: Cell::new(None),
+        freeze: freeze::Freeze::default(),
     };
-    migration.source.revision().await?;
     if args.finish {
         return migration.finish(args.freeze).await;
     }
-    migration.report().await?;
+    migration.source.revision().await?;
+    let (_, copy) = migration.report().await?;
+    migration.source.voters().await?;
+    migration.source.is_frozen().await?;
+    if let Some(copy) = copy.filter(|copy| copy.stage == Stage::Done) {
+        migration.require_no_later_write(&copy).await?;
+    }
     let copy = tokio::select! {
         advanced = migration.advance(None) => advanced?.1,
         // etcd is stopped right after the switch, and the copying would wait for it.
@@ -157,6 +169,21 @@ impl Migration<'_> {
             "refused",
             format!("nothing was copied to {:?}: {why}", report.cluster),
         ))
+    }
+
+    /// Checks that etcd is still at the revision of a finished copy.
+    async fn require_no_later_write(&self, copy: &CopyState) -> Result<(), Failed> {
+        let (switched, now) = (copy.source_revision, self.source.revision().await?);
+        let text = match now.cmp(&switched) {
+            Ordering::Equal => return Ok(()),
+            Ordering::Less => return Err(ahead_of_source(switched, now)),
+            Ordering::Greater => format!(
+                "etcd accepted writes after the switch: its revisions {} to {now} were not copied. \
+                 To move again, stop the nodes, empty their data directories, and start them",
+                switched + 1
+            ),
+        };
+        Err(Failed::new(exit::NO, "source_written", text))
     }
 
     /// Once both sides have answered, a command that only follows outlasts any outage.

@@ -1,7 +1,7 @@
 //! The etcd that is copied.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
@@ -32,6 +32,9 @@ pub(super) const LEASES: &str = "/etcdserverpb.Lease/LeaseLeases";
 const ALARM: &str = "/etcdserverpb.Maintenance/Alarm";
 const DOWNLOAD_SILENCE: Duration = Duration::from_secs(15);
 const DOWNLOADS: usize = 5;
+const LISTINGS: usize = 10;
+/// etcd takes any number as an alarm's member. This one, "quorate" in ASCII, marks a freeze as ours.
+const FREEZER: u64 = 0x0071_756f_7261_7465;
 
 pub(super) struct Source {
     pub(super) remote: Remote,
@@ -80,8 +83,7 @@ impl Source {
     }
 
     async fn header(&self) -> Result<ResponseHeader, Failed> {
-        let request = RangeRequest { key: "\0".into(), count_only: true, ..Default::default() };
-        self.check(self.call::<RangeResponse>(RANGE, &request).await?.header)
+        self.check(self.call::<RangeResponse>(RANGE, &count_nothing()).await?.header)
     }
 
     /// Whether `revision` can no longer be read.
@@ -96,13 +98,20 @@ impl Source {
 
     /// A member lists its leases without asking the leader, so it must have caught up just before.
     async fn lease_ids(&self) -> Result<impl Iterator<Item = i64> + use<>, Failed> {
-        loop {
-            let member = self.header().await?.member_id;
+        let mut caught_up = BTreeSet::new();
+        for reads in 1..=LISTINGS {
+            // A balancer may send each call to the next member.
+            for _ in 0..reads {
+                caught_up.insert(self.header().await?.member_id);
+            }
             let listed: LeaseLeasesResponse = self.call(LEASES, &Empty {}).await?;
-            if self.check(listed.header)?.member_id == member {
+            if caught_up.contains(&self.check(listed.header)?.member_id) {
                 return Ok(listed.leases.into_iter().map(|lease| lease.id));
             }
         }
+        let text =
+            "etcd's answers come from changing members: name the members themselves in --from";
+        Err(Failed::new(exit::NO, "refused", text))
     }
 
     /// All leases with their times to live. Those in `known` are not asked for again.
@@ -129,23 +138,27 @@ impl Source {
         Ok((found.granted_ttl > 0).then(|| ttl_ms(found.granted_ttl)))
     }
 
-    /// The alarm that [`Self::change`] must raise to freeze etcd; `None` if it is frozen already. With
-    /// it, etcd applies no write and revokes no lease (`etcd:server/etcdserver/apply/corrupt.go`).
-    pub(super) async fn missing_alarm(&self) -> Result<Option<AlarmRequest>, Failed> {
-        let alarm = AlarmType::Corrupt as i32;
+    /// Whether this command has frozen etcd. Fails if etcd has found damage. A full etcd may be copied.
+    pub(super) async fn is_frozen(&self) -> Result<bool, Failed> {
         let raised: AlarmResponse = self.call(ALARM, &AlarmRequest::default()).await?;
-        if raised.alarms.iter().any(|raised| raised.alarm == alarm) {
-            return Ok(None);
-        }
-        Ok(Some(AlarmRequest { action: 0, member_id: self.header().await?.member_id, alarm }))
+        let alarms = raised.alarms.iter().filter(|it| it.alarm != AlarmType::NoSpace as i32);
+        let Some(other) = alarms.clone().find(|it| it.member_id != FREEZER) else {
+            return Ok(alarms.count() > 0);
+        };
+        let text = format!(
+            "etcd has the alarm CORRUPT for its member {:x}, and this command has not raised it. \
+             etcd takes no writes until you have replaced that member and run `etcdctl alarm \
+             disarm`. Then copy it into empty data directories",
+            other.member_id
+        );
+        Err(Failed::new(exit::NO, "source_damaged", text))
     }
 
-    pub(super) async fn change(
-        &self,
-        alarm: &AlarmRequest,
-        action: AlarmAction,
-    ) -> Result<(), Failed> {
-        let request = AlarmRequest { action: action as i32, ..alarm.clone() };
+    /// Raises or clears the alarm with which etcd applies no write and revokes no lease
+    /// (`etcd:server/etcdserver/apply/corrupt.go`).
+    pub(super) async fn set_frozen(&self, is_frozen: bool) -> Result<(), Failed> {
+        let action = if is_frozen { AlarmAction::Activate } else { AlarmAction::Deactivate } as i32;
+        let request = AlarmRequest { action, member_id: FREEZER, alarm: AlarmType::Corrupt as i32 };
         self.call::<AlarmResponse>(ALARM, &request).await.map(drop)
     }
 
@@ -183,6 +196,11 @@ impl Source {
         }
         Ok(spool)
     }
+}
+
+/// The cheapest read that makes a member catch up.
+pub(super) fn count_nothing() -> RangeRequest {
+    RangeRequest { key: "\0".into(), count_only: true, ..Default::default() }
 }
 
 fn endpoints(args: &MigrateArgs) -> Result<Vec<String>, Failed> {

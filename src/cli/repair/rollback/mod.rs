@@ -1,171 +1,274 @@
-//! `rollback`: brings a prefix back to an earlier state, by new writes.
+//! `rollback`: brings keys back to an earlier state, by new writes.
+//!
+//! It compares, saves a plan, and then writes from that plan. So it can be stopped anywhere: the same
+//! command finds the plan, and goes on.
 
-use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::Path;
 use std::time::Duration;
 
-use bytes::Bytes;
-use serde_json::{Map, Value, json};
+use quorate_client::Limits;
 
-use self::plan::{Action, Change, Earlier};
+use self::file::{Head, Reader, Writer};
+use self::folder::Folder;
+use self::plan::{Action, Change, Leases, Planner};
+use self::report::{SHOWN, Summary, counted};
+use self::selection::{Selection, Wanted};
+use self::write::Written;
 use crate::cli::args::{Common, RollbackArgs, Then};
 use crate::cli::repair::backup::saved;
 use crate::cli::shared::confirm::confirm;
+use crate::cli::shared::connect::http::{Nodes, percent};
 use crate::cli::shared::connect::{builder, key, run};
-use crate::cli::shared::output::{Failed, escape, exit, insert_bytes, print_line};
+use crate::cli::shared::output::{Failed, escape, exit, warn};
 use crate::cli::shared::say::say;
-use crate::cli::shared::times;
+use crate::cli::shared::times::{self, Purpose};
 
+mod file;
+mod folder;
 mod plan;
+mod report;
+mod selection;
 mod write;
-
-/// How many keys of each kind are shown before the question.
-const SHOWN: usize = 10;
 
 /// A write is retried for at least this long, so that a failover does not interrupt the rollback.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// After this time, a command that names a time or a backup may mean another rollback than its plan.
+const SAME_MEANING: Duration = Duration::from_secs(3_600);
+
+struct Rollback<'a> {
+    common: &'a Common,
+    args: &'a RollbackArgs,
+    folder: Folder,
+    /// The ids of the cluster and of its store.
+    store: (u64, u64),
+    limits: Limits,
+}
 
 /// Runs `quorate rollback`.
 ///
 /// # Errors
 /// If a request fails. Exit code 1 if the user declines, or keys that somebody else wrote were left.
 pub fn rollback(common: &Common, args: &RollbackArgs) -> Result<(), Failed> {
-    let prefix = key(&args.prefix, &args.escapes)?;
-    let (revision, mut changes, limits) = compare(common, args, &prefix)?;
-    if args.dry_run {
-        return report(common, &changes, None);
-    }
-    preview(common, &changes)?;
-    let removed = changes.iter().filter(|change| change.action == Action::Remove).count();
-    let batches = write::batches(&mut changes, &limits)?;
-    let keys: usize = batches.iter().map(Vec::len).sum();
-    let again = revision.map(|revision| format!(" with --to {revision}")).unwrap_or_default();
-    let again = format!("run the command again{again} to write the rest");
-    if batches.len() > 1 && !common.json() {
-        let count = batches.len();
-        say(format_args!(
-            "this takes {count} transactions, so readers may see it half done. If it is \
-             interrupted, {again}"
-        ));
-    }
-    let mut written = 0;
-    if keys > 0 {
-        let question = format!(
-            "write {} under \"{}\", and remove {removed} of them?",
-            counted(keys),
-            escape(&prefix)
-        );
-        confirm(&question, args.yes)?;
-        // A new connection, because the question may have waited for longer than a session lasts.
-        written = run(async {
-            let patience = PATIENCE.max(Duration::from_millis(common.timeout_ms));
-            let client = builder(common)?.deadline(patience).connect().await?;
-            let written = write::write(&client, batches).await.map_err(Failed::from);
-            let _ = client.close().await;
-            written.map_err(|it| Failed {
-                message: format!("{}. The rollback is not complete: {again}", it.message),
-                ..it
-            })
-        })?;
-    }
-    report(common, &changes, Some(written))
-}
-
-/// Returns the revision to go back to, the keys that differ, and the cluster's limits.
-fn compare(
-    common: &Common,
-    args: &RollbackArgs,
-    prefix: &Bytes,
-) -> Result<(Option<u64>, Vec<Change>, quorate_client::Limits), Failed> {
-    let revision = match &args.to {
-        Some(Then::Revision(revision)) => Some(*revision),
-        Some(Then::Time(time)) => Some(times::revision_at(common, time)?),
-        None => None,
-    };
-    let mut earlier = Earlier::new();
-    if let Some(file) = &args.from {
-        saved::each_entry(common, file, prefix, |entry| {
-            earlier.insert(entry.key.clone(), entry);
-            Ok(())
-        })?;
-    }
-    run(async {
+    let keys =
+        |all: &[String]| all.iter().map(|it| key(it, &args.escapes)).collect::<Result<_, _>>();
+    let wanted = Wanted { prefixes: keys(&args.prefix)?, patterns: keys(&args.pattern)? };
+    let (store, limits) = run(async {
         let client = builder(common)?.sessionless(true).connect().await?;
-        if let Some(revision) = revision {
-            earlier = plan::read_earlier(&client, prefix, revision).await?;
-        }
-        let was_empty = earlier.is_empty();
-        let changes = plan::compare(&client, prefix, earlier, args).await?;
-        if was_empty && !args.force && !args.dry_run && changes.iter().any(|it| it.action.writes())
-        {
-            return Err(Failed::usage(
-                "the prefix had no keys then, so all its keys would be removed. Check the time or \
-                 the backup, or add --force. Nothing was written",
-            ));
-        }
-        Ok((revision, changes, client.connection().await?.limits))
-    })
-}
-
-fn by_action(changes: &[Change]) -> BTreeMap<Action, Vec<&Bytes>> {
-    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    changes.iter().for_each(|change| groups.entry(change.action).or_default().push(&change.key));
-    groups
-}
-
-fn counted(keys: usize) -> String {
-    if keys == 1 { "1 key".to_owned() } else { format!("{keys} keys") }
-}
-
-fn print_group(action: Action, keys: &[&Bytes], most: usize) -> Result<(), Failed> {
-    print_line(format_args!("{} {}", counted(keys.len()), action.words().1))?;
-    keys.iter().take(most).try_for_each(|key| print_line(format_args!("  {}", escape(key))))?;
-    match keys.len().saturating_sub(most) {
-        0 => Ok(()),
-        more => print_line(format_args!("  and {more} more, which --dry-run lists")),
+        let status = client.status().await?;
+        Ok(((status.cluster_id, status.store), client.connection().await?.limits))
+    })?;
+    let rollback = Rollback { common, args, folder: Folder::find()?, store, limits };
+    let path =
+        args.resume.clone().unwrap_or_else(|| rollback.folder.unfinished(rollback.hash(&wanted)));
+    if args.resume.is_some() || path.exists() {
+        return rollback.resume(&path);
     }
+    let (draft, _unfinished) = rollback.folder.draft()?;
+    let name = rollback.folder.name();
+    rollback.make_plan(wanted, draft.as_file())?;
+    if rollback.ask(draft.as_file(), &name)? {
+        rollback.execute(&rollback.folder.save(draft, &path)?, &path)?;
+    }
+    Ok(())
 }
 
-fn preview(common: &Common, changes: &[Change]) -> Result<(), Failed> {
-    let groups = by_action(changes).into_iter().filter(|_| !common.json());
-    groups.into_iter().try_for_each(|(action, keys)| print_group(action, &keys, SHOWN))
-}
+impl Rollback<'_> {
+    /// Identifies the command and its store.
+    fn hash(&self, wanted: &Wanted) -> u64 {
+        let RollbackArgs { to, from, undo, missing_only, force, .. } = self.args;
+        let to = to.as_ref().map(|to| match to {
+            Then::Revision(revision) => revision.to_string(),
+            Then::Time(time) => time.written.clone(),
+        });
+        let files = [from, undo].map(|it| it.as_ref().and_then(|it| std::path::absolute(it).ok()));
+        let words = format!("{:?} {wanted:?} {to:?} {files:?} {missing_only} {force}", self.store);
+        xxhash_rust::xxh3::xxh3_64(words.as_bytes())
+    }
 
-/// Prints the plan of a dry run, or the result of a rollback that has `written` up to a revision.
-fn report(common: &Common, changes: &[Change], written: Option<u64>) -> Result<(), Failed> {
-    let groups = by_action(changes);
-    let count =
-        |is_counted: fn(Action) -> bool| changes.iter().filter(|it| is_counted(it.action)).count();
-    let left = count(|action| matches!(action, Action::KeepRewritten | Action::KeepChanged));
-    if common.json() {
-        let keys: Vec<Value> = changes.iter().map(as_json).collect();
-        let revision = written.filter(|revision| *revision != 0);
-        print_line(json!({"dry_run": written.is_none(), "revision": revision, "keys": keys}))?;
-    } else {
-        let listed = groups
-            .iter()
-            .filter(|(action, _)| written.is_none() || **action == Action::KeepChanged);
-        listed.into_iter().try_for_each(|(action, keys)| print_group(*action, keys, usize::MAX))?;
-        match (count(Action::writes), written) {
-            (0, _) => print_line("nothing to write")?,
-            (keys, Some(revision)) => {
-                print_line(format_args!("wrote {}, up to revision {revision}", counted(keys)))?;
+    fn resume(&self, path: &Path) -> Result<(), Failed> {
+        let name = path.to_string_lossy();
+        let plan = File::open(path).map_err(|error| Failed::file(&name, &error))?;
+        let (Head { source, .. }, _) = self.read(&plan, &name)?;
+        let age =
+            plan.metadata().and_then(|it| it.modified()).ok().and_then(|it| it.elapsed().ok());
+        let may_differ = self.args.from.is_some() || matches!(self.args.to, Some(Then::Time(_)));
+        if may_differ && age.is_none_or(|age| age > SAME_MEANING) {
+            return Err(Failed::usage(format!(
+                "this command was interrupted over an hour ago, on its way back to {source}. Finish \
+                 that with `quorate rollback --resume {name}`, or delete that file"
+            )));
+        }
+        warn(self.common.json(), &format!("going on with the plan {name}, back to {source}"));
+        if self.ask(&plan, &name)? { self.execute(&plan, path) } else { Ok(()) }
+    }
+
+    /// Opens a plan, which must be for this store.
+    fn read<'a>(&self, plan: &'a File, name: &'a str) -> Result<(Head, Reader<'a>), Failed> {
+        let (head, changes) = Reader::new(plan, name)?;
+        if head.store != self.store {
+            let text = format!("the plan {name} was made for another cluster. Nothing was written");
+            return Err(Failed::new(exit::CONFIG, "wrong_cluster", text));
+        }
+        Ok((head, changes))
+    }
+
+    fn make_plan(&self, wanted: Wanted, plan: &File) -> Result<(), Failed> {
+        let folder = self.folder.name();
+        let (earlier, name) = if let Some(path) = &self.args.undo {
+            let name = path.to_string_lossy().into_owned();
+            (File::open(path).map_err(|error| Failed::file(&name, &error))?, name)
+        } else {
+            (self.save_earlier(wanted)?, folder.clone())
+        };
+        let (mut head, earlier) = self.read(&earlier, &name)?;
+        if self.args.undo.is_some() {
+            head.source = "the state before a rollback".to_owned();
+        }
+        let selection = Selection::of(&head.wanted)?;
+        run(async {
+            let client = builder(self.common)?.sessionless(true).connect().await?;
+            let plan = Writer::new(plan, &folder, &head)?;
+            let planner = Planner { args: self.args, leases: Leases::new(&client), plan };
+            planner.compare(earlier, selection.entries(&client, 0)).await
+        })
+    }
+
+    /// Copies the earlier entries to a file without a name.
+    fn save_earlier(&self, wanted: Wanted) -> Result<File, Failed> {
+        let Self { common, args, .. } = *self;
+        let revision = match &args.to {
+            Some(Then::Revision(revision)) => *revision,
+            Some(Then::Time(time)) => times::revision_at(common, time, Purpose::Write)?,
+            None => 0,
+        };
+        let backup = args.from.as_ref().map(|it| format!("the backup {}", it.display()));
+        let source = backup.unwrap_or_else(|| format!("revision {revision}"));
+        let head = Head { store: self.store, wanted, source };
+        let selection = Selection::of(&head.wanted)?;
+        let (file, name) = (self.folder.scratch()?, self.folder.name());
+        let mut writer = Writer::new(&file, &name, &head)?;
+        let mut is_empty = true;
+        let mut add = |entry| {
+            is_empty = false;
+            writer.add(&Change::back_to(entry))
+        };
+        if let Some(backup) = &args.from {
+            let add_selected = |it: quorate_client::KeyValue| {
+                if selection.has(&it.key) { add(it) } else { Ok(()) }
+            };
+            let saved = saved::each_entry(common, backup, b"", add_selected)?;
+            self.warn_of_another_cluster(&saved);
+        } else {
+            run(async {
+                let client = builder(common)?.sessionless(true).connect().await?;
+                let mut entries = selection.entries(&client, revision);
+                while let Some(entry) = entries.next(None).await? {
+                    add(entry)?;
+                }
+                Ok(())
+            })?;
+        }
+        writer.finish()?;
+        if is_empty { self.refuse_to_empty(&selection).map(|()| file) } else { Ok(file) }
+    }
+
+    fn warn_of_another_cluster(&self, saved: &quorate_core::kv::backup::Head) {
+        if saved.cluster_id.0 != self.store.0 {
+            let text = format!(
+                "this is a backup of another cluster, named {}, or of this one before a restore",
+                escape(saved.cluster.as_bytes())
+            );
+            warn(self.common.json(), &text);
+        }
+    }
+
+    /// Without earlier keys, the time or the backup is probably wrong.
+    fn refuse_to_empty(&self, selection: &Selection<'_>) -> Result<(), Failed> {
+        let RollbackArgs { force, dry_run, missing_only, .. } = *self.args;
+        if force || dry_run || missing_only {
+            return Ok(());
+        }
+        run(async {
+            let client = builder(self.common)?.sessionless(true).connect().await?;
+            let mut entries = selection.entries(&client, 0);
+            while let Some(entry) = entries.next(None).await? {
+                if entry.lease == 0 {
+                    return Err(Failed::usage(
+                        "the prefix had no keys then, so all its keys would be removed. Check the \
+                         time or the backup, or add --force. Nothing was written",
+                    ));
+                }
             }
-            (_, None) => {}
+            Ok(())
+        })
+    }
+
+    /// Shows a plan, and returns whether it is to be written.
+    fn ask(&self, plan: &File, name: &str) -> Result<bool, Failed> {
+        let Self { common, args, .. } = *self;
+        let (head, changes) = self.read(plan, name)?;
+        if args.dry_run {
+            return report::dry_run(common, changes).map(|()| false);
+        }
+        let summary = Summary::of(changes, &Written::default(), SHOWN)?;
+        summary.print(|_| !common.json())?;
+        let mut batches = write::batches(self.read(plan, name)?.1, self.limits);
+        match batches.try_fold(0, |count, batch| batch.map(|_| count + 1))? {
+            0 => {
+                let changes = self.read(plan, name)?.1;
+                return report::result(common, changes, &Written::default(), None).map(|()| false);
+            }
+            count @ 2.. if !common.json() => say(format_args!(
+                "this takes {count} transactions, so readers may see it half done. If it is \
+                 interrupted, run the same command again"
+            )),
+            _ => {}
+        }
+        let keys = counted(summary.count(Action::writes));
+        let removed = summary.count(|action| action == Action::Remove);
+        let question =
+            format!("write {keys} under {}, and remove {removed} of them?", head.wanted.shown());
+        confirm(&question, args.yes).map(|()| true)
+    }
+
+    fn execute(&self, plan: &File, path: &Path) -> Result<(), Failed> {
+        let name = path.to_string_lossy();
+        let (head, changes) = self.read(plan, &name)?;
+        self.record(&head, "begins");
+        // A new connection, because the question may have waited for longer than a session lasts.
+        let written = run(async {
+            let patience = PATIENCE.max(Duration::from_millis(self.common.timeout_ms));
+            let client = builder(self.common)?.deadline(patience).connect().await?;
+            let written = write::write(&client, write::batches(changes, self.limits)).await;
+            let _ = client.close().await;
+            written
+        });
+        let again = format!("run the same command again, or `quorate rollback --resume {name}`");
+        let written = written.map_err(|it| Failed {
+            message: format!("{}. The rollback is not complete: {again}", it.message),
+            ..it
+        })?;
+        let left = counted(written.left.len());
+        self.record(
+            &head,
+            &format!("has ended at revision {}, with {left} in conflict", written.revision),
+        );
+        let saved = self.folder.finish(path, written.revision);
+        report::result(self.common, self.read(plan, &name)?.1, &written, Some(&saved))
+    }
+
+    /// Puts a step in the cluster's timeline. The rollback does not depend on that.
+    fn record(&self, head: &Head, step: &str) {
+        let what = format!("of {} to {}", head.wanted.shown(), head.source);
+        let what: String =
+            what.char_indices().take_while(|(at, _)| *at < 300).map(|it| it.1).collect();
+        let prefix = percent(head.wanted.covering().first().map_or(&[], |prefix| prefix));
+        let text = percent(format!("{what} {step}").as_bytes());
+        let query = format!("/v1/events/rollback?prefix={prefix}&text={text}");
+        let sent = Nodes::new(self.common).and_then(|mut it| it.change(http::Method::PUT, &query));
+        if let Err(failed) = sent {
+            log::debug!("the rollback is not in the timeline: {}", failed.message);
         }
     }
-    if left == 0 || written.is_none() {
-        return Ok(());
-    }
-    let text = format!(
-        "left {} alone, because another client or an earlier rollback wrote there",
-        counted(left)
-    );
-    Err(Failed::new(exit::NO, "condition_false", text))
-}
-
-fn as_json(change: &Change) -> Value {
-    let mut row = Map::new();
-    insert_bytes(&mut row, "key", &change.key);
-    row.insert("action".into(), change.action.words().0.into());
-    row.into()
 }

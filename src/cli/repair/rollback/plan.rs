@@ -1,19 +1,19 @@
-//! Compares the keys of a prefix with their earlier state, and decides what to do with each.
+//! Compares the keys with their earlier state, and decides what to do with each.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_client::{Client, Error, ErrorCode, KeyRange, KeyValue, Range};
+use quorate_client::{Client, Error, ErrorCode, KeyValue};
 use quorate_core::kv::LineKind;
+use serde::{Deserialize, Serialize};
 
+use super::file::{Reader, Writer};
+use super::selection::Entries;
 use crate::cli::args::RollbackArgs;
 use crate::cli::shared::output::Failed;
 
-/// The entries of a prefix at the point to go back to.
-pub(super) type Earlier = BTreeMap<Bytes, KeyValue>;
-
 /// What happens to a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Action {
     Restore,
     Overwrite,
@@ -22,6 +22,7 @@ pub(super) enum Action {
     KeepChanged,
     KeepExpired,
     KeepLock,
+    KeepLeased,
 }
 
 impl Action {
@@ -41,93 +42,171 @@ impl Action {
             Self::KeepChanged => ("conflict", "changed during the rollback: left alone"),
             Self::KeepExpired => ("expired", "had a lease that has ended: left alone"),
             Self::KeepLock => ("lock", "part of a lock or an election: left alone"),
+            Self::KeepLeased => ("leased", "held by a live lease: left alone without --force"),
         }
     }
+}
+
+/// What a key holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Version {
+    pub(super) value: Bytes,
+    pub(super) lease: u64,
+    /// The revision that has created the key.
+    pub(super) created: u64,
+}
+
+impl Version {
+    pub(super) fn of(entry: KeyValue) -> Self {
+        Self { value: entry.value, lease: entry.lease, created: entry.create_revision }
+    }
+}
+
+/// Whether a key is absent in both, or has the same value and lease.
+pub(super) fn is_same(one: Option<&Version>, other: Option<&Version>) -> bool {
+    one.map(|it| (&it.value, it.lease)) == other.map(|it| (&it.value, it.lease))
 }
 
 /// A key that differs from its earlier state.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Change {
     pub(super) key: Bytes,
     pub(super) action: Action,
-    /// The earlier value and lease.
-    pub(super) earlier: Option<(Bytes, u64)>,
-    /// The key's `mod_revision` when it was compared; 0 if it did not exist.
+    pub(super) earlier: Option<Version>,
+    /// What it held when it was compared.
+    pub(super) now: Option<Version>,
+    /// Its `mod_revision` then; 0 if it did not exist.
     pub(super) seen: u64,
 }
 
-/// Reads the prefix at a revision. All of it is kept in memory, because the writes of the rollback
-/// may push that revision out of the history.
-pub(super) async fn read_earlier(
-    client: &Client,
-    prefix: &Bytes,
-    revision: u64,
-) -> Result<Earlier, Failed> {
-    let mut pages =
-        client.pages(Range { revision, ..Range::of(KeyRange::Prefix(prefix.clone())) }).await?;
-    let mut earlier = Earlier::new();
-    while let Some(entries) = pages.next().await? {
-        earlier.extend(entries.into_iter().map(|entry| (entry.key.clone(), entry)));
+impl Change {
+    /// An earlier entry that is not compared yet.
+    pub(super) fn back_to(entry: KeyValue) -> Self {
+        let key = entry.key.clone();
+        Self { key, action: Action::Restore, earlier: Some(Version::of(entry)), now: None, seen: 0 }
     }
-    Ok(earlier)
-}
 
-/// The keys that differ, in order.
-pub(super) async fn compare(
-    client: &Client,
-    prefix: &Bytes,
-    mut earlier: Earlier,
-    args: &RollbackArgs,
-) -> Result<Vec<Change>, Failed> {
-    let mut changes = Vec::new();
-    let mut pages = client.pages(Range::of(KeyRange::Prefix(prefix.clone()))).await?;
-    while let Some(entries) = pages.next().await? {
-        for now in entries {
-            let then = earlier.remove(&now.key);
-            changes.extend(change(then, Some(now), args));
+    /// The lease that its write needs; 0 for none.
+    pub(super) fn lease(&self) -> u64 {
+        self.earlier.as_ref().map_or(0, |earlier| earlier.lease)
+    }
+
+    fn write(&self) -> Action {
+        match (&self.earlier, &self.now) {
+            (Some(_), Some(_)) => Action::Overwrite,
+            (Some(_), None) => Action::Restore,
+            (None, _) => Action::Remove,
         }
     }
-    changes.extend(earlier.into_values().filter_map(|then| change(Some(then), None, args)));
-    changes.sort_unstable_by(|one, other| one.key.cmp(&other.key));
-    mark_expired(client, &mut changes).await?;
-    Ok(changes)
 }
 
-fn change(then: Option<KeyValue>, now: Option<KeyValue>, args: &RollbackArgs) -> Option<Change> {
-    let is_place = |entry: &KeyValue| LineKind::of(&entry.key, entry.lease).is_some();
-    let action = match (&then, &now) {
-        (Some(then), Some(now)) if (&then.value, then.lease) == (&now.value, now.lease) => {
-            return None;
-        }
-        (_, Some(_)) if args.missing_only => return None,
-        _ if then.iter().chain(&now).any(is_place) => Action::KeepLock,
-        (Some(then), Some(now)) if then.create_revision != now.create_revision && !args.force => {
-            Action::KeepRewritten
-        }
-        (Some(_), Some(_)) => Action::Overwrite,
-        (Some(_), None) => Action::Restore,
-        (None, _) => Action::Remove,
-    };
-    // A copy, so that the key does not keep its whole page in memory.
-    let key = Bytes::copy_from_slice(&then.as_ref().or(now.as_ref())?.key);
-    let seen = now.map_or(0, |now| now.mod_revision);
-    Some(Change { key, action, earlier: then.map(|then| (then.value, then.lease)), seen })
+/// Makes a plan.
+pub(super) struct Planner<'a> {
+    pub(super) args: &'a RollbackArgs,
+    pub(super) leases: Leases<'a>,
+    pub(super) plan: Writer<'a>,
 }
 
-/// Without its lease, a key that was meant to expire would stay forever.
-async fn mark_expired(client: &Client, changes: &mut [Change]) -> Result<(), Failed> {
-    let lease_of = |change: &Change| change.earlier.as_ref().map_or(0, |(_, lease)| *lease);
-    let written = changes.iter().filter(|change| change.action.writes());
-    let leases: BTreeSet<u64> = written.map(lease_of).filter(|lease| *lease != 0).collect();
-    let mut ended = BTreeSet::new();
-    for lease in leases {
-        match client.lease_info(lease).await {
-            Err(Error::NotExecuted { code: ErrorCode::NotFound, .. }) => drop(ended.insert(lease)),
-            found => drop(found?),
+impl Planner<'_> {
+    /// Compares the current entries with the `earlier` ones. For `--undo`, those are another plan.
+    pub(super) async fn compare(
+        mut self,
+        earlier: Reader<'_>,
+        mut current: Entries<'_>,
+    ) -> Result<(), Failed> {
+        for then in earlier {
+            let then = then?;
+            let mut found = None;
+            while let Some(entry) = current.next(Some(&then.key)).await? {
+                if entry.key == then.key {
+                    found = Some(entry);
+                } else {
+                    self.created(entry).await?;
+                }
+            }
+            let seen = found.as_ref().map_or(0, |entry| entry.mod_revision);
+            let now = found.map(Version::of);
+            match self.args.undo {
+                Some(_) => self.undo(then, now, seen).await?,
+                None => self.roll_back(Change { now, seen, ..then }).await?,
+            }
         }
+        while let Some(entry) = current.next(None).await? {
+            self.created(entry).await?;
+        }
+        self.plan.finish()
     }
-    let expired =
-        changes.iter_mut().filter(|it| it.action.writes() && ended.contains(&lease_of(it)));
-    expired.for_each(|change| change.action = Action::KeepExpired);
-    Ok(())
+
+    async fn created(&mut self, entry: KeyValue) -> Result<(), Failed> {
+        if self.args.undo.is_some() {
+            return Ok(());
+        }
+        let (key, seen) = (entry.key.clone(), entry.mod_revision);
+        let now = Some(Version::of(entry));
+        self.roll_back(Change { key, action: Action::Remove, earlier: None, now, seen }).await
+    }
+
+    async fn roll_back(&mut self, change: Change) -> Result<(), Failed> {
+        let RollbackArgs { missing_only, force, .. } = *self.args;
+        let is_place = |it: &Version| LineKind::of(&change.key, it.lease).is_some();
+        let action = match (&change.earlier, &change.now) {
+            (_, Some(_)) if missing_only => return Ok(()),
+            (then, now) if then.iter().chain(now).any(is_place) => Action::KeepLock,
+            (_, Some(now)) if now.lease != 0 && !force => Action::KeepLeased,
+            (Some(then), Some(now)) if then.created != now.created && !force => {
+                Action::KeepRewritten
+            }
+            _ => change.write(),
+        };
+        self.add(Change { action, ..change }).await
+    }
+
+    async fn undo(&mut self, done: Change, now: Option<Version>, seen: u64) -> Result<(), Failed> {
+        if !done.action.writes() {
+            return Ok(());
+        }
+        let is_ours = is_same(done.earlier.as_ref(), now.as_ref());
+        let change = Change { earlier: done.now, now, seen, ..done };
+        let action =
+            if is_ours || self.args.force { change.write() } else { Action::KeepRewritten };
+        self.add(Change { action, ..change }).await
+    }
+
+    async fn add(&mut self, mut change: Change) -> Result<(), Failed> {
+        if is_same(change.earlier.as_ref(), change.now.as_ref()) {
+            return Ok(());
+        }
+        // Without its lease, a key that was meant to expire would stay forever.
+        if change.action.writes() && self.leases.has_ended(change.lease()).await? {
+            change.action = Action::KeepExpired;
+        }
+        if !change.action.writes() {
+            (change.earlier, change.now) = (None, None);
+        }
+        self.plan.add(&change)
+    }
+}
+
+/// Asks once for each lease whether it has ended.
+pub(super) struct Leases<'a> {
+    client: &'a Client,
+    has_ended: BTreeMap<u64, bool>,
+}
+
+impl<'a> Leases<'a> {
+    pub(super) fn new(client: &'a Client) -> Self {
+        Self { client, has_ended: [(0, false)].into() }
+    }
+
+    pub(super) async fn has_ended(&mut self, lease: u64) -> Result<bool, Error> {
+        if let Some(has_ended) = self.has_ended.get(&lease) {
+            return Ok(*has_ended);
+        }
+        let has_ended = match self.client.lease_info(lease).await {
+            Err(Error::NotExecuted { code: ErrorCode::NotFound, .. }) => true,
+            found => found.map(|_| false)?,
+        };
+        self.has_ended.insert(lease, has_ended);
+        Ok(has_ended)
+    }
 }

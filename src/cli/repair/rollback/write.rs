@@ -1,9 +1,14 @@
-//! Writes the changes of a rollback in transactions. Each key is written only if it is unchanged.
+//! Writes the changes of a plan in transactions. Each key is written only if it is unchanged.
 
+use std::collections::BTreeMap;
+use std::iter::Peekable;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::{Client, Error, ErrorCode, Limits, Txn};
 
-use super::plan::{Action, Change};
+use super::plan::{Action, Change, Leases, Version, is_same};
 use crate::cli::shared::output::{Failed, escape};
 
 /// The most transactions in flight.
@@ -14,65 +19,103 @@ const BATCH_BYTES: u64 = 1 << 20;
 const OVERHEAD_BYTES: usize = 160;
 
 /// Groups the changes that write into transactions. Fails if the cluster would refuse a key.
-pub(super) fn batches<'a>(
-    changes: &'a mut [Change],
+pub(super) fn batches(
+    changes: impl Iterator<Item = Result<Change, Failed>>,
+    limits: Limits,
+) -> impl Iterator<Item = Result<Vec<Change>, Failed>> {
+    let mut writes =
+        changes.filter(|it| !it.as_ref().is_ok_and(|it| !it.action.writes())).peekable();
+    std::iter::from_fn(move || {
+        writes.peek()?;
+        Some(next_batch(&mut writes, &limits))
+    })
+}
+
+fn next_batch(
+    writes: &mut Peekable<impl Iterator<Item = Result<Change, Failed>>>,
     limits: &Limits,
-) -> Result<Vec<Vec<&'a mut Change>>, Failed> {
-    let mut batches: Vec<Vec<&mut Change>> = Vec::new();
-    let mut bytes = 0;
-    for change in changes.iter_mut().filter(|change| change.action.writes()) {
-        let value_bytes = change.earlier.as_ref().map_or(0, |(value, _)| value.len());
-        if change.key.len() as u64 > limits.key_bytes || value_bytes as u64 > limits.value_bytes {
+) -> Result<Vec<Change>, Failed> {
+    let length = |version: &Option<Version>| version.as_ref().map_or(0, |it| it.value.len());
+    // The replaced values are in memory too.
+    let size = |it: &Change| {
+        (2 * it.key.len() + length(&it.earlier).max(length(&it.now)) + OVERHEAD_BYTES) as u64
+    };
+    let mut batch = Vec::new();
+    let mut room = limits.request_bytes.min(BATCH_BYTES);
+    while (batch.len() as u64) < limits.txn_ops
+        && let Some(change) =
+            writes.next_if(|it| batch.is_empty() || !it.as_ref().is_ok_and(|it| size(it) > room))
+    {
+        let change = change?;
+        let value_bytes = length(&change.earlier) as u64;
+        if change.key.len() as u64 > limits.key_bytes || value_bytes > limits.value_bytes {
             let key = escape(&change.key);
             return Err(Failed::usage(format!(
                 "\"{key}\" exceeds limits.key_bytes or limits.value_bytes. Nothing was written"
             )));
         }
-        let size = (2 * change.key.len() + value_bytes + OVERHEAD_BYTES) as u64;
-        bytes += size;
-        let fits = bytes <= limits.request_bytes.min(BATCH_BYTES);
-        match batches.last_mut().filter(|batch| fits && (batch.len() as u64) < limits.txn_ops) {
-            Some(batch) => batch.push(change),
-            None => {
-                batches.push(vec![change]);
-                bytes = size;
+        room = room.saturating_sub(size(&change));
+        batch.push(change);
+    }
+    Ok(batch)
+}
+
+/// What has become of a plan.
+#[derive(Default)]
+pub(super) struct Written {
+    /// All its writes are at this revision or before.
+    pub(super) revision: u64,
+    /// The keys that were left alone after all, and why.
+    pub(super) left: BTreeMap<Bytes, Action>,
+}
+
+pub(super) async fn write(
+    client: &Client,
+    batches: impl Iterator<Item = Result<Vec<Change>, Failed>>,
+) -> Result<Written, Failed> {
+    let writes = stream::iter(batches).map(async |batch| Ok(write_batch(client, batch?).await?));
+    let add = async |mut all: Written, one: Written| {
+        all.revision = all.revision.max(one.revision);
+        all.left.extend(one.left);
+        Ok(all)
+    };
+    writes.buffer_unordered(IN_FLIGHT).try_fold(Written::default(), add).await
+}
+
+/// If a transaction fails, its keys are read. An earlier run may have written them, or another client.
+async fn write_batch(client: &Client, mut batch: Vec<Change>) -> Result<Written, Error> {
+    let mut written = Written::default();
+    while !batch.is_empty() {
+        match client.transaction(batch.iter().fold(Txn::new(), guarded)).await {
+            Ok(done) if done.succeeded => {
+                return Ok(Written { revision: done.revision, ..written });
+            }
+            Ok(_) | Err(Error::NotExecuted { code: ErrorCode::NotFound, .. }) => {}
+            Err(error) => return Err(error),
+        }
+        let found =
+            try_join_all(batch.iter().map(async |it| client.get(it.key.clone()).await)).await?;
+        let mut leases = Leases::new(client);
+        for (change, read) in std::mem::take(&mut batch).into_iter().zip(found) {
+            let seen = read.entry.as_ref().map_or(0, |entry| entry.mod_revision);
+            if is_same(change.earlier.as_ref(), read.entry.map(Version::of).as_ref()) {
+                written.revision = written.revision.max(read.revision);
+            } else if seen != change.seen {
+                written.left.insert(change.key, Action::KeepChanged);
+            } else if leases.has_ended(change.lease()).await? {
+                written.left.insert(change.key, Action::KeepExpired);
+            } else {
+                batch.push(change);
             }
         }
     }
-    Ok(batches)
-}
-
-/// Writes all batches, and marks the keys that were left alone. Returns the last revision written.
-pub(super) async fn write(client: &Client, batches: Vec<Vec<&mut Change>>) -> Result<u64, Error> {
-    let writes = stream::iter(batches).map(|batch| write_batch(client, batch));
-    writes
-        .buffer_unordered(IN_FLIGHT)
-        .try_fold(0, async |last: u64, revision| Ok(last.max(revision)))
-        .await
-}
-
-/// Halves a batch that fails, until the keys that cause this are found.
-async fn write_batch(client: &Client, mut batch: Vec<&mut Change>) -> Result<u64, Error> {
-    let txn = batch.iter().fold(Txn::new(), |txn, change| guarded(txn, change));
-    let why = match client.transaction(txn).await {
-        Ok(done) if done.succeeded => return Ok(done.revision),
-        Ok(_) => Action::KeepChanged,
-        Err(Error::NotExecuted { code: ErrorCode::NotFound, .. }) => Action::KeepExpired,
-        Err(error) => return Err(error),
-    };
-    if let [change] = &mut batch[..] {
-        change.action = why;
-        return Ok(0);
-    }
-    let second = batch.split_off(batch.len() / 2);
-    let first = Box::pin(write_batch(client, batch)).await?;
-    Ok(first.max(Box::pin(write_batch(client, second)).await?))
+    Ok(written)
 }
 
 fn guarded(txn: Txn, Change { key, earlier, seen, .. }: &Change) -> Txn {
     let txn = txn.if_mod_revision(key.clone(), *seen);
     match earlier {
-        Some((value, lease)) => txn.put_on(*lease, key.clone(), value.clone()),
+        Some(Version { value, lease, .. }) => txn.put_on(*lease, key.clone(), value.clone()),
         None => txn.delete(key.clone()),
     }
 }

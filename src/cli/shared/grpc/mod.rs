@@ -27,6 +27,7 @@ const REMINDER: Duration = Duration::from_secs(10);
 const STREAM_WINDOW: u32 = 8 << 20;
 
 /// How a client proves who it is.
+#[derive(Clone)]
 pub(crate) enum Login {
     Token(Option<String>),
     Password(AuthenticateRequest),
@@ -78,6 +79,40 @@ impl Remote {
         }
     }
 
+    /// A separate client for one address of the same cluster.
+    pub(crate) fn at(&self, address: &str) -> Self {
+        Self {
+            name: self.name,
+            endpoints: vec![address.to_owned()],
+            security: self.security.clone(),
+            login: self.login.clone(),
+            json: self.json,
+            patience: Duration::ZERO.into(),
+            turn: Cell::new(0),
+            connection: RefCell::new(None),
+        }
+    }
+
+    pub(crate) fn endpoints(&self) -> &[String] {
+        &self.endpoints
+    }
+
+    /// How its URLs begin.
+    pub(crate) fn scheme(&self) -> &'static str {
+        if matches!(self.security, Security::Clear) { "http" } else { "https" }
+    }
+
+    /// Makes one attempt at a call with one response.
+    pub(crate) async fn attempt<T: Message + Default>(
+        &self,
+        path: &str,
+        request: &impl Message,
+        limit: Duration,
+    ) -> Result<T, Refused> {
+        let attempt = async { self.open(path, request, true).await?.only().await };
+        timeout(limit, attempt).await.unwrap_or_else(|_| Err(silent()))
+    }
+
     /// Makes a call with one response, and repeats it while another attempt may succeed.
     pub(crate) async fn call<T: Message + Default>(
         &self,
@@ -88,10 +123,9 @@ impl Remote {
         let mut reminded = started;
         let mut failures = 0;
         loop {
-            let attempt = async { self.open(path, request, true).await?.only().await };
             // A large request over a slow link gets more time at each attempt.
             let limit = SILENCE * (1 + failures / 3).min(12);
-            let refused = match timeout(limit, attempt).await.unwrap_or_else(|_| Err(silent())) {
+            let refused = match self.attempt(path, request, limit).await {
                 Err(refused) if refused.may_pass() => refused,
                 ended => return ended,
             };
@@ -186,7 +220,7 @@ impl Remote {
         request: &impl Message,
         is_last: bool,
     ) -> Result<Responses, Refused> {
-        let scheme = if matches!(self.security, Security::Clear) { "http" } else { "https" };
+        let scheme = self.scheme();
         let mut head = http::Request::post(format!("{scheme}://{}{path}", self.address()))
             .header("content-type", "application/grpc")
             .header("te", "trailers")

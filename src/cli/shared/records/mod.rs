@@ -337,7 +337,12 @@ impl Records {
                 Ok(None) => return None,
                 Err(failed) => return Some(Err(failed)),
                 Ok(Some(line)) if is_blank(&line) => {}
-                Ok(Some(line)) if std::mem::take(&mut self.skip_header) && !is_object(&line) => {}
+                Ok(Some(line)) if std::mem::take(&mut self.skip_header) && !is_object(&line) => {
+                    if line.trim_ascii_end().contains(&b'\r') && !cells::is_open(&line) {
+                        let text = "the lines end in CR alone: convert them with tr '\\r' '\\n'";
+                        return Some(Err(self.wrong(text)));
+                    }
+                }
                 Ok(Some(line)) => return Some(self.parse(line)),
             }
         }

@@ -170,6 +170,8 @@ pub struct Status {
     pub history_bytes: u64,
     /// The cause and the remedy of each alarm that the other fields do not explain.
     pub causes: BTreeMap<String, String>,
+    /// When each alarm began, in RFC 3339.
+    pub alarms_since: BTreeMap<String, String>,
     /// The voters that have never connected to the node.
     pub never_met: Vec<NodeId>,
     /// The copy of an etcd, while one is under way.

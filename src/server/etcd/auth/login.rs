@@ -63,7 +63,7 @@ async fn log_in(
     call.client.release_slot();
     let hashing = &call.api.shared.passwords;
     match hashing.verify(call, &request.name, request.password, stored.clone()).await? {
-        Some(token) if stored.bcrypt.is_some() => {
+        Some(token) if stored.has_only_bcrypt() => {
             Ok(rehash(call, &request.name, &stored, &token).await?.then_some(token))
         }
         token => Ok(token),

@@ -42,7 +42,7 @@ pub(super) fn with_token(salt: [u8; 16], token: &str) -> Password {
 
 /// The login token, if the password is right. That of a bcrypt hash is not valid until it is stored.
 pub(super) fn verify(password: &str, stored: &Password) -> Option<String> {
-    if let Some(hash) = &stored.bcrypt {
+    if let Some(hash) = stored.bcrypt.as_ref().filter(|_| stored.has_only_bcrypt()) {
         let is_right = bcrypt::verify(password, hash).unwrap_or(false);
         return is_right.then(|| derive_token(password, &with_token(stored.salt, "")))?;
     }

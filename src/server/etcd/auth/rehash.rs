@@ -1,9 +1,11 @@
-//! Replaces the bcrypt hash that a user has brought from etcd, at the user's first login.
+//! Gives a user that has come from etcd a login token, at its first login. Its bcrypt hash stays, for
+//! the way back to etcd.
 
 use quorate_actors::access::caller::Caller;
 use quorate_actors::gateway::{Client, WriteId};
 use quorate_core::kv::WriteOp;
 use quorate_core::kv::users::{Password, UserChange, UserOp};
+use quorate_core::levels::V0_5;
 use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::Error;
 
@@ -16,7 +18,9 @@ pub(super) async fn rehash(
     old: &Password,
     token: &str,
 ) -> Result<bool, Error> {
-    let new = passwords::with_token(old.salt, token);
+    // Version 0.4.0 accepts no login token of a user that has a bcrypt hash.
+    let bcrypt = old.bcrypt.clone().filter(|_| call.api.gateway.view.shared.members_reach(V0_5));
+    let new = Password { bcrypt, ..passwords::with_token(old.salt, token) };
     let op = UserOp::User(name.to_owned(), UserChange::Rehash(new.clone()));
     // The verified password proves the name, as a certificate would.
     let caller = Caller::with_certificate(name);
@@ -26,5 +30,6 @@ pub(super) async fn rehash(
         written => written?,
     };
     let (access, _) = newest(call).await?;
-    Ok(access.users().users.get(name).is_some_and(|user| user.password == Some(new)))
+    let stored = access.users().users.get(name).and_then(|user| user.password.as_ref());
+    Ok(stored.is_some_and(|stored| stored.token_hash == new.token_hash))
 }

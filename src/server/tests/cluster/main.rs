@@ -190,9 +190,9 @@ async fn a_leader_that_is_low_on_space_refuses_writes_until_there_is_more() {
     }
 }
 
-/// A write is refused for lack of space. Once space is back, later writes arrive before its retry.
+/// A write is refused for lack of space. Once space is back, a later write arrives before its retry.
 #[tokio::test]
-async fn a_write_does_not_pass_one_that_was_refused_before_it() {
+async fn a_write_that_is_out_of_space_is_never_executed_once_another_has_passed_it() {
     let nodes = cluster(1);
     let (mut socket, _) = at_leader(&nodes).await;
     nodes[0].free.store(1_000_000, Ordering::SeqCst);
@@ -205,19 +205,8 @@ async fn a_write_does_not_pass_one_that_was_refused_before_it() {
     while !no_alarm(&socket.ask(1_000, Op::Status).await.unwrap()) {
         tokio::task::yield_now().await;
     }
-    let refused = socket.ask(2_001, put("a", "last")).await.unwrap_err();
-    assert!(refused.starts_with("overloaded: an earlier write on this connection"), "{refused}");
-    assert!(socket.ask(2_000, put("a", "second")).await.is_err());
-    // Neither reads nor the writes of other connections are held up.
-    let read = socket.ask(2_002, get("a", Consistency::Linearizable)).await.unwrap();
-    assert_ne!(value(&read).as_deref(), Some("last"));
-    let (mut other, _) = at_leader(&nodes).await;
-    assert!(other.ask(1, put("b", "1")).await.is_ok());
-    // Sent together in the wrong order, only the write with the lowest id is accepted.
-    socket.send(&[(2_001, put("a", "last")), (first, put("a", "first"))]).await;
-    assert!(socket.reply(2_001).await.result.is_err() && socket.reply(first).await.result.is_ok());
-    socket.send(&[(2_000, put("a", "second")), (2_001, put("a", "last"))]).await;
-    assert!(socket.reply(2_000).await.result.is_ok() && socket.reply(2_001).await.result.is_ok());
+    assert!(socket.ask(2_001, put("a", "last")).await.is_ok());
+    assert!(socket.ask(first, put("a", "first")).await.is_err());
     let read = socket.ask(2_003, get("a", Consistency::Linearizable)).await.unwrap();
     assert_eq!(value(&read).as_deref(), Some("last"));
 }

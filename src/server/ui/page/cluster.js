@@ -5,6 +5,7 @@ import { cutOf, faultSigns, isStopped } from "./faults.js";
 import { behind, recordGrowth } from "./lag.js";
 import { drawRing, messagesOf } from "./ring.js";
 import { drawStory } from "./story.js";
+import { drawFacts } from "./timeline.js";
 
 /** @typedef {import("./main.js").Scene} Scene */
 /** @typedef {import("./main.js").Member} Member */
@@ -179,6 +180,7 @@ export function drawCluster(scene) {
       "section",
       { class: "scrolls" },
       drawStory(scene),
+      drawFacts(scene),
       element("h2", {}, "Logs", element("small", {}, "newest writes, dashed until agreed")),
       logs(scene),
     ),

@@ -62,9 +62,10 @@ function drawStrip(rows) {
 /** @param {Scene} scene @param {string} kind */
 function alarms(scene, kind) {
   return (scene.alarms ?? []).map((alarm) => {
-    const [text, ...commands] = alarm.split(/(?<=: )(?=quorate )/);
+    const [advice, since = ""] = alarm.split(/(?= \(since [^ ]+\)$)/);
+    const [text, ...commands] = advice.split(/(?<=: )(?=quorate )/);
     const code = commands.map((command) => element("code", {}, command));
-    return element("p", { class: kind === "bad" ? "urgent" : "" }, text, ...code);
+    return element("p", { class: kind === "bad" ? "urgent" : "" }, text, ...code, since);
   });
 }
 

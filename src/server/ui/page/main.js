@@ -16,6 +16,7 @@ import { notify } from "./notice.js";
 import { currentView } from "./router.js";
 import { drawEvents } from "./story.js";
 import { drawHeld, drawMembers, drawMetrics } from "./tables.js";
+import { Timeline } from "./timeline.js";
 import { askForToken, loadRights } from "./token.js";
 
 /**
@@ -24,7 +25,8 @@ import { askForToken, loadRights } from "./token.js";
  *   receiving?: number | null, trip?: number, revision?: number, keys?: number, sessions?: number,
  *   watches?: number, connections?: number, memory?: number, cpu?: number, write?: [number, number]
  *   | null, sync?: [number, number] | null, state?: number, log?: number, free?: number,
- *   size?: number, quota?: number, parts?: Record<string, number>,
+ *   size?: number, quota?: number, parts?: Record<string, number>, backup?: number,
+ *   certificate?: number,
  *   crowned?: boolean, silent?: number, vouched?: boolean, disk?: string, unlinked?: number[],
  *   trips?: Record<string, number>,
  *   version?: string, alarms?: string[], peers?: Record<string, [number, string, boolean]>}} Member
@@ -72,6 +74,7 @@ const keys = new Keys(scene, nodes);
 const clients = new Clients(nodes, view, (drawn) => put("clients", drawn));
 const play = new Play(part("play"), scene, nodes, draw);
 const locks = new Locks(nodes);
+const timeline = new Timeline(nodes);
 
 /** Drops all that the previous node has reported, because a first update deletes nothing. */
 function forgetNode() {
@@ -109,7 +112,10 @@ const DRAWN = {
   cluster: drawCluster,
   members: drawMembers,
   metrics: drawMetrics,
-  events: drawEvents,
+  events: (now) => {
+    timeline.update();
+    return drawEvents(now, timeline.draw());
+  },
 };
 
 function draw() {

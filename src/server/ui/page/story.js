@@ -96,17 +96,16 @@ export function drawStory(scene) {
   );
 }
 
-/** The Events view. @param {Scene} scene */
-export function drawEvents(scene) {
+/** The Events view. @param {Scene} scene @param {Element} timeline */
+export function drawEvents(scene, timeline) {
   keepUnfolded();
   const rows = rowsOf(scene);
-  if (rows.length === 0)
-    return element("p", { class: "soft" }, "Nothing has happened since the nodes were started.");
   return element(
     "div",
     { class: "story" },
     drawBands(scene.story && remembered()),
-    element("h2", {}, "Events", element("small", {}, "newest first")),
+    timeline,
+    element("h2", {}, "Raft", element("small", {}, "since the nodes were started")),
     drawList(rows),
   );
 }

@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::failover::Failover;
 use super::film::{Step, belongs, is_same, merge, steps};
-use super::sentences::{names, sentence};
 use super::timeline::{Record, Timeline};
+use quorate_actors::view::sentences::{names, sentence};
 
 /// The most entries besides the failovers.
 const NEWEST: usize = 100;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_actors::view::events::EventKind as Kind;
 use quorate_core::raft::StepDownReason;
 
-use super::sentences::{duration, names};
 use super::timeline::{Record, Timeline};
+use quorate_actors::view::sentences::{duration, names};
 
 /// The most failovers that are described.
 const NEWEST: usize = 60;

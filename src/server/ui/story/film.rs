@@ -7,8 +7,8 @@ use quorate_actors::view::events::{Event, EventKind};
 use serde::Serialize;
 
 use super::failover::{Cause, Failover, find};
-use super::sentences::sentence;
 use super::timeline::{Record, Timeline};
+use quorate_actors::view::sentences::sentence;
 
 /// The most steps in a film. A longer one loses its middle.
 const LONGEST: usize = 60;

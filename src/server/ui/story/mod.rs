@@ -19,13 +19,12 @@ mod band;
 mod entries;
 mod failover;
 mod film;
-mod sentences;
 #[cfg(test)]
 mod tests;
 mod timeline;
 
 pub(super) use film::Film;
-pub(super) use sentences::sentence;
+pub(super) use quorate_actors::view::sentences::sentence;
 use timeline::{Timeline, silent_since};
 
 /// A smaller change of the wall clock, in microseconds, is not worth sending all times again.

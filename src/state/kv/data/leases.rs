@@ -219,6 +219,10 @@ impl Leases {
         self.map.iter().map(|(number, lease)| (*number, lease.owner))
     }
 
+    pub(in crate::kv) fn owner(&self, number: u64) -> Option<u64> {
+        self.map.get(&number).map(|lease| lease.owner)
+    }
+
     /// Restarts the time to live of these leases at the next clock advance. Leases that no longer
     /// exist are skipped; the node reports that to the renewing client.
     pub(in crate::kv) fn renew(&mut self, numbers: &[u64], changes: &mut Changes) {

@@ -109,6 +109,12 @@ impl StateMachine {
         rows
     }
 
+    /// The [owner](Holding::owner) of a lease, if it has one.
+    #[must_use]
+    pub fn lease_owner(&self, lease: u64) -> Option<&str> {
+        self.owner_names().get(&self.data.leases.owner(lease)?).copied()
+    }
+
     /// The leases of an [owner](Holding::owner), each with the number of its keys.
     pub fn leases_of<'a>(&'a self, owner: &'a str) -> impl Iterator<Item = (u64, u64)> {
         let names = self.owner_names();

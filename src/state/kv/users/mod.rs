@@ -77,7 +77,7 @@ impl Users {
     /// The users' names, by the hashes of their login tokens.
     pub(super) fn logins(&self) -> BTreeMap<TokenHash, String> {
         let login = |(name, user): (&String, &User)| {
-            let password = user.password.as_ref().filter(|it| it.bcrypt.is_none())?;
+            let password = user.password.as_ref().filter(|it| !it.has_only_bcrypt())?;
             Some((password.token_hash, name.clone()))
         };
         self.users.iter().filter_map(login).collect()

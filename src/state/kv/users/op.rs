@@ -42,7 +42,7 @@ pub enum UserChange {
     /// Takes a role from the user.
     #[serde(rename = "r")]
     Revoke(String),
-    /// Replaces the bcrypt hash that has this password's salt, if the user still has it. A node
+    /// Replaces the stored password if that has a bcrypt hash and this one's salt. A node
     /// sends this in the user's name, once it has verified the password.
     #[serde(rename = "h")]
     Rehash(Password),
@@ -112,10 +112,18 @@ pub struct Password {
     pub salt: [u8; 16],
     /// The hash of the login token.
     pub token_hash: TokenHash,
-    /// The hash that etcd had of the password, until the user's first login here. So long there is
-    /// no login token.
+    /// The hash that etcd had of the password, until the password changes. Version 0.4.0 drops it
+    /// at the user's first login.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bcrypt: Option<String>,
+}
+
+impl Password {
+    /// Whether the user has come from etcd, and has not logged in yet. So long there is no login token.
+    #[must_use]
+    pub fn has_only_bcrypt(&self) -> bool {
+        self.bcrypt.is_some() && self.passes == 0
+    }
 }
 
 impl fmt::Debug for Password {

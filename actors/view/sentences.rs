@@ -1,9 +1,10 @@
 //! Puts events into words.
 
-use quorate_actors::view::events::{Event, EventKind};
+use super::events::{Event, EventKind};
 
 /// Describes an event in one sentence.
-pub(in crate::ui) fn sentence(nodes: &[u64], event: &Event) -> String {
+#[must_use]
+pub fn sentence(nodes: &[u64], event: &Event) -> String {
     let Event { term, other, why, .. } = event;
     let who = names(nodes);
     let has = if nodes.len() == 1 { "has" } else { "have" };
@@ -58,7 +59,8 @@ pub(in crate::ui) fn sentence(nodes: &[u64], event: &Event) -> String {
 }
 
 /// `n1`, `n1 and n2`, `n1, n2 and n3`.
-pub(super) fn names(nodes: &[u64]) -> String {
+#[must_use]
+pub fn names(nodes: &[u64]) -> String {
     let mut nodes = nodes.to_vec();
     nodes.sort_unstable();
     let names: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
@@ -70,7 +72,8 @@ pub(super) fn names(nodes: &[u64]) -> String {
 }
 
 /// `412 ms`, `2.1 s`, `3 min 20 s`.
-pub(super) fn duration(micros: u64) -> String {
+#[must_use]
+pub fn duration(micros: u64) -> String {
     let ms = micros.div_ceil(1_000);
     match ms {
         0..1_000 => format!("{ms} ms"),

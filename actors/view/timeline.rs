@@ -1,0 +1,231 @@
+//! What an operator needs to know afterwards: alarms, elections, large deletes and the like.
+//!
+//! Each node records what it has seen itself, by its own clock, and `quorate events` merges the nodes'
+//! records. Each kind has its own limit, so that a flood of one pushes out no other. The checkup thread
+//! saves new records once a second. They are for people only: nothing is decided by them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, UNIX_EPOCH};
+
+use quorate_core::health::explained;
+use serde::{Deserialize, Serialize};
+
+use super::View;
+use crate::census::is_unprintable;
+use crate::runtime::clock::millis;
+
+/// An alarm has begun or ended.
+pub const ALARM: &str = "alarm";
+/// A node has won, given up or handed over the leadership.
+pub const ELECTION: &str = "election";
+/// A node has started, stood still, or lost or regained contact.
+pub const NODE: &str = "node";
+/// The members have changed.
+pub const MEMBERS: &str = "members";
+/// A backup was sent.
+pub const BACKUP: &str = "backup";
+/// One write has removed many keys.
+pub const DELETE: &str = "delete";
+/// A lease with keys was revoked by another connection than its holder's.
+pub const LEASE: &str = "lease";
+/// Tokens, users or roles have changed.
+pub const ACCESS: &str = "access";
+/// A rollback has begun or ended.
+pub const ROLLBACK: &str = "rollback";
+/// A compaction, which Kubernetes asks for every five minutes.
+pub const COMPACTION: &str = "compaction";
+/// Any other action of an operator.
+pub const ACTION: &str = "action";
+
+/// The most records of one kind.
+const KEPT: usize = 250;
+/// The longest text of a record. All records together must fit in one report.
+const TEXT_BYTES: usize = 500;
+/// An alarm has ended once it has been absent this long, because some come and go with every write.
+const CALM_MS: u64 = 5_000;
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// One thing that has happened. Other versions may have other kinds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    /// Milliseconds since 1970, by the clock of the node that has recorded it.
+    pub time_ms: u64,
+    /// One of this module's constants.
+    pub kind: String,
+    /// What has happened. It is printable.
+    pub text: String,
+}
+
+impl Record {
+    /// Whether it names no key, token or client, so that every token may see it.
+    #[must_use]
+    pub fn is_for_everybody(&self) -> bool {
+        [ALARM, ELECTION, NODE, MEMBERS, BACKUP].contains(&self.kind.as_str())
+    }
+}
+
+/// A node's records.
+#[derive(Debug, Default)]
+pub struct Timeline(Mutex<Kept>);
+
+#[derive(Debug, Default)]
+struct Kept {
+    kinds: BTreeMap<String, VecDeque<Record>>,
+    /// The records that are not saved yet; `None` if they were too many, so that all must be saved.
+    unsaved: Option<Vec<Record>>,
+    /// When each alarm began, and when it was last seen.
+    alarms: BTreeMap<String, (u64, u64)>,
+}
+
+/// What to do to the file of records.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Unsaved {
+    /// Add these.
+    More(Vec<Record>),
+    /// Replace it by these.
+    All(Vec<Record>),
+}
+
+impl Kept {
+    fn add(&mut self, time_ms: u64, kind: &str, text: &str) {
+        let fits = text.char_indices().take_while(|(at, it)| at + it.len_utf8() <= TEXT_BYTES);
+        let text = fits.map(|(_, it)| if is_unprintable(it) { '?' } else { it }).collect();
+        let record = Record { time_ms, kind: kind.to_owned(), text };
+        self.unsaved = self.unsaved.take().filter(|unsaved| unsaved.len() < KEPT);
+        self.unsaved.iter_mut().for_each(|unsaved| unsaved.push(record.clone()));
+        self.keep(record);
+    }
+
+    fn keep(&mut self, record: Record) {
+        let records = self.kinds.entry(record.kind.clone()).or_default();
+        if records.len() == KEPT {
+            records.pop_front();
+        }
+        records.push_back(record);
+    }
+
+    fn since(&self, time_ms: u64) -> Vec<Record> {
+        let all = self.kinds.values().flatten();
+        let mut records: Vec<_> = all.filter(|it| it.time_ms >= time_ms).cloned().collect();
+        records.sort_by_key(|record| record.time_ms);
+        records
+    }
+}
+
+impl Timeline {
+    /// Records something that has happened now.
+    pub fn add(&self, kind: &str, text: &str) {
+        self.lock().add(unix_ms(), kind, text);
+    }
+
+    /// The records from a time on, oldest first.
+    #[must_use]
+    pub fn since(&self, time_ms: u64) -> Vec<Record> {
+        self.lock().since(time_ms)
+    }
+
+    /// The time of the last record of a kind.
+    #[must_use]
+    pub fn last(&self, kind: &str) -> Option<u64> {
+        Some(self.lock().kinds.get(kind)?.back()?.time_ms)
+    }
+
+    /// Puts the records of earlier runs before those of this one.
+    pub(crate) fn add_earlier(&self, earlier: Vec<Record>) {
+        let mut kept = self.lock();
+        let own = std::mem::take(&mut kept.kinds).into_values().flatten();
+        earlier.into_iter().chain(own).for_each(|record| kept.keep(record));
+    }
+
+    /// What is not saved yet, or all records if `wants_all`. The first call returns all.
+    pub(crate) fn take_unsaved(&self, wants_all: bool) -> Unsaved {
+        let mut kept = self.lock();
+        let unsaved = kept.unsaved.replace(Vec::new()).filter(|_| !wants_all);
+        unsaved.map_or_else(|| Unsaved::All(kept.since(0)), Unsaved::More)
+    }
+
+    /// When an alarm began, in UTC. One that is not recorded yet has just begun.
+    pub(crate) fn alarm_since(&self, alarm: &str) -> String {
+        let began = self.lock().alarms.get(alarm).map_or_else(unix_ms, |(began, _)| *began);
+        let time = jiff::Timestamp::from_second((began / 1_000).cast_signed());
+        time.unwrap_or_default().to_string()
+    }
+
+    /// Records the alarms that begin or end. `raised` has the name and the text of each present one.
+    fn follow_alarms(&self, now_ms: u64, raised: Vec<(String, String)>) {
+        let mut kept = self.lock();
+        for (alarm, text) in raised {
+            if !kept.alarms.contains_key(&alarm) {
+                kept.add(now_ms, ALARM, &format!("{alarm} begins: {text}"));
+            }
+            kept.alarms.entry(alarm).or_insert((now_ms, now_ms)).1 = now_ms;
+        }
+        let is_over = |(_, (_, seen)): &(String, (u64, u64))| seen.abs_diff(now_ms) >= CALM_MS;
+        let (over, others): (BTreeMap<_, _>, _) =
+            std::mem::take(&mut kept.alarms).into_iter().partition(is_over);
+        kept.alarms = others;
+        for (alarm, (began, seen)) in over {
+            let length = super::sentences::duration(seen.saturating_sub(began).max(1) * 1_000);
+            kept.add(seen + 1, ALARM, &format!("{alarm} has ended, after {length}."));
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Kept> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Records the node's alarms. It reads no file, so it goes on while the disk hangs.
+pub(crate) async fn record_alarms(view: Arc<View>) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let is_calm = view.with_signs(|signs| signs.alarms(&signs.causes()).is_empty());
+        let raised = if is_calm { Vec::new() } else { explained(&view.status()) };
+        view.timeline.follow_alarms(unix_ms(), raised);
+    }
+}
+
+/// This machine's time, in milliseconds since 1970.
+pub(crate) fn unix_ms() -> u64 {
+    UNIX_EPOCH.elapsed().map_or(0, millis)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn texts(timeline: &Timeline) -> Vec<String> {
+        timeline.since(0).into_iter().map(|record| record.text).collect()
+    }
+
+    #[test]
+    fn a_flood_of_one_kind_pushes_out_no_other_and_is_saved_whole() {
+        let timeline = Timeline::default();
+        timeline.add(DELETE, &format!("\x1b{}", "é".repeat(TEXT_BYTES)));
+        assert_eq!(timeline.take_unsaved(false), Unsaved::All(timeline.since(0)));
+        assert_eq!(timeline.take_unsaved(false), Unsaved::More(Vec::new()));
+        (0..=KEPT).for_each(|_| timeline.add(LEASE, "revoked"));
+        assert_eq!(timeline.take_unsaved(false), Unsaved::All(timeline.since(0)));
+        let texts = texts(&timeline);
+        assert_eq!(texts.len(), KEPT + 1);
+        assert!(texts.iter().any(|text| text.starts_with("?é") && text.len() < TEXT_BYTES));
+    }
+
+    #[test]
+    fn an_alarm_that_comes_and_goes_is_one_alarm() {
+        let timeline = Timeline::default();
+        for (second, is_raised) in [(1, true), (2, false), (4, true), (8, false), (9, false)] {
+            let raised = is_raised.then(|| ("slow_disk".to_owned(), "why".to_owned()));
+            timeline.follow_alarms(second * 1_000, raised.into_iter().collect());
+            if is_raised {
+                assert_eq!(timeline.alarm_since("slow_disk"), "1970-01-01T00:00:01Z");
+            }
+        }
+        assert_eq!(
+            texts(&timeline),
+            ["slow_disk begins: why", "slow_disk has ended, after 3.0 s."]
+        );
+    }
+}

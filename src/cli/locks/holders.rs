@@ -1,0 +1,45 @@
+//! Asks the nodes which clients hold leases. Older nodes cannot say, and then nothing is shown.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::cli::args::Common;
+use crate::cli::shared::connect::http::Nodes;
+use crate::cli::shared::output::escape;
+
+/// The clients that have last granted or renewed leases.
+#[derive(Default)]
+pub(super) struct Holders {
+    by_lease: BTreeMap<String, Value>,
+    /// The token or user that has granted the one lease that was asked for.
+    pub(super) owner: Value,
+}
+
+impl Holders {
+    /// With 0, this asks for all leases.
+    pub(super) fn of(common: &Common, lease: u64) -> Self {
+        let query = format!("/v1/holders?lease={lease}");
+        let Ok(answer) = Nodes::new(common).and_then(|mut it| it.try_each::<Value>(&query)) else {
+            return Self::default();
+        };
+        // Open connections come first, and must win.
+        let rows = answer["holders"].as_array().into_iter().flatten().rev();
+        let by_lease = rows.map(|row| (text(&row["lease"]), row.clone())).collect();
+        Self { by_lease, owner: answer["owner"].clone() }
+    }
+
+    /// The holder of a lease, whose number is in decimal.
+    pub(super) fn get(&self, lease: &str) -> Option<&Value> {
+        self.by_lease.get(lease)
+    }
+}
+
+/// The name under which `quorate top` lists a holder.
+pub(super) fn address(holder: &Value) -> String {
+    format!("n{}/{}", holder["node"], text(&holder["address"]))
+}
+
+pub(super) fn text(value: &Value) -> String {
+    escape(value.as_str().unwrap_or_default().as_bytes())
+}

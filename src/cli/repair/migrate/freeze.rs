@@ -1,0 +1,88 @@
+//! Every way out of `migrate --finish` opens Quorate, or thaws etcd, or says that etcd is frozen.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use super::Migration;
+use crate::cli::shared::output::{Failed, exit};
+
+/// How long etcd may be frozen for the last changes.
+const SWITCH: Duration = Duration::from_secs(60);
+/// The same for the whole comparison, if an earlier run has left etcd frozen.
+const COMPARISON: Duration = Duration::from_secs(1_800);
+
+const THAW: &str = "`etcdctl alarm disarm` thaws it";
+
+/// What a failure has to undo.
+#[derive(Default)]
+pub(super) struct Freeze {
+    /// An earlier run has frozen etcd. Its last step may still arrive, so this run does not thaw it.
+    pub(super) is_earlier: Cell<bool>,
+    is_own: Cell<bool>,
+    /// The step that opens Quorate was sent, and has not been refused.
+    pub(super) is_opening: Cell<bool>,
+}
+
+impl Migration<'_> {
+    /// Freezes etcd, and does `work` within the time limit.
+    pub(super) async fn frozen<T>(
+        &self,
+        work: impl Future<Output = Result<T, Failed>>,
+    ) -> Result<T, Failed> {
+        let text = "freezing etcd. If this is interrupted, run it again, or unfreeze etcd with \
+                    `etcdctl alarm disarm`";
+        self.tell("freezing", self.source.revision().await?, text)?;
+        self.freeze.is_own.set(true);
+        within(SWITCH, async {
+            self.source.set_frozen(true).await?;
+            work.await
+        })
+        .await
+    }
+
+    /// Does `work`, with a time limit if etcd is frozen already.
+    pub(super) async fn bounded<T>(
+        &self,
+        work: impl Future<Output = Result<T, Failed>>,
+    ) -> Result<T, Failed> {
+        if self.freeze.is_earlier.get() { within(COMPARISON, work).await } else { work.await }
+    }
+
+    /// Thaws etcd if that is safe, and adds to a failure how both sides are left.
+    pub(super) async fn way_out(&self, failed: Failed) -> Failed {
+        let Freeze { is_earlier, is_own, is_opening } = &self.freeze;
+        if is_opening.get() {
+            let etcd = match is_earlier.get() || is_own.get() {
+                true => format!("etcd is frozen. Only if Quorate is not open, {THAW}"),
+                false => "Keep etcd's writers stopped".to_owned(),
+            };
+            let text = "Quorate may already be open for writes: run this command again";
+            let text = format!("{}. {text}. {etcd}", failed.message);
+            return Failed::new(exit::UNKNOWN, "unknown_outcome", text);
+        }
+        if is_earlier.get() {
+            return and(failed, &format!("etcd is still frozen: {THAW}"));
+        }
+        if !is_own.get() {
+            return failed;
+        }
+        match self.source.set_frozen(false).await {
+            Ok(()) => and(failed, "etcd takes writes again"),
+            Err(_) => and(failed, &format!("etcd may still be frozen: {THAW}")),
+        }
+    }
+}
+
+async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, Failed>>,
+) -> Result<T, Failed> {
+    tokio::time::timeout(limit, work).await.unwrap_or_else(|_| {
+        let text = format!("the switch has not ended within {} s", limit.as_secs());
+        Err(Failed::new(exit::UNREACHABLE, "timeout", text))
+    })
+}
+
+pub(super) fn and(failed: Failed, sentence: &str) -> Failed {
+    Failed { message: format!("{}. {sentence}", failed.message), ..failed }
+}

@@ -1,0 +1,155 @@
+//! The file of a plan: a head, the changes in the order of their keys, and a checksum, in MessagePack.
+//!
+//! A rollback's own writes may push the earlier values out of the history, so it writes from this
+//! file. The file also has the values that it replaces, for `--undo`.
+
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter, Seek, Write};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::Xxh3;
+
+use super::plan::Change;
+use super::selection::Wanted;
+use crate::cli::shared::output::{Failed, exit};
+
+const FORMAT: &str = "quorate rollback plan 1";
+
+/// What a plan is about.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Head {
+    /// The ids of the cluster and of its store.
+    pub(super) store: (u64, u64),
+    pub(super) wanted: Wanted,
+    /// What it goes back to, in words.
+    pub(super) source: String,
+}
+
+/// Writes a plan. `name` is for messages.
+pub(super) struct Writer<'a> {
+    out: BufWriter<&'a File>,
+    name: &'a str,
+    hash: Xxh3,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) fn new(file: &'a File, name: &'a str, head: &Head) -> Result<Self, Failed> {
+        let mut writer = Self { out: BufWriter::new(file), name, hash: Xxh3::new() };
+        writer.write(&FORMAT)?;
+        writer.write(head)?;
+        Ok(writer)
+    }
+
+    pub(super) fn add(&mut self, change: &Change) -> Result<(), Failed> {
+        self.write(&Some(change))
+    }
+
+    pub(super) fn finish(mut self) -> Result<(), Failed> {
+        self.write(&None::<Change>)?;
+        self.write(&self.hash.digest())?;
+        self.out.flush().map_err(|error| not_saved(self.name, &error))
+    }
+
+    fn write(&mut self, item: &impl Serialize) -> Result<(), Failed> {
+        let bytes = encoded(item);
+        self.hash.update(&bytes);
+        self.out.write_all(&bytes).map_err(|error| not_saved(self.name, &error))
+    }
+}
+
+pub(super) fn not_saved(name: &str, error: &io::Error) -> Failed {
+    let text = format!(
+        "cannot save the plan in {name}: {error}. XDG_STATE_HOME chooses another place. Nothing was \
+         written"
+    );
+    Failed::new(exit::DISK, "file", text)
+}
+
+/// Reads a plan. Damage may show only at the end, so read all of it once before you act on it.
+pub(super) struct Reader<'a> {
+    input: BufReader<&'a File>,
+    name: &'a str,
+    hash: Xxh3,
+    has_ended: bool,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(mut file: &'a File, name: &'a str) -> Result<(Head, Self), Failed> {
+        file.rewind().map_err(|error| Failed::file(name, &error))?;
+        let mut reader =
+            Self { input: BufReader::new(file), name, hash: Xxh3::new(), has_ended: false };
+        if !reader.read::<String>().is_ok_and(|format| format == FORMAT) {
+            return Err(Failed::usage(format!("{name} is not the plan of a rollback")));
+        }
+        Ok((reader.read()?, reader))
+    }
+
+    fn read<T: Serialize + DeserializeOwned>(&mut self) -> Result<T, Failed> {
+        let item = rmp_serde::from_read(&mut self.input).map_err(|_| self.damaged())?;
+        self.hash.update(&encoded(&item));
+        Ok(item)
+    }
+
+    fn next_change(&mut self) -> Result<Option<Change>, Failed> {
+        let change: Option<Change> = self.read()?;
+        let hash = self.hash.digest();
+        if change.is_none() && self.read::<u64>()? != hash {
+            return Err(self.damaged());
+        }
+        Ok(change)
+    }
+
+    fn damaged(&self) -> Failed {
+        Failed::new(
+            exit::DAMAGED,
+            "damaged",
+            format!("the plan {} is damaged or cut short", self.name),
+        )
+    }
+}
+
+impl Iterator for Reader<'_> {
+    type Item = Result<Change, Failed>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let next = if self.has_ended { None } else { self.next_change().transpose() };
+        self.has_ended = !matches!(next, Some(Ok(_)));
+        next
+    }
+}
+
+fn encoded(item: &impl Serialize) -> Vec<u8> {
+    rmp_serde::to_vec(item).expect("writes into memory cannot fail")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileExt;
+
+    use super::super::plan::{Action, Version};
+    use super::*;
+
+    #[test]
+    fn every_changed_byte_and_every_cut_is_noticed() {
+        let file = tempfile::tempfile().unwrap();
+        let head = Head { store: (1, 2), wanted: Wanted::default(), source: "revision 7".into() };
+        let earlier = Some(Version { value: "value".into(), lease: 3, created: 4 });
+        let change =
+            Change { key: "k".into(), action: Action::Restore, earlier, now: None, seen: 0 };
+        let mut writer = Writer::new(&file, "plan", &head).unwrap();
+        writer.add(&change).unwrap();
+        writer.finish().unwrap();
+        let read = || Reader::new(&file, "plan")?.1.collect::<Result<Vec<_>, _>>();
+        assert_eq!(read().unwrap()[0].earlier, change.earlier);
+        for place in (0..file.metadata().unwrap().len()).rev() {
+            let mut byte = [0];
+            file.read_exact_at(&mut byte, place).unwrap();
+            file.write_all_at(&[byte[0] ^ 1], place).unwrap();
+            assert!(read().is_err(), "byte {place}");
+            file.write_all_at(&byte, place).unwrap();
+        }
+        file.set_len(file.metadata().unwrap().len() - 1).unwrap();
+        assert!(read().is_err());
+    }
+}

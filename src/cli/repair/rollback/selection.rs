@@ -1,0 +1,124 @@
+//! The keys that a rollback is about, and a way to read them in order.
+
+use std::collections::VecDeque;
+use std::fmt::Write;
+
+use bytes::Bytes;
+use quorate_client::{Client, KeyRange, KeyValue, Pages, Range};
+use regex::bytes::RegexSet;
+use serde::{Deserialize, Serialize};
+
+use crate::cli::shared::output::{Failed, escape};
+
+/// The prefixes and patterns, as the user has given them.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Wanted {
+    pub(super) prefixes: Vec<Bytes>,
+    pub(super) patterns: Vec<Bytes>,
+}
+
+impl Wanted {
+    pub(super) fn shown(&self) -> String {
+        let all = self.prefixes.iter().chain(&self.patterns);
+        all.map(|it| format!("\"{}\"", escape(it))).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Prefixes that cover all these keys, in order. None of them begins with another.
+    pub(super) fn covering(&self) -> Vec<Bytes> {
+        let start = |it: &Bytes| it.slice(..it.iter().take_while(|byte| **byte != b'*').count());
+        let mut all: Vec<_> =
+            self.prefixes.iter().cloned().chain(self.patterns.iter().map(start)).collect();
+        all.sort();
+        all.dedup_by(|later, earlier| later.starts_with(earlier));
+        all
+    }
+}
+
+/// Decides which keys are wanted.
+pub(super) struct Selection<'a> {
+    wanted: &'a Wanted,
+    patterns: RegexSet,
+}
+
+impl<'a> Selection<'a> {
+    pub(super) fn of(wanted: &'a Wanted) -> Result<Self, Failed> {
+        let patterns = RegexSet::new(wanted.patterns.iter().map(|pattern| expression(pattern)));
+        let patterns = patterns.map_err(|_| Failed::usage("the patterns are too long"))?;
+        Ok(Self { wanted, patterns })
+    }
+
+    pub(super) fn has(&self, key: &[u8]) -> bool {
+        self.wanted.prefixes.iter().any(|it| key.starts_with(it)) || self.patterns.is_match(key)
+    }
+
+    /// The entries at a revision, or with 0 the current ones.
+    pub(super) fn entries(&'a self, client: &'a Client, revision: u64) -> Entries<'a> {
+        let prefixes = self.wanted.covering().into();
+        Entries { selection: self, client, revision, prefixes, pages: None, page: VecDeque::new() }
+    }
+}
+
+fn expression(pattern: &[u8]) -> String {
+    let mut text = "(?s-u)^".to_owned();
+    for run in pattern.chunk_by(|one, next| (*one, *next) == (b'*', b'*')) {
+        match run {
+            b"*" => text += "[^/]*",
+            [byte] => _ = write!(text, "\\x{byte:02X}"),
+            _ => text += ".*",
+        }
+    }
+    text + "$"
+}
+
+/// Reads the selected entries in order, a page at a time.
+pub(super) struct Entries<'a> {
+    selection: &'a Selection<'a>,
+    client: &'a Client,
+    revision: u64,
+    prefixes: VecDeque<Bytes>,
+    pages: Option<Pages>,
+    page: VecDeque<KeyValue>,
+}
+
+impl Entries<'_> {
+    /// Takes the next entry, unless its key comes after `last`.
+    pub(super) async fn next(&mut self, last: Option<&[u8]>) -> Result<Option<KeyValue>, Failed> {
+        while self.page.is_empty() {
+            let Some(pages) = &mut self.pages else {
+                let Some(prefix) = self.prefixes.pop_front() else { return Ok(None) };
+                let range =
+                    Range { revision: self.revision, ..Range::of(KeyRange::Prefix(prefix)) };
+                self.pages = Some(self.client.pages(range).await?);
+                continue;
+            };
+            match pages.next().await? {
+                Some(page) => {
+                    self.page.extend(page.into_iter().filter(|it| self.selection.has(&it.key)));
+                }
+                None => self.pages = None,
+            }
+        }
+        let is_beyond =
+            self.page.front().zip(last).is_some_and(|(next, last)| next.key[..] > *last);
+        Ok(if is_beyond { None } else { self.page.pop_front() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_star_stays_within_a_folder_and_all_else_is_literal() {
+        let patterns = vec!["/r/**/shop/*".into(), "/r/ns/a.b".into(), "x*".into()];
+        let wanted = Wanted { prefixes: vec!["/r/z".into(), "p/".into()], patterns };
+        assert_eq!(wanted.covering(), ["/r/", "p/", "x"]);
+        let selection = Selection::of(&wanted).unwrap();
+        for key in [&b"/r/pods/shop/1"[..], b"/r/a/b/shop/\xff\n", b"/r/ns/a.b", b"x", b"p/q/r"] {
+            assert!(selection.has(key), "{key:?}");
+        }
+        for key in ["/r/shop/other/1", "/r/pods/shop2/1", "/r/ns/axb", "/r/ns/a.bc", "x/y", "p"] {
+            assert!(!selection.has(key.as_bytes()), "{key}");
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! What an operator asks after an incident: the timeline, the time, and who holds a lease.
+
+use actix_web::{HttpRequest, HttpResponse, Resource, web};
+use quorate_actors::census::Scope;
+use quorate_core::wire::client::Op;
+use serde_json::json;
+
+use super::body::no_body;
+use super::params::{Params, bad_request};
+use super::{READ, Web, at, respond};
+
+/// The longest description of a rollback, in bytes.
+const TEXT_BYTES: usize = 400;
+
+/// The routes. They answer above the connection limit, which is when an operator needs them.
+pub(crate) fn routes() -> [Resource; 4] {
+    [
+        at("/v1/events", READ).get(events),
+        at("/v1/events/rollback", "PUT, OPTIONS").put(rollback),
+        at("/v1/holders", READ).get(holders),
+        at("/v1/time", READ).get(time),
+    ]
+}
+
+async fn events(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
+    let answer = async {
+        let since_ms = Params::of(request.head(), &["since_ms"])?.number("since_ms")?;
+        no_body(body.into_inner()).await?;
+        let scope = web.client(request.head()).await?.scope().await?;
+        Ok(HttpResponse::Ok().json(web.collector.events(since_ms.unwrap_or(0), scope).await?))
+    };
+    respond(&request, answer.await)
+}
+
+/// A rollback consists of ordinary writes, so the command reports it.
+async fn rollback(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
+    let answer = async {
+        let params = Params::of(request.head(), &["prefix", "text"])?;
+        let text = params.text("text").filter(|text| text.len() <= TEXT_BYTES);
+        let (prefix, text) = params.bytes("prefix").zip(text).ok_or_else(|| {
+            bad_request(format!(
+                "this request needs `prefix`, and `text` of up to {TEXT_BYTES} bytes"
+            ))
+        })?;
+        no_body(body.into_inner()).await?;
+        web.client(request.head()).await?.audit_rollback(prefix, &text).await?;
+        Ok(HttpResponse::Ok().json(json!({})))
+    };
+    respond(&request, answer.await)
+}
+
+async fn holders(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
+    let answer = async {
+        let lease = Params::of(request.head(), &["lease"])?.number("lease")?.unwrap_or(0);
+        no_body(body.into_inner()).await?;
+        let scope = web.client(request.head()).await?.scope().await?;
+        let holders = web.collector.holders(lease, scope).await?.into_iter().map(|holder| {
+            let mut row = json!(holder);
+            // JavaScript would round the number.
+            row["lease"] = holder.lease.to_string().into();
+            row
+        });
+        let owner = web.gateway.lease_owner(lease).filter(|_| scope == Scope::All);
+        Ok(HttpResponse::Ok().json(json!({"holders": holders.collect::<Vec<_>>(), "owner": owner})))
+    };
+    respond(&request, answer.await)
+}
+
+async fn time(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
+    let answer = async {
+        super::body::nothing(&request, body).await?;
+        web.client(request.head()).await?.may(&Op::Status).await?;
+        let view = &web.gateway.view;
+        view.leader().ok_or_else(|| view.not_leader())?;
+        Ok(HttpResponse::Ok().json(view.cluster_time()))
+    };
+    respond(&request, answer.await)
+}
