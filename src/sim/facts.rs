@@ -277,7 +277,7 @@ pub enum Fact<'a> {
     Kept {
         /// The oldest revision whose changes are all retained.
         oldest: u64,
-        /// The size of the state.
+        /// The size of the state without its tokens and users, which the history does not count.
         size: u64,
     },
     /// All nodes restart with empty disks at the same addresses. Clients keep running.

@@ -134,7 +134,8 @@ impl World {
         if history.retention().is_some() && Some(history.bytes()) > history.shared_bound() {
             self.observer.sometimes(Sometimes::HistoryGrewBeyondItsSize);
         }
-        let size = process.state.summary().size_bytes;
+        let account = process.state.summary().account;
+        let size = account.total() - account.access;
         self.observer.tell(self.now, &Fact::Kept { oldest: history.oldest(), size });
     }
 }
