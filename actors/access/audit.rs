@@ -92,6 +92,7 @@ fn kind_of(what: &str) -> &'static str {
 /// An operator action whose result is not logged yet. If it succeeds, it is in the timeline too.
 #[derive(Debug)]
 pub(crate) struct Act {
+    who: String,
     text: String,
     kind: &'static str,
     timeline: Arc<Timeline>,
@@ -101,22 +102,29 @@ pub(crate) struct Act {
 
 impl Act {
     pub(crate) fn new(view: &View, what: &str, by: &str, from: Option<IpAddr>) -> Self {
-        Self::by(view, what, &format!("{by:?} from {}", or_unknown(from)))
+        Self::by(view, what, format!("{by:?} from {}", or_unknown(from)))
     }
 
     /// An action that a user of this machine asked for through the data directory.
     pub(crate) fn local(view: &View, what: &str, user: u32) -> Self {
-        Self::by(view, what, &format!("auth recover by system user {user}"))
+        Self::by(view, what, format!("auth recover by system user {user}"))
     }
 
-    fn by(view: &View, what: &str, who: &str) -> Self {
-        let timeline = Arc::clone(&view.timeline);
-        Self { text: format!("{who}: {what}"), kind: kind_of(what), timeline, least_removed: 0 }
+    fn by(view: &View, what: &str, who: String) -> Self {
+        let timeline = Arc::clone(&view.events.timeline);
+        let text = format!("{who}: {what}");
+        Self { who, text, kind: kind_of(what), timeline, least_removed: 0 }
     }
 
-    /// The same action, logged only if it removes many keys, or any key that `is_of_another` client.
-    pub(crate) fn if_it_removes(self, is_of_another: bool) -> Self {
-        Self { least_removed: if is_of_another { 1 } else { LARGE_DELETE }, ..self }
+    /// The same action, logged only if it removes many keys.
+    pub(crate) fn if_large(self) -> Self {
+        Self { least_removed: LARGE_DELETE, ..self }
+    }
+
+    /// The same revocation of another client's lease, logged if it removes any key, such as this one.
+    pub(crate) fn breaking(self, key: Option<&[u8]>) -> Self {
+        let key = key.map(|key| format!(" with the key {}", shown(key))).unwrap_or_default();
+        Self { text: self.text + &key, least_removed: 1, ..self }
     }
 
     /// Logs the result of a request.
@@ -125,13 +133,15 @@ impl Act {
             _ if self.least_removed == 0 => self.ended(index, result.as_ref().map(drop)),
             Ok(success) if deleted(success) >= self.least_removed => {
                 let revision = success.place().map_or(0, |(revision, _)| revision);
-                let keys = match deleted(success) {
-                    1 => "1 key".to_owned(),
-                    keys => format!("{keys} keys"),
-                };
-                let text = format!("{}: removed {keys}, at revision {revision}", self.text);
+                let keys = deleted(success);
+                let plural = if keys == 1 { "" } else { "s" };
+                let text =
+                    format!("{}: removed {keys} key{plural}, at revision {revision}", self.text);
                 log::info!("audit: {text}");
-                self.timeline.add(self.kind, &text);
+                match self.kind {
+                    timeline::DELETE => self.timeline.add_delete(&self.who, &text, keys, revision),
+                    kind => self.timeline.add(kind, &text),
+                }
             }
             Ok(_) | Err(_) => {}
         }

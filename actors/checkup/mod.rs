@@ -12,7 +12,7 @@ use crate::gateway::Gateway;
 use crate::peer::dial::Dialler;
 use crate::runtime::tasks;
 use crate::settings::Settings;
-use crate::view::timeline::{Record, Unsaved};
+use crate::view::timeline::{self, Record, Unsaved};
 
 mod recovery;
 mod values;
@@ -67,7 +67,7 @@ struct Checkup {
 
 /// Starts the thread.
 pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Arc<Gateway>) {
-    dialler.view.timeline.add_earlier(inspector.load_timeline());
+    dialler.view.events.timeline.add_earlier(inspector.load_timeline());
     let logged = BTreeMap::new();
     let mut checkup =
         Checkup { inspector, dialler, had_fault: false, logged, wants_all_records: true };
@@ -81,6 +81,10 @@ pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Ar
                 checkup.inspector.answer(&request, recovery::execute(&gateway, &request, user));
             }
             let goes_on = tasks::pause(INTERVAL);
+            if !goes_on {
+                let node = gateway.view.node();
+                gateway.view.events.timeline.add(timeline::NODE, &format!("n{node} is stopping."));
+            }
             checkup.save_timeline();
             if !goes_on {
                 return;
@@ -121,7 +125,7 @@ impl Checkup {
         if is_short || view.shared.is_directory_lost() {
             return;
         }
-        let records = view.timeline.take_unsaved(self.wants_all_records);
+        let records = view.events.timeline.take_unsaved(self.wants_all_records);
         self.wants_all_records = self.inspector.save_timeline(records);
     }
 

@@ -73,10 +73,17 @@ impl<'a> Batch<'a> {
         let client = self.client;
         let admitted = client.admit(|admission| admission.write(&op));
         let admitted = admitted.and_then(|()| client.gateway.view.shared.keep_way_back(&op));
-        let breaks_lease = matches!(op, WriteOp::RevokeLease { lease }
-            if !client.meter().is_some_and(|meter| meter.has_held(lease)));
-        let removal =
-            || Some(client.act(&audit::describe_removal(&op)?).if_it_removes(breaks_lease));
+        let removal = || {
+            let act = client.act(&audit::describe_removal(&op)?);
+            Some(match op {
+                WriteOp::RevokeLease { lease }
+                    if !client.meter().is_some_and(|it| it.has_held(lease)) =>
+                {
+                    act.breaking(client.gateway.view.state.read().first_key_of(lease))
+                }
+                _ => act.if_large(),
+            })
+        };
         let act = audit::describe(&op).map(|what| client.act(&what));
         let reply = reply.audited(act.or_else(removal));
         self.count(op.key().is_some(), || Activity::of_write(&op).refused_if(admitted.is_err()));

@@ -1,7 +1,7 @@
 //! This node's recent Raft events with their times, for the web UI.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_core::raft::{NoVote, Note, TransferCause};
 use quorate_core::types::{Moment, NodeId, Term};
@@ -140,7 +140,11 @@ fn refusal_reason(why: &NoVote) -> String {
 
 /// The newest events.
 #[derive(Debug, Default)]
-pub struct EventLog(Mutex<Kept>);
+pub struct EventLog {
+    kept: Mutex<Kept>,
+    /// What an operator needs to know afterwards. It outlasts the process.
+    pub timeline: Arc<super::timeline::Timeline>,
+}
 
 #[derive(Debug, Default)]
 struct Kept {
@@ -151,7 +155,7 @@ struct Kept {
 impl EventLog {
     /// Adds an event.
     pub fn add(&self, now: Moment, event: Event) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.last += 1;
         let event = Event { number: kept.last, at: now.0, ..event };
         if kept.events.len() == KEPT {
@@ -163,7 +167,7 @@ impl EventLog {
     /// Returns up to `most` events that come after `number`.
     #[must_use]
     pub fn since(&self, number: u64, most: usize) -> Vec<Event> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         let from = kept.events.partition_point(|event| event.number <= number);
         kept.events.range(from..).take(most).cloned().collect()
     }

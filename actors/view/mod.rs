@@ -82,10 +82,8 @@ pub struct View {
     pub findings: findings::SharedFindings,
     /// The node's certificates.
     pub tls: Tls,
-    /// Recent Raft events.
+    /// Recent Raft events, and the timeline.
     pub events: EventLog,
-    /// What an operator needs to know afterwards.
-    pub timeline: Arc<timeline::Timeline>,
     /// Recent latencies of writes and log syncs.
     pub pulses: Pulses,
     identity: Identity,
@@ -148,7 +146,6 @@ impl View {
             findings: findings::SharedFindings::default(),
             tls: settings.tls.clone(),
             events: EventLog::default(),
-            timeline: Arc::default(),
             pulses: Pulses::default(),
             identity: Identity {
                 cluster: settings.cluster.clone(),
@@ -241,7 +238,9 @@ impl View {
 
     /// Notes that a client has received the end of a backup of this revision.
     pub fn note_backup(&self, revision: u64) {
-        self.timeline.add(timeline::BACKUP, &format!("A backup of revision {revision} was sent."));
+        self.events
+            .timeline
+            .add(timeline::BACKUP, &format!("A backup of revision {revision} was sent."));
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         self.transfers.backed_up.store(now.as_secs(), Ordering::Relaxed);
     }

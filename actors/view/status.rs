@@ -61,7 +61,7 @@ impl View {
             let causes = signs.causes();
             (signs.alarms(&causes), causes)
         });
-        let since = |alarm: &String| (alarm.clone(), self.timeline.alarm_since(alarm));
+        let since = |alarm: &String| (alarm.clone(), self.events.timeline.alarm_since(alarm));
         let alarms_since = alarms.iter().map(since).collect();
         let never_met = self.findings.lock().never_met.clone();
         client::Status {

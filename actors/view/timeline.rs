@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_core::health::explained;
+use quorate_core::wire::client::{QUOTA_REACHED, Status};
 use serde::{Deserialize, Serialize};
 
 use super::View;
@@ -44,6 +45,8 @@ const KEPT: usize = 250;
 const TEXT_BYTES: usize = 500;
 /// An alarm has ended once it has been absent this long, because some come and go with every write.
 const CALM_MS: u64 = 5_000;
+/// A caller's large deletes are one series until it pauses this long.
+const SERIES_MS: u64 = 2_000;
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// One thing that has happened. Other versions may have other kinds.
@@ -77,6 +80,15 @@ struct Kept {
     unsaved: Option<Vec<Record>>,
     /// When each alarm began, and when it was last seen.
     alarms: BTreeMap<String, (u64, u64)>,
+    /// The large deletes that have closely followed a caller's first one.
+    series: BTreeMap<String, Series>,
+}
+
+#[derive(Debug, Default)]
+struct Series {
+    last_ms: u64,
+    keys: u64,
+    revision: u64,
 }
 
 /// What to do to the file of records.
@@ -108,7 +120,10 @@ impl Kept {
 
     fn since(&self, time_ms: u64) -> Vec<Record> {
         let all = self.kinds.values().flatten();
-        let mut records: Vec<_> = all.filter(|it| it.time_ms >= time_ms).cloned().collect();
+        let is_on =
+            |it: &Record| it.kind == ALARM && self.alarms.values().any(|on| on.0 == it.time_ms);
+        let mut records: Vec<_> =
+            all.filter(|it| it.time_ms >= time_ms || is_on(it)).cloned().collect();
         records.sort_by_key(|record| record.time_ms);
         records
     }
@@ -120,7 +135,33 @@ impl Timeline {
         self.lock().add(unix_ms(), kind, text);
     }
 
-    /// The records from a time on, oldest first.
+    /// Records a large delete. A series of them, as from a rollback, gets only one more record.
+    pub(crate) fn add_delete(&self, who: &str, text: &str, keys: u64, revision: u64) {
+        let (mut kept, last_ms) = (self.lock(), unix_ms());
+        if let Some(series) = kept.series.get_mut(who) {
+            *series = Series { last_ms, keys: series.keys + keys, revision };
+        } else {
+            kept.add(last_ms, DELETE, text);
+            kept.series.insert(who.to_owned(), Series { last_ms, ..Series::default() });
+        }
+    }
+
+    fn end_series(&self, now_ms: u64) {
+        let mut kept = self.lock();
+        for (who, series) in std::mem::take(&mut kept.series) {
+            let Series { last_ms, keys, revision } = series;
+            if last_ms.abs_diff(now_ms) < SERIES_MS {
+                kept.series.insert(who, series);
+            } else if keys > 0 {
+                let text = format!(
+                    "{who}: further deletes: removed {keys} keys, up to revision {revision}"
+                );
+                kept.add(last_ms, DELETE, &text);
+            }
+        }
+    }
+
+    /// The records from a time on, oldest first, with the start of each alarm that is still on.
     #[must_use]
     pub fn since(&self, time_ms: u64) -> Vec<Record> {
         self.lock().since(time_ms)
@@ -136,7 +177,20 @@ impl Timeline {
     pub(crate) fn add_earlier(&self, earlier: Vec<Record>) {
         let mut kept = self.lock();
         let own = std::mem::take(&mut kept.kinds).into_values().flatten();
-        earlier.into_iter().chain(own).for_each(|record| kept.keep(record));
+        let end_ms = earlier.iter().map(|record| record.time_ms).max().unwrap_or(0);
+        let mut is_on = BTreeMap::new();
+        for record in earlier {
+            if let Some((alarm, rest)) =
+                record.text.split_once(' ').filter(|_| record.kind == ALARM)
+            {
+                is_on.insert(alarm.to_owned(), rest.starts_with("begins"));
+            }
+            kept.keep(record);
+        }
+        for (alarm, _) in is_on.into_iter().filter(|(_, is_on)| *is_on) {
+            kept.add(end_ms + 1, ALARM, &format!("{alarm} was still on when the node ended."));
+        }
+        own.for_each(|record| kept.keep(record));
     }
 
     /// What is not saved yet, or all records if `wants_all`. The first call returns all.
@@ -182,9 +236,18 @@ pub(crate) async fn record_alarms(view: Arc<View>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let is_calm = view.with_signs(|signs| signs.alarms(&signs.causes()).is_empty());
-        let raised = if is_calm { Vec::new() } else { explained(&view.status()) };
-        view.timeline.follow_alarms(unix_ms(), raised);
+        let raised = if is_calm { Vec::new() } else { raised(&view.status()) };
+        view.events.timeline.follow_alarms(unix_ms(), raised);
+        view.events.timeline.end_series(unix_ms());
     }
+}
+
+/// A node that has just started passes through old states, in which the store may have been full.
+fn raised(status: &Status) -> Vec<(String, String)> {
+    let is_catching_up = status.not_ready.is_some() && status.uptime_ms < CALM_MS;
+    let mut raised = explained(status);
+    raised.retain(|(alarm, _)| alarm != QUOTA_REACHED || !is_catching_up);
+    raised
 }
 
 /// This machine's time, in milliseconds since 1970.
@@ -211,6 +274,29 @@ mod tests {
         let texts = texts(&timeline);
         assert_eq!(texts.len(), KEPT + 1);
         assert!(texts.iter().any(|text| text.starts_with("?é") && text.len() < TEXT_BYTES));
+    }
+
+    #[test]
+    fn an_open_alarm_is_always_listed_and_ends_with_its_node() {
+        let timeline = Timeline::default();
+        timeline.follow_alarms(7, vec![("low_space".to_owned(), "why".to_owned())]);
+        let restarted = Timeline::default();
+        restarted.add_earlier(timeline.since(u64::MAX));
+        assert_eq!(
+            texts(&restarted),
+            ["low_space begins: why", "low_space was still on when the node ended."]
+        );
+    }
+
+    #[test]
+    fn a_series_of_deletes_takes_two_records() {
+        let timeline = Timeline::default();
+        (1..=1_000).for_each(|revision| timeline.add_delete("ann", "first", 128, revision));
+        timeline.end_series(unix_ms() + SERIES_MS);
+        assert_eq!(
+            texts(&timeline),
+            ["first", "ann: further deletes: removed 127872 keys, up to revision 1000"]
+        );
     }
 
     #[test]

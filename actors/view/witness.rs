@@ -46,7 +46,9 @@ impl Witness {
     pub(crate) fn new(view: &Arc<View>) -> Self {
         view.events.add(view.clock.now(), Event::about(EventKind::Starts, NodeId(0)));
         let (node, version) = (view.node(), view.version());
-        view.timeline.add(timeline::NODE, &format!("n{node} has started, with version {version}."));
+        view.events
+            .timeline
+            .add(timeline::NODE, &format!("n{node} has started, with version {version}."));
         Self {
             quota: (view.shared.capacities().own().quota_bytes, false),
             view: Arc::clone(view),
@@ -92,7 +94,7 @@ impl Witness {
         let before = self.followers.get_mut(&peer).map(|it| std::mem::replace(it, missed));
         if matches!(before, Some(Contact::Heard(_))) {
             let text = sentence(&[self.view.node().0], &Event::about(EventKind::Lost, peer));
-            self.view.timeline.add(timeline::NODE, &text);
+            self.view.events.timeline.add(timeline::NODE, &text);
         }
         self.add(EventKind::Lost, peer, None);
     }
@@ -197,7 +199,7 @@ impl Witness {
             _ => None,
         };
         if let Some(kind) = kind {
-            self.view.timeline.add(kind, &sentence(&[self.view.node().0], &event));
+            self.view.events.timeline.add(kind, &sentence(&[self.view.node().0], &event));
         }
         self.view.events.add(Moment(event.at), event);
     }

@@ -148,11 +148,14 @@ async fn a_rollback_reports_what_it_overwrites_and_leaves_what_others_wrote_agai
     assert!(run(&cluster, &format!("{rollback} --yes")).success().ends_with("nothing to write\n"));
 
     run(&cluster, "put p/same old --ttl 1h").success();
-    assert!(run(&cluster, &format!("{rollback} --yes")).success().contains("held by a live lease"));
+    run(&cluster, "put p/leader me --ttl 1h").success();
+    let left = run(&cluster, &format!("{rollback} --yes"));
+    assert!(left.code == Some(1) && left.err.contains("left 1 key alone"), "{}", left.text());
+    assert!(left.out.contains("held by a live lease") && left.out.contains("nothing to write"));
     assert!(json(&cluster, "get p/same")["lease"].is_u64());
     run(&cluster, &format!("{rollback} --force --yes")).success();
     assert_eq!(json(&cluster, "get p/same")["lease"], Value::Null);
-    let emptying = run(&cluster, "rollback --prefix p/ --to 1 --yes");
+    let emptying = run(&cluster, "rollback --prefix p/same --prefix outside --to 2 --yes");
     assert!(
         emptying.code == Some(2) && emptying.err.contains("no keys then"),
         "{}",
@@ -239,6 +242,7 @@ fn a_restored_cluster_records_times_and_takes_a_printed_time_back() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     run(&cluster, "put k first").success();
     run(&cluster, "backup save DIR/backup").success();
+    cluster.kill(1);
     cluster.wipe(1);
     run(&cluster, "restore DIR/backup --revision-jump 0").success();
     cluster.start_node(1);

@@ -72,10 +72,10 @@ async fn a_lock_names_its_holder_and_breaking_it_is_recorded_for_those_that_may_
     let shown = json(&cluster, &root("lease show 7"));
     assert!(shown["owner"] == "job" && shown["from"].is_string(), "{shown}");
     run(&cluster, &root("lease revoke 7")).success();
-    let broken = "from 127.0.0.1: revoke lease 7: removed 1 key";
+    let broken = "from 127.0.0.1: revoke lease 7 with the key \"/jobs/7\": removed 1 key";
     assert!(cluster.last_lines(1, 20).contains(&format!("audit: \"root\" {broken}")));
     let followed = || std::fs::read_to_string(&followed).unwrap();
-    wait_until("the event", || followed().contains(broken));
+    wait_until("the event", || followed().contains("revoke lease 7"));
     assert_eq!(followed().matches("has started").count(), 1);
     let limited = run(&cluster, "--token-file DIR/job events").success();
     assert!(limited.contains("has started") && !limited.contains("root"), "{limited}");

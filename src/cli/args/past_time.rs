@@ -18,6 +18,17 @@ pub struct PastTime {
     pub(crate) written: String,
 }
 
+impl PastTime {
+    /// Whether its day was chosen by this machine's clock.
+    pub(crate) fn lacks_date(&self) -> bool {
+        is_time_of_day(&self.written)
+    }
+}
+
+fn is_time_of_day(word: &str) -> bool {
+    word.find(':').is_some_and(|colon| colon <= 2)
+}
+
 /// Parses a time. Without a zone, it is in that of this machine. Only the cluster's clock can say
 /// whether it is in the future.
 pub(super) fn past_time(word: &str) -> Result<PastTime, String> {
@@ -33,7 +44,7 @@ pub(super) fn past_time(word: &str) -> Result<PastTime, String> {
 fn parse(word: &str, now: &Zoned) -> Result<Zoned, String> {
     if word.starts_with('-') {
         word.parse::<Span>().and_then(|span| now.checked_add(span)).map_err(|_| FORMS.to_owned())
-    } else if word.find(':').is_some_and(|colon| colon <= 2) {
+    } else if is_time_of_day(word) {
         time_of_day(word, now)
     } else {
         full_date(&compact(word), now.time_zone())

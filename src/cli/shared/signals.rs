@@ -44,6 +44,17 @@ pub(crate) fn stop() -> impl Future<Output = ()> {
     }
 }
 
+/// Like [`stop`], and also for a lost terminal, unless `nohup` has been used.
+pub(crate) fn stop_or_hangup() -> impl Future<Output = ()> {
+    let is_ignored = crate::cli::shared::unfinished::ignored() & 1 == 1;
+    let hangup = (!is_ignored).then(|| signal(SignalKind::hangup()).ok()).flatten();
+    let stop = stop();
+    async move {
+        let Some(mut hangup) = hangup else { return stop.await };
+        tokio::select! { () = stop => {}, _ = hangup.recv() => {} }
+    }
+}
+
 /// Starts a thread that waits for the next signal and calls `act` with its number.
 fn on_first(act: impl FnOnce(i32) + Send + 'static) -> io::Result<()> {
     let runtime: Runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;

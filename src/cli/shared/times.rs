@@ -56,18 +56,26 @@ pub(crate) struct Placed {
 
 /// Puts a time on the leader's clock. Nodes of version 0.4.0 do not show theirs.
 pub(crate) fn place(nodes: &mut Nodes, time: &PastTime) -> Result<Placed, Failed> {
-    let (clock, lead) = match leaders_clock(nodes) {
-        Err(failed) if failed.code == "unsupported" => (ClusterTime::default(), 0),
-        measured => measured?,
-    };
-    let placed = by_clocks(time, Timestamp::now().as_millisecond(), lead, clock);
+    let (clock, lead) = leaders_clock(nodes)?;
+    let now_ms = Timestamp::now().as_millisecond();
+    let next_day = time.local.tomorrow().map(|it| it.timestamp().as_millisecond());
+    if time.lacks_date() && next_day.is_ok_and(|ms| ms <= now_ms + lead) {
+        let text = "that time has passed today by the leader's clock, but not by this machine's: \
+                    add the date";
+        return Err(Failed::new(exit::NO, "clocks_differ", text));
+    }
+    let placed = by_clocks(time, now_ms, lead, clock);
     placed.ok_or_else(|| Failed::usage(format!("{} is in the future", shown(&time.local))))
 }
 
 /// Also returns how far that clock is certainly ahead of this machine's.
 fn leaders_clock(nodes: &mut Nodes) -> Result<(ClusterTime, i64), Failed> {
     // The first request may have to wait for a node, which would make the measurement rough.
-    nodes.retry::<ClusterTime>("/v1/time")?;
+    match nodes.try_each::<ClusterTime>("/v1/time") {
+        Ok(_) => {}
+        Err(_) if nodes.has_met_older => return Ok((ClusterTime::default(), 0)),
+        Err(_) => drop(nodes.retry::<ClusterTime>("/v1/time")?),
+    }
     let asked = Timestamp::now().as_millisecond();
     let clock: ClusterTime = nodes.retry("/v1/time")?;
     let answered = Timestamp::now().as_millisecond();

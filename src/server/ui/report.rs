@@ -134,9 +134,9 @@ impl Reporter {
             events: view.events.since(since, EVENTS),
             top,
             has_closed,
-            timeline: timeline_ms.map(|time_ms| view.timeline.since(time_ms)),
+            timeline: timeline_ms.map(|time_ms| view.events.timeline.since(time_ms)),
             holders,
-            backup_ms: view.timeline.last(timeline::BACKUP),
+            backup_ms: view.events.timeline.last(timeline::BACKUP),
             certificate_ends: first_end(&view.tls),
         })
     }

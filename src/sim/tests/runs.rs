@@ -40,7 +40,7 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "bc75ae609f91f43c ea39ea8545157a09"
+        "4f72fc4df55c2882 852f2301713910c8"
     );
 }
 

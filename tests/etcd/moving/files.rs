@@ -57,7 +57,8 @@ fn a_snapshot_goes_there_and_back_with_its_revisions_leases_and_users() {
     log_in(&node, "root").ok("/auth/user/changepw", &login);
     let new = node.ok("/auth/authenticate", &login)["token"].take();
     std::fs::write(token, new.as_str().unwrap()).unwrap();
-    let words = ["backup", "save", "--format=etcd", "--force", back_name, "--token-file", token];
+    std::fs::remove_file(back_name).unwrap();
+    let words = ["backup", "save", "--format=etcd", back_name, "--token-file", token];
     let said = cluster.quorate(&words).err;
     assert!(
         said.contains("passwords of \"root\":") && said.contains("open to everybody"),

@@ -245,7 +245,7 @@ fn a_copy_of_a_damaged_member_is_not_opened_and_a_missing_member_is_named() {
     let mut etcd = Etcd::start(3);
     let last = put(&etcd.gateway(), "account", "balance=100", 0);
     // A hash is computed from the database, so that is written by then.
-    etcd.gateway().ok("/maintenance/hashkv", &json!({}));
+    etcd.gateway().ok("/maintenance/hash", &json!({}));
     etcd.kill(0);
     let db = etcd.data_dir(0).join("member/snap/db");
     let mut bytes = std::fs::read(&db).unwrap();

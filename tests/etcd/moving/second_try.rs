@@ -67,6 +67,7 @@ impl Scene {
             }
             Tool::Restore => {
                 run(&cluster, "backup save DIR/backup");
+                cluster.kill(1);
                 cluster.wipe(1);
                 "restore DIR/backup".to_owned()
             }

@@ -32,7 +32,7 @@ impl Migration<'_> {
     pub(super) async fn finish(&self, freezes: bool) -> Result<(), Failed> {
         let opened = tokio::select! {
             biased;
-            () = signals::stop() => Err(Failed::new(exit::NO, "interrupted", "interrupted")),
+            () = signals::stop_or_hangup() => Err(Failed::new(exit::NO, "interrupted", "interrupted")),
             opened = self.open(freezes) => opened,
         };
         match opened {
@@ -47,6 +47,7 @@ impl Migration<'_> {
         self.freeze.is_earlier.set(self.source.is_frozen().await?);
         let freezes = freezes && !self.freeze.is_earlier.get();
         let copy = self.report().await?.1.filter(|copy| copy.stage != Stage::Keys);
+        self.freeze.was_closed.set(copy.is_none_or(|copy| copy.stage != Stage::Done));
         let text = "the copy does not have all keys yet: run this command without --finish, until it \
                     says that it is following etcd";
         let copy = copy.ok_or_else(|| not_opened(Failed::new(exit::NO, "not_copied", text)))?;

@@ -19,6 +19,8 @@ pub(super) struct Freeze {
     /// An earlier run has frozen etcd. Its last step may still arrive, so this run does not thaw it.
     pub(super) is_earlier: Cell<bool>,
     is_own: Cell<bool>,
+    /// This run has seen that Quorate is not open.
+    pub(super) was_closed: Cell<bool>,
     /// The step that opens Quorate was sent, and has not been refused.
     pub(super) is_opening: Cell<bool>,
 }
@@ -50,7 +52,7 @@ impl Migration<'_> {
 
     /// Thaws etcd if that is safe, and adds to a failure how both sides are left.
     pub(super) async fn way_out(&self, failed: Failed) -> Failed {
-        let Freeze { is_earlier, is_own, is_opening } = &self.freeze;
+        let Freeze { is_earlier, is_own, was_closed, is_opening } = &self.freeze;
         if is_opening.get() {
             let etcd = match is_earlier.get() || is_own.get() {
                 true => format!("etcd is frozen. Only if Quorate is not open, {THAW}"),
@@ -61,7 +63,8 @@ impl Migration<'_> {
             return Failed::new(exit::UNKNOWN, "unknown_outcome", text);
         }
         if is_earlier.get() {
-            return and(failed, &format!("etcd is still frozen: {THAW}"));
+            let condition = if was_closed.get() { ":" } else { ". Only if Quorate is not open," };
+            return and(failed, &format!("etcd is still frozen{condition} {THAW}"));
         }
         if !is_own.get() {
             return failed;

@@ -174,15 +174,24 @@ impl Migration<'_> {
     /// Checks that etcd is still at the revision of a finished copy.
     async fn require_no_later_write(&self, copy: &CopyState) -> Result<(), Failed> {
         let (switched, now) = (copy.source_revision, self.source.revision().await?);
-        let text = match now.cmp(&switched) {
+        match now.cmp(&switched) {
             Ordering::Equal => return Ok(()),
             Ordering::Less => return Err(ahead_of_source(switched, now)),
-            Ordering::Greater => format!(
-                "etcd accepted writes after the switch: its revisions {} to {now} were not copied. \
-                 To move again, stop the nodes, empty their data directories, and start them",
-                switched + 1
-            ),
+            Ordering::Greater => {}
+        }
+        let advice = match self.target.report().await {
+            Ok((own, _)) if own.revision == switched => {
+                "To move again, stop the nodes, empty their data directories, and start them"
+            }
+            _ => {
+                "They may be the ends of leases. Quorate may have writes of its own by now, so save \
+                 a backup of both before you give either up"
+            }
         };
+        let text = format!(
+            "etcd accepted writes after the switch: its revisions {} to {now} were not copied. {advice}",
+            switched + 1
+        );
         Err(Failed::new(exit::NO, "source_written", text))
     }
 

@@ -67,7 +67,12 @@ impl Folder {
     /// elsewhere stays.
     pub(super) fn finish(&self, plan: &Path, revision: u64) -> PathBuf {
         let done = plan.with_extension(format!("{revision}.done"));
-        if plan.parent() != Some(&self.0) || fs::rename(plan, &done).is_err() {
+        let is_ours =
+            plan.parent().and_then(|it| it.canonicalize().ok()) == self.0.canonicalize().ok();
+        if !is_ours
+            || plan.extension().is_none_or(|it| it != "plan")
+            || fs::rename(plan, &done).is_err()
+        {
             return plan.to_owned();
         }
         let all = fs::read_dir(&self.0).into_iter().flatten().flatten().map(|entry| entry.path());

@@ -7,13 +7,13 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_client::Limits;
+use quorate_client::{KeyValue, Limits};
 
 use self::file::{Head, Reader, Writer};
 use self::folder::Folder;
 use self::plan::{Action, Change, Leases, Planner};
 use self::report::{SHOWN, Summary, counted};
-use self::selection::{Selection, Wanted};
+use self::selection::Wanted;
 use self::write::Written;
 use crate::cli::args::{Common, RollbackArgs, Then};
 use crate::cli::repair::backup::saved;
@@ -33,7 +33,7 @@ mod write;
 
 /// A write is retried for at least this long, so that a failover does not interrupt the rollback.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// After this time, a command that names a time or a backup may mean another rollback than its plan.
+/// After this time, the same command may mean another rollback than its plan.
 const SAME_MEANING: Duration = Duration::from_secs(3_600);
 
 struct Rollback<'a> {
@@ -92,14 +92,18 @@ impl Rollback<'_> {
         let (Head { source, .. }, _) = self.read(&plan, &name)?;
         let age =
             plan.metadata().and_then(|it| it.modified()).ok().and_then(|it| it.elapsed().ok());
-        let may_differ = self.args.from.is_some() || matches!(self.args.to, Some(Then::Time(_)));
-        if may_differ && age.is_none_or(|age| age > SAME_MEANING) {
+        if self.args.resume.is_none() && age.is_none_or(|age| age > SAME_MEANING) {
             return Err(Failed::usage(format!(
                 "this command was interrupted over an hour ago, on its way back to {source}. Finish \
                  that with `quorate rollback --resume {name}`, or delete that file"
             )));
         }
-        warn(self.common.json(), &format!("going on with the plan {name}, back to {source}"));
+        warn(
+            self.common.json(),
+            &format!(
+                "going on with the plan {name}, back to {source}. It leaves later changes alone"
+            ),
+        );
         if self.ask(&plan, &name)? { self.execute(&plan, path) } else { Ok(()) }
     }
 
@@ -125,12 +129,11 @@ impl Rollback<'_> {
         if self.args.undo.is_some() {
             head.source = "the state before a rollback".to_owned();
         }
-        let selection = Selection::of(&head.wanted)?;
         run(async {
             let client = builder(self.common)?.sessionless(true).connect().await?;
             let plan = Writer::new(plan, &folder, &head)?;
             let planner = Planner { args: self.args, leases: Leases::new(&client), plan };
-            planner.compare(earlier, selection.entries(&client, 0)).await
+            planner.compare(earlier, head.wanted.entries(&client, 0)).await
         })
     }
 
@@ -145,24 +148,23 @@ impl Rollback<'_> {
         let backup = args.from.as_ref().map(|it| format!("the backup {}", it.display()));
         let source = backup.unwrap_or_else(|| format!("revision {revision}"));
         let head = Head { store: self.store, wanted, source };
-        let selection = Selection::of(&head.wanted)?;
         let (file, name) = (self.folder.scratch()?, self.folder.name());
         let mut writer = Writer::new(&file, &name, &head)?;
-        let mut is_empty = true;
-        let mut add = |entry| {
-            is_empty = false;
+        let mut without_keys = head.wanted.clone();
+        let mut add = |entry: KeyValue| {
+            without_keys.strike(&entry.key);
             writer.add(&Change::back_to(entry))
         };
         if let Some(backup) = &args.from {
-            let add_selected = |it: quorate_client::KeyValue| {
-                if selection.has(&it.key) { add(it) } else { Ok(()) }
+            let add_selected = |it: KeyValue| {
+                if head.wanted.has(&it.key) { add(it) } else { Ok(()) }
             };
             let saved = saved::each_entry(common, backup, b"", add_selected)?;
             self.warn_of_another_cluster(&saved);
         } else {
             run(async {
                 let client = builder(common)?.sessionless(true).connect().await?;
-                let mut entries = selection.entries(&client, revision);
+                let mut entries = head.wanted.entries(&client, revision);
                 while let Some(entry) = entries.next(None).await? {
                     add(entry)?;
                 }
@@ -170,7 +172,7 @@ impl Rollback<'_> {
             })?;
         }
         writer.finish()?;
-        if is_empty { self.refuse_to_empty(&selection).map(|()| file) } else { Ok(file) }
+        self.refuse_to_empty(&without_keys).map(|()| file)
     }
 
     fn warn_of_another_cluster(&self, saved: &quorate_core::kv::backup::Head) {
@@ -183,21 +185,22 @@ impl Rollback<'_> {
         }
     }
 
-    /// Without earlier keys, the time or the backup is probably wrong.
-    fn refuse_to_empty(&self, selection: &Selection<'_>) -> Result<(), Failed> {
+    /// If a prefix or a pattern had no keys, the time or the backup is probably wrong.
+    fn refuse_to_empty(&self, without_keys: &Wanted) -> Result<(), Failed> {
         let RollbackArgs { force, dry_run, missing_only, .. } = *self.args;
-        if force || dry_run || missing_only {
+        if force || dry_run || missing_only || without_keys.covering().is_empty() {
             return Ok(());
         }
         run(async {
             let client = builder(self.common)?.sessionless(true).connect().await?;
-            let mut entries = selection.entries(&client, 0);
+            let mut entries = without_keys.entries(&client, 0);
             while let Some(entry) = entries.next(None).await? {
                 if entry.lease == 0 {
-                    return Err(Failed::usage(
-                        "the prefix had no keys then, so all its keys would be removed. Check the \
-                         time or the backup, or add --force. Nothing was written",
-                    ));
+                    return Err(Failed::usage(format!(
+                        "{} had no keys then, so all keys there would be removed. Check the time or \
+                         the backup, or add --force. Nothing was written",
+                        without_keys.shown()
+                    )));
                 }
             }
             Ok(())

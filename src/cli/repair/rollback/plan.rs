@@ -23,11 +23,17 @@ pub(super) enum Action {
     KeepExpired,
     KeepLock,
     KeepLeased,
+    KeepTaken,
 }
 
 impl Action {
     pub(super) fn writes(self) -> bool {
         matches!(self, Self::Restore | Self::Overwrite | Self::Remove)
+    }
+
+    /// Whether the key stays wrong, as far as the rollback can tell.
+    pub(super) fn is_conflict(self) -> bool {
+        matches!(self, Self::KeepRewritten | Self::KeepChanged | Self::KeepTaken)
     }
 
     /// Its name in JSON, and what it means.
@@ -43,6 +49,7 @@ impl Action {
             Self::KeepExpired => ("expired", "had a lease that has ended: left alone"),
             Self::KeepLock => ("lock", "part of a lock or an election: left alone"),
             Self::KeepLeased => ("leased", "held by a live lease: left alone without --force"),
+            Self::KeepTaken => ("taken", "put on a live lease since: left alone without --force"),
         }
     }
 }
@@ -152,6 +159,9 @@ impl Planner<'_> {
         let action = match (&change.earlier, &change.now) {
             (_, Some(_)) if missing_only => return Ok(()),
             (then, now) if then.iter().chain(now).any(is_place) => Action::KeepLock,
+            (Some(then), Some(now)) if then.lease == 0 && now.lease != 0 && !force => {
+                Action::KeepTaken
+            }
             (_, Some(now)) if now.lease != 0 && !force => Action::KeepLeased,
             (Some(then), Some(now)) if then.created != now.created && !force => {
                 Action::KeepRewritten

@@ -91,7 +91,10 @@ pub(super) fn result(
         print_line(json!({"dry_run": false, "revision": revision, "keys": keys, "plan": plan}))?;
     } else {
         summary.print(|action| action == Action::KeepChanged)?;
-        match (summary.count(Action::writes), written.revision) {
+        if written.already > 0 {
+            print_line(format_args!("{} written before", counted(written.already)))?;
+        }
+        match (summary.count(Action::writes) - written.already, written.revision) {
             (0, _) => print_line("nothing to write")?,
             (keys, at) => print_line(format_args!("wrote {}, up to revision {at}", counted(keys)))?,
         }
@@ -99,7 +102,7 @@ pub(super) fn result(
             say(format_args!("to take this back: quorate rollback --undo {}", saved.display()));
         }
     }
-    match summary.count(|action| matches!(action, Action::KeepRewritten | Action::KeepChanged)) {
+    match summary.count(Action::is_conflict) {
         0 => Ok(()),
         left => {
             let why = "because another client or an earlier rollback wrote there";

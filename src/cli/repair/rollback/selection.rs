@@ -1,11 +1,9 @@
 //! The keys that a rollback is about, and a way to read them in order.
 
 use std::collections::VecDeque;
-use std::fmt::Write;
 
 use bytes::Bytes;
 use quorate_client::{Client, KeyRange, KeyValue, Pages, Range};
-use regex::bytes::RegexSet;
 use serde::{Deserialize, Serialize};
 
 use crate::cli::shared::output::{Failed, escape};
@@ -32,47 +30,49 @@ impl Wanted {
         all.dedup_by(|later, earlier| later.starts_with(earlier));
         all
     }
-}
-
-/// Decides which keys are wanted.
-pub(super) struct Selection<'a> {
-    wanted: &'a Wanted,
-    patterns: RegexSet,
-}
-
-impl<'a> Selection<'a> {
-    pub(super) fn of(wanted: &'a Wanted) -> Result<Self, Failed> {
-        let patterns = RegexSet::new(wanted.patterns.iter().map(|pattern| expression(pattern)));
-        let patterns = patterns.map_err(|_| Failed::usage("the patterns are too long"))?;
-        Ok(Self { wanted, patterns })
-    }
 
     pub(super) fn has(&self, key: &[u8]) -> bool {
-        self.wanted.prefixes.iter().any(|it| key.starts_with(it)) || self.patterns.is_match(key)
+        self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+            || self.patterns.iter().any(|pattern| matches(pattern, key))
+    }
+
+    /// Removes the prefixes and patterns that have this key.
+    pub(super) fn strike(&mut self, key: &[u8]) {
+        self.prefixes.retain(|prefix| !key.starts_with(prefix));
+        self.patterns.retain(|pattern| !matches(pattern, key));
     }
 
     /// The entries at a revision, or with 0 the current ones.
-    pub(super) fn entries(&'a self, client: &'a Client, revision: u64) -> Entries<'a> {
-        let prefixes = self.wanted.covering().into();
-        Entries { selection: self, client, revision, prefixes, pages: None, page: VecDeque::new() }
+    pub(super) fn entries<'a>(&'a self, client: &'a Client, revision: u64) -> Entries<'a> {
+        let prefixes = self.covering().into();
+        Entries { wanted: self, client, revision, prefixes, pages: None, page: VecDeque::new() }
     }
 }
 
-fn expression(pattern: &[u8]) -> String {
-    let mut text = "(?s-u)^".to_owned();
-    for run in pattern.chunk_by(|one, next| (*one, *next) == (b'*', b'*')) {
-        match run {
-            b"*" => text += "[^/]*",
-            [byte] => _ = write!(text, "\\x{byte:02X}"),
-            _ => text += ".*",
+/// Keys are bytes and no paths, which the crates for globs assume. This takes the product of both lengths.
+fn matches(pattern: &[u8], key: &[u8]) -> bool {
+    // Whether the pattern so far matches the first `n` bytes of the key.
+    let mut ends = vec![false; key.len() + 1];
+    ends[0] = true;
+    for part in pattern.chunk_by(|one, next| (*one, *next) == (b'*', b'*')) {
+        let mut before = ends[0];
+        ends[0] &= part[0] == b'*';
+        for (place, byte) in key.iter().enumerate() {
+            let was = ends[place + 1];
+            ends[place + 1] = match part {
+                b"*" => was || (ends[place] && *byte != b'/'),
+                [literal] => before && literal == byte,
+                _ => was || ends[place],
+            };
+            before = was;
         }
     }
-    text + "$"
+    ends[key.len()]
 }
 
 /// Reads the selected entries in order, a page at a time.
 pub(super) struct Entries<'a> {
-    selection: &'a Selection<'a>,
+    wanted: &'a Wanted,
     client: &'a Client,
     revision: u64,
     prefixes: VecDeque<Bytes>,
@@ -93,7 +93,7 @@ impl Entries<'_> {
             };
             match pages.next().await? {
                 Some(page) => {
-                    self.page.extend(page.into_iter().filter(|it| self.selection.has(&it.key)));
+                    self.page.extend(page.into_iter().filter(|it| self.wanted.has(&it.key)));
                 }
                 None => self.pages = None,
             }
@@ -113,12 +113,11 @@ mod tests {
         let patterns = vec!["/r/**/shop/*".into(), "/r/ns/a.b".into(), "x*".into()];
         let wanted = Wanted { prefixes: vec!["/r/z".into(), "p/".into()], patterns };
         assert_eq!(wanted.covering(), ["/r/", "p/", "x"]);
-        let selection = Selection::of(&wanted).unwrap();
         for key in [&b"/r/pods/shop/1"[..], b"/r/a/b/shop/\xff\n", b"/r/ns/a.b", b"x", b"p/q/r"] {
-            assert!(selection.has(key), "{key:?}");
+            assert!(wanted.has(key), "{key:?}");
         }
         for key in ["/r/shop/other/1", "/r/pods/shop2/1", "/r/ns/axb", "/r/ns/a.bc", "x/y", "p"] {
-            assert!(!selection.has(key.as_bytes()), "{key}");
+            assert!(!wanted.has(key.as_bytes()), "{key}");
         }
     }
 }

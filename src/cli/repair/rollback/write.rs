@@ -65,6 +65,8 @@ fn next_batch(
 pub(super) struct Written {
     /// All its writes are at this revision or before.
     pub(super) revision: u64,
+    /// How many keys had their earlier values already.
+    pub(super) already: usize,
     /// The keys that were left alone after all, and why.
     pub(super) left: BTreeMap<Bytes, Action>,
 }
@@ -76,6 +78,7 @@ pub(super) async fn write(
     let writes = stream::iter(batches).map(async |batch| Ok(write_batch(client, batch?).await?));
     let add = async |mut all: Written, one: Written| {
         all.revision = all.revision.max(one.revision);
+        all.already += one.already;
         all.left.extend(one.left);
         Ok(all)
     };
@@ -100,6 +103,7 @@ async fn write_batch(client: &Client, mut batch: Vec<Change>) -> Result<Written,
             let seen = read.entry.as_ref().map_or(0, |entry| entry.mod_revision);
             if is_same(change.earlier.as_ref(), read.entry.map(Version::of).as_ref()) {
                 written.revision = written.revision.max(read.revision);
+                written.already += 1;
             } else if seen != change.seen {
                 written.left.insert(change.key, Action::KeepChanged);
             } else if leases.has_ended(change.lease()).await? {

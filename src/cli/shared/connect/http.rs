@@ -25,6 +25,8 @@ pub(crate) struct Nodes {
     filter: ClusterFilter,
     timeout: Duration,
     method: Method,
+    /// Whether a node has not known a path.
+    pub(crate) has_met_older: bool,
 }
 
 impl Nodes {
@@ -35,6 +37,7 @@ impl Nodes {
             filter: ClusterFilter::new(common)?,
             timeout,
             method: Method::GET,
+            has_met_older: false,
         })
     }
 
@@ -75,7 +78,9 @@ impl Nodes {
                 Err(error) => {
                     // Such a node does not name its cluster, so the others are asked too.
                     refusal = refusal.or_else(|| refused(&error)).or_else(|| wrong_request(&error));
-                    is_too_old &= Refusal::of(&error).is_some_and(|it| it.status == 404);
+                    let lacks_path = Refusal::of(&error).is_some_and(|it| it.status == 404);
+                    is_too_old &= lacks_path;
+                    self.has_met_older |= lacks_path;
                     format!("{endpoint}: {}", plain(&error))
                 }
             };

@@ -115,6 +115,12 @@ impl StateMachine {
         self.owner_names().get(&self.data.leases.owner(lease)?).copied()
     }
 
+    /// One key of a lease, if it has any.
+    #[must_use]
+    pub fn first_key_of(&self, lease: u64) -> Option<&[u8]> {
+        self.data.leases.keys_of(lease).next().map(|key| &key[..])
+    }
+
     /// The leases of an [owner](Holding::owner), each with the number of its keys.
     pub fn leases_of<'a>(&'a self, owner: &'a str) -> impl Iterator<Item = (u64, u64)> {
         let names = self.owner_names();
