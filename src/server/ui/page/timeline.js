@@ -1,4 +1,4 @@
-// The timeline of all nodes, as `quorate events` prints it, and the facts that are easily forgotten.
+// The timeline of all nodes, as `quorate events` prints it, and the facts of the first view.
 
 import { element } from "./draw.js";
 
