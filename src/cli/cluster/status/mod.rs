@@ -198,7 +198,8 @@ pub async fn status(common: &Common) -> Result<(), Failed> {
         }
         Verdict::NoLeader | Verdict::NoQuorum => {
             let up = survey.running();
-            let text = format!("no leader: {up} of {} nodes answer", survey.answers.len());
+            let doubt = if up == 0 { " here, but they may still serve other clients" } else { "" };
+            let text = format!("no leader: {up} of {} nodes answer{doubt}", survey.answers.len());
             Err(Failed::new(exit::UNREACHABLE, "no_leader", text))
         }
     }
