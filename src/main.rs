@@ -15,24 +15,10 @@ use quorate::cli::shared::say::say;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// glibc does not reuse memory that one thread has allocated and another has freed, so the quota
-/// would not keep a node within its limit (docs/benchmarks.md).
+/// would not keep a node within its limit.
 #[cfg(not(all(unix, feature = "jemalloc")))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// mimalloc gives freed memory back to the system only while it frees more (its option
-/// `purge_delay`). So a node that is idle after a large delete would keep all of it.
-#[cfg(not(all(unix, feature = "jemalloc")))]
-fn return_freed_memory() {
-    let collect = || {
-        loop {
-            std::thread::sleep(std::time::Duration::from_secs(10));
-            mimalloc::collect(true);
-        }
-    };
-    // A node works without this thread.
-    let _ = std::thread::Builder::new().name("memory".to_owned()).spawn(collect);
-}
 
 fn main() -> ExitCode {
     cli::locks::lock::become_job_if_asked();
@@ -44,10 +30,6 @@ fn main() -> ExitCode {
         }
         Err(error) => return wrong_usage(&error),
     };
-    #[cfg(not(all(unix, feature = "jemalloc")))]
-    if matches!(cli.command, cli::args::Command::Node(_)) {
-        return_freed_memory();
-    }
     let json = cli.common.json();
     let code = match cli::run(cli) {
         Ok(()) => exit::OK,

@@ -23,6 +23,7 @@ use crate::store::data_dir::DataDir;
 use logging::NodeLog;
 use reload::Reloads;
 
+mod allocator;
 mod late;
 mod logging;
 mod reload;
@@ -60,7 +61,9 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     access::prepare_node(&config, &common.trust)?;
     let joins = cluster_to_join(common, &config, node, &args.join)?;
     raise_open_files_limit();
+    allocator::begin();
     let mut start = boot::prepare(&config, node, joins, Share::All, reload::reread(common, id))?;
+    allocator::fit(start.settings.room.memory_bytes);
     reloads.serve(common.clone(), config.clone(), id, log, tls.clone()).map_err(no_signals)?;
     start.settings.tls = tls;
     let first_start = founding::prepare(&config, node, &start)?;
