@@ -35,7 +35,16 @@ fn style_sheets() -> Result<String, Box<dyn Error>> {
     }
     names.retain(|name| name.ends_with(".css") && !name.starts_with('.'));
     names.sort_by_key(|name| (name != "style.css", name.clone()));
-    names.iter().map(|name| Ok(bundle::compact(&read(name)?))).collect()
+    names.iter().map(|name| Ok(without_spaces(&bundle::compact(&read(name)?)))).collect()
+}
+
+/// Removes the spaces around a style sheet's punctuation, except in strings.
+fn without_spaces(sheet: &str) -> String {
+    let shorten = |(number, part): (usize, &str)| {
+        let marks = if number % 2 == 0 { &[" {", "{ ", " }", "; ", ": ", ", "][..] } else { &[] };
+        marks.iter().fold(part.to_owned(), |part, mark| part.replace(mark, mark.trim()))
+    };
+    sheet.split('"').enumerate().map(shorten).collect::<Vec<_>>().join("\"")
 }
 
 fn read(name: &str) -> Result<String, String> {
