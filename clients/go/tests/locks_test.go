@@ -108,7 +108,8 @@ func TestALateReleaseLeavesALaterLockAlone(t *testing.T) {
 			_, err = c.call(c.ctx, line[0], join)
 			check(t, err)
 			_, err = c.call(late, line[2], &named{Name: held})
-			equal(t, "is refused", status.Code(err) == codes.FailedPrecondition, givesUp)
+			// The second lock has used the key up, or has acknowledged its reply.
+			equal(t, "the late attempt", status.Code(err), codes.FailedPrecondition)
 			equal(t, "holders", c.contenders(), 1)
 			_, err = c.Revoke(c.ctx, lease.ID)
 			check(t, err)

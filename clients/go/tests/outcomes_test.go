@@ -214,5 +214,5 @@ func TestARetryAtTheQuotaGetsItsFirstAnswer(t *testing.T) {
 	c.inject(loseAnswer)
 	_, err := c.Put(c.ctx, "a", strings.Repeat("x", 1_000_000))
 	check(t, err)
-	equal(t, "a new write", c.put("a"), rpctypes.ErrNoSpace)
+	equal(t, "a new write", c.put("b"), rpctypes.ErrNoSpace)
 }

@@ -25,5 +25,5 @@ test("out of space is final and holds back no delete", { timeout: 60_000 }, asyn
   };
   await assert.rejects(fill, { code: "overloaded", message: /out of space/ });
   await db.delete("0");
-  assert.equal(await db.get("0"), undefined);
+  assert.equal(await db.get("0"), null);
 });
