@@ -84,6 +84,12 @@ pub(super) fn answered(
         Err(ErrorCode::Timeout | ErrorCode::NoLeader) if is_in_time => {
             return wrong("T1", "is given up early");
         }
+        // The replies never reach their limit here.
+        Err(_)
+            if result.as_ref().is_err_and(|it| it.message.contains("no longer has its reply")) =>
+        {
+            return wrong("F1", "has lost its reply");
+        }
         Err(ErrorCode::Timeout | ErrorCode::UnknownOutcome) => {
             coverage.hit(Sometimes::ForwardUnknown);
         }
