@@ -96,7 +96,7 @@ impl Meter {
     }
 
     /// Notes a scrape. An HTTP/2 connection counts as gRPC from its start, but one that only scrapes
-    /// is no client.
+    /// does not count as a client.
     pub fn scrapes(&self) {
         if self.token.load(Relaxed) == u64::MAX && self.way.swap(u8::MAX, Relaxed) != u8::MAX {
             self.register.connections.dec();

@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub fn events(common: &Common, args: &EventsArgs) -> Result<(), Failed> {
     let mut nodes = Nodes::new(common)?;
     let since_ms = args.since.as_ref().map_or(0, |time| {
-        // The timeline is also needed while there is no leader, and so no leader's clock.
+        // Without a leader, this machine's clock is used: the timeline is needed then too.
         times::place(&mut nodes, time)
             .map_or(time.local.timestamp().as_millisecond(), |it| it.time_ms)
     });
