@@ -197,7 +197,16 @@ class Background:
             if undo:
                 self.clean_up(job.abandon(), 0)
             raise NotExecuted("timeout", STUCK)
-        return job.result(self.gone)
+        return self._result_of(job)
+
+    def _result_of(self, job: Job[T]) -> T:
+        """A write that is cancelled because the thread has failed stays unknown, and says why."""
+        try:
+            return job.result(self.gone)
+        except Unknown as unknown:
+            if self.failure:
+                unknown.args = (f"{unknown}: {self.failure}",)
+            raise
 
     def wait(self, signal: Signal, seconds: float) -> bool:
         """Wait for a signal from the thread. Return false if it has neither come nor ended."""
