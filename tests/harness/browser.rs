@@ -18,6 +18,23 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 
 /// The variable that names a folder for screenshots.
 const PICTURES: &str = "QUORATE_PICTURES";
+
+/// Returns the middle of an element. `aimedAt` holds its selector until a click has reached it.
+const AIM: &str = r#"(selector) => {
+  const it = document.querySelector(selector);
+  if (!it) return null;
+  window.aimedAt = selector;
+  window.judgeClick ??= (event) => {
+    if (!window.aimedAt) return;
+    if (document.querySelector(aimedAt)?.contains(event.target)) return void (aimedAt = null);
+    event.preventDefault();
+    event.stopImmediatePropagation();
+  };
+  addEventListener("click", judgeClick, true);
+  it.scrollIntoView({ block: "center" });
+  const box = it.getBoundingClientRect();
+  return [box.x + box.width / 2, box.y + box.height / 2];
+}"#;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The viewport size and colour scheme.
@@ -191,15 +208,27 @@ impl Browser {
     }
 
     /// Clicks the first element that matches a selector.
+    ///
+    /// The page is live, so the element may move or be replaced after it was measured. A click that
+    /// misses is kept from the page, and made again.
     pub async fn click(&mut self, selector: &str) {
-        let place = format!(
-            "(() => {{ const it = document.querySelector({}); if (!it) return null; \
-             it.scrollIntoView({{block: 'center'}}); const box = it.getBoundingClientRect(); \
-             return [box.x + box.width / 2, box.y + box.height / 2]; }})()",
-            json!(selector)
-        );
-        let place = self.value(&place).await;
-        assert!(place.is_array(), "there is no {selector}");
+        let began = Instant::now();
+        let aim = format!("({AIM})({})", json!(selector));
+        loop {
+            let place = self.value(&aim).await;
+            assert!(place.is_array(), "there is no {selector}");
+            self.click_at(&place).await;
+            // After a click that leaves the page, this call fails or finds no such variable.
+            let asked = json!({"expression": "window.aimedAt"});
+            let received = self.exchange("Runtime.evaluate", asked).await;
+            if received["result"]["result"]["value"] != selector {
+                return;
+            }
+            assert!(began.elapsed() < PATIENCE, "no click reaches {selector}");
+        }
+    }
+
+    async fn click_at(&mut self, place: &Value) {
         for kind in ["mousePressed", "mouseReleased"] {
             let event = json!({
                 "type": kind, "x": place[0], "y": place[1], "button": "left", "clickCount": 1,
