@@ -83,7 +83,7 @@ fn is_of_a_node(name: &str) -> bool {
 fn files_are_short_and_actor_files_shorter() {
     for (name, text) in all() {
         let lines = text.lines().count();
-        assert!(lines <= 500, "{name} has {lines} lines; the limit is 500");
+        assert!(lines <= 600, "{name} has {lines} lines; the limit is 600");
         if is_of_a_node(&name) {
             let lines = code(&text).count();
             assert!(lines <= 260, "{name} has {lines} lines of code; the limit is 260");

@@ -1,7 +1,7 @@
 //! I30: health reports are true.
 //!
 //! This file checks throughout the run that a member reported as healthy has stored the entries
-//! committed a while ago. `world/health.rs` checks the reported fault tolerance by stopping nodes
+//! committed a while ago. `ending/health.rs` checks the reported fault tolerance by stopping nodes
 //! and then writing.
 
 use std::collections::BTreeMap;

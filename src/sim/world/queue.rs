@@ -14,7 +14,7 @@ use crate::plan::Power;
 
 /// Something that will happen.
 #[derive(Clone, Debug)]
-pub(super) enum Event {
+pub(crate) enum Event {
     /// A node checks its deadlines. Like every event with an epoch, it is ignored after a restart.
     Tick { node: NodeId, epoch: u64 },
     /// A node drains its core's output.
@@ -73,21 +73,21 @@ pub(super) enum Event {
 
 /// A message on its way between nodes.
 #[derive(Clone, Debug)]
-pub(super) struct Packet {
-    pub(super) from: NodeId,
-    pub(super) to: NodeId,
+pub(crate) struct Packet {
+    pub(crate) from: NodeId,
+    pub(crate) to: NodeId,
     /// The connection's number; 0 if there is none.
-    pub(super) connection: u64,
+    pub(crate) connection: u64,
     /// The disk incarnations of the sender and the receiver.
-    pub(super) disks: (u64, u64),
-    pub(super) message: Message,
+    pub(crate) disks: (u64, u64),
+    pub(crate) message: Message,
     /// Only some bytes of the message arrive now.
-    pub(super) is_part: bool,
+    pub(crate) is_part: bool,
 }
 
 /// The end of a temporary fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Lift {
+pub(crate) enum Lift {
     /// These cut links are restored.
     Cuts(Vec<(NodeId, NodeId)>),
     /// A clogged link is released.
@@ -104,14 +104,14 @@ pub(super) enum Lift {
 
 /// A message on a lane.
 #[derive(Clone, Debug)]
-pub(super) enum Hop {
+pub(crate) enum Hop {
     Request { conn: u64, tag: u64, request: Request },
     Answer(Term, Answer),
 }
 
 /// A message of a snapshot transfer.
 #[derive(Clone, Debug)]
-pub(super) enum Piece {
+pub(crate) enum Piece {
     /// The records that follow the name `after`.
     Records { position: Position, number: u64, after: Bytes, bytes: Bytes, done: bool },
     /// Answers the piece `number`: the receiver has all records up to `last`.
@@ -124,12 +124,12 @@ pub(super) enum Piece {
 
 /// A piece between two nodes.
 #[derive(Clone, Debug)]
-pub(super) struct Parcel {
-    pub(super) from: NodeId,
-    pub(super) to: NodeId,
-    pub(super) connection: u64,
-    pub(super) disks: (u64, u64),
-    pub(super) piece: Piece,
+pub(crate) struct Parcel {
+    pub(crate) from: NodeId,
+    pub(crate) to: NodeId,
+    pub(crate) connection: u64,
+    pub(crate) disks: (u64, u64),
+    pub(crate) piece: Piece,
 }
 
 struct Scheduled {
@@ -162,7 +162,7 @@ impl Ord for Scheduled {
 
 /// All scheduled events.
 #[derive(Default)]
-pub(super) struct Queue {
+pub(crate) struct Queue {
     heap: BinaryHeap<Scheduled>,
     order: u64,
     /// The creation order of the event that was popped last.
@@ -170,30 +170,30 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn push(&mut self, at: u64, event: Event) {
+    pub(crate) fn push(&mut self, at: u64, event: Event) {
         self.order += 1;
         self.heap.push(Scheduled { at, order: self.order, held: false, event });
     }
 
     /// Pops the next event and its time, if it is due by `end`.
-    pub(super) fn pop_by(&mut self, end: u64) -> Option<(u64, Event)> {
+    pub(crate) fn pop_by(&mut self, end: u64) -> Option<(u64, Event)> {
         self.heap.peek().filter(|next| next.at <= end)?;
         let next = self.heap.pop()?;
         self.newest = next.order;
         Some((next.at, next.event))
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.heap.is_empty()
     }
 
     /// Postpones the event that was popped last, because its node is paused until `until`.
-    pub(super) fn hold(&mut self, until: u64, event: Event) {
+    pub(crate) fn hold(&mut self, until: u64, event: Event) {
         self.heap.push(Scheduled { at: until, order: self.newest, held: true, event });
     }
 
     /// All pauses end now.
-    pub(super) fn release(&mut self, now: u64) {
+    pub(crate) fn release(&mut self, now: u64) {
         let all = std::mem::take(&mut self.heap).into_iter();
         let sooner =
             |it: Scheduled| if it.held { Scheduled { at: it.at.min(now), ..it } } else { it };

@@ -12,8 +12,6 @@ use quorate_core::raft::{Follower, ProgressState, Status};
 use quorate_core::types::{Entry, Index, MemberRole, Membership, NodeId};
 use quorate_core::wire::client::{ErrorCode, Get, Op, Put};
 
-use super::World;
-use super::clients::Client;
 use crate::bank;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
@@ -21,22 +19,28 @@ use crate::history::{Operation, wgl, witness};
 use crate::known::is_quorum;
 use crate::oracle::Execution;
 use crate::plan::{Ending, Power};
+use crate::world::World;
+use crate::world::clients::Client;
+use crate::world::cluster::machine::Machine;
 
+mod health;
+mod idle;
 mod priorities;
+mod recreate;
 
 /// The id of the client that probes the cluster at the end.
-pub(super) const PROBE: u64 = 1_000_000;
+pub(crate) const PROBE: u64 = 1_000_000;
 
 /// A time that no run reaches.
-pub(super) const FOR_GOOD: u64 = u64::MAX / 4;
+pub(crate) const FOR_GOOD: u64 = u64::MAX / 4;
 
 /// The step budget of the linearizability search for one key. Running out counts as a failure.
 const SEARCH_STEPS: u64 = 2_000_000;
 
 impl World {
     /// Heals the cluster, waits for it to settle, probes it and runs the final checks.
-    pub(super) fn end(&mut self) {
-        if self.observer.violation.is_some() {
+    pub(crate) fn end(&mut self) {
+        if self.cluster.observer.violation.is_some() {
             return;
         }
         let core = self.heal();
@@ -44,53 +48,55 @@ impl World {
         self.await_preferred_leader(&core);
         self.probe(&core);
         self.await_watches(&core);
-        if self.plan.idle_ms > 0
+        if self.cluster.plan.idle_ms > 0
             && let Some((leader, well)) = self.common_leader(&core)
         {
             self.idle(leader.id, &well);
         }
         self.tell_the_number();
-        self.silent = true;
+        self.cluster.silent = true;
         self.settle(&core);
         // Give late requests time to be answered. I14 reports any that never are.
-        let end = self.now + self.patience();
+        let end = self.cluster.now + self.patience();
         self.until(end, |world| world.nobody_waits(&core) && world.is_still(&core));
         self.finish(&core);
-        if !self.plan.made_anew {
+        if !self.cluster.plan.made_anew {
             self.test_health(&core);
         }
     }
 
     /// The longest time that a healed cluster may take to recover.
-    pub(super) fn patience(&self) -> u64 {
-        let knobs = &self.plan.knobs;
-        let slowest = self.plan.clock_rates.iter().min().copied().unwrap_or(1_000_000).max(1);
-        let network = &self.plan.network;
-        let disks = &self.plan.disks;
+    pub(crate) fn patience(&self) -> u64 {
+        let knobs = &self.cluster.plan.knobs;
+        let slowest =
+            self.cluster.plan.clock_rates.iter().min().copied().unwrap_or(1_000_000).max(1);
+        let network = &self.cluster.plan.network;
+        let disks = &self.cluster.plan.disks;
         let trip = network.delay_us + 4 * network.jitter_us;
         let sync =
             (disks.sync_us + 4 * disks.jitter_us) * if disks.slow_millionths > 0 { 20 } else { 1 };
         let step = 2 * trip + 2 * sync + 2 * knobs.drain_us + knobs.apply_us + 1_000;
         let elections = 40 * knobs.election_timeout_ms * 1_000 * 1_000_000 / slowest;
         // Tiny batches carry one entry in a round.
-        let log = self.observer.known().committed.last().index.0 + 100;
+        let log = self.cluster.observer.known().committed.last().index.0 + 100;
         let entries = if knobs.batch_entries <= 3 || knobs.batch_bytes <= 1_000 { log } else { 64 };
         let applies = if knobs.apply_bytes <= 2_000 { log } else { 64 };
-        let deadline = self.plan.workload.deadline_ms.max(10_000) * 1_000;
+        let deadline = self.cluster.plan.workload.deadline_ms.max(10_000) * 1_000;
         5_000_000 + elections + (entries + applies) * step + 2 * deadline
     }
 
     /// Chooses the nodes to heal: all that are not lost, or a random set that is a quorum of every
     /// current or upcoming membership.
     fn choose_core(&self, chance: &mut Chance) -> Vec<NodeId> {
-        let there = self.machines.values().filter(|machine| !machine.gone && !machine.absent);
+        let there =
+            self.cluster.machines.values().filter(|machine| !machine.gone && !machine.absent);
         let mut core: Vec<NodeId> = there.map(|machine| machine.id).collect();
         // A node without its checkpoint cannot lead, so heal every node that can.
-        let lacks = self.machines.values().any(super::machine::Machine::lacks_state);
-        if lacks || self.is_restored || self.plan.ending == Ending::All {
+        let lacks = self.cluster.machines.values().any(Machine::lacks_state);
+        if lacks || self.cluster.is_restored || self.cluster.plan.ending == Ending::All {
             return core;
         }
-        let memberships = self.memberships();
+        let memberships = self.cluster.memberships();
         loop {
             // Reachable learners may be promoted, together or one by one.
             let learns = |id: NodeId| memberships.iter().any(|members| learns(members, id));
@@ -115,41 +121,43 @@ impl World {
     fn heal(&mut self) -> Vec<NodeId> {
         // Corruption is detected only at a start, so restart those nodes now.
         let rotten: Vec<NodeId> = self
+            .cluster
             .machines
             .values()
             .filter(|machine| machine.rotten)
             .map(|machine| machine.id)
             .collect();
-        rotten.into_iter().for_each(|id| self.start(id));
-        self.calm = true;
-        self.raise_quotas();
-        self.machines.values_mut().for_each(|machine| machine.directory_lost_until = 0);
-        let clients: Vec<u64> = self.clients.keys().copied().collect();
-        clients.into_iter().for_each(|id| self.ask_again(id));
-        self.network.calm = true;
-        self.network.storm = (0, 0);
-        let mut chance = Chance::stream(self.plan.seed, "ending", 0, 0);
+        rotten.into_iter().for_each(|id| self.cluster.start(id));
+        self.cluster.calm = true;
+        self.cluster.raise_quotas();
+        self.cluster.machines.values_mut().for_each(|machine| machine.directory_lost_until = 0);
+        let clients: Vec<u64> = self.clients.calling.keys().copied().collect();
+        clients.into_iter().for_each(|id| self.clients.ask_again(&mut self.cluster, id));
+        self.cluster.network.calm = true;
+        self.cluster.network.storm = (0, 0);
+        let mut chance = Chance::stream(self.cluster.plan.seed, "ending", 0, 0);
         let core = self.choose_core(&mut chance);
-        let now = self.now;
-        if let Some(story) = &mut self.observer.story {
+        let now = self.cluster.now;
+        if let Some(story) = &mut self.cluster.observer.story {
             let names: Vec<String> = core.iter().map(|id| format!("n{id}")).collect();
             story.tell(now, format!("== heals: {}", names.join(", ")));
         }
-        for id in self.ids() {
-            self.free_disk(id);
-            let machine = self.machine_mut(id);
+        for id in self.cluster.ids() {
+            self.cluster.free_disk(id);
+            let machine = self.cluster.machine_mut(id);
             machine.paused_until = machine.paused_until.min(now);
             machine.stalled_until = machine.stalled_until.min(now);
             machine.slow = 1;
             machine.armed = None;
         }
-        self.queue.release(now);
+        self.cluster.queue.release(now);
         self.mend(&core, &mut chance);
         for id in &core {
-            self.start(*id);
+            self.cluster.start(*id);
             // Clear disk faults that are armed but have not fired yet.
-            let knobs = self.plan.knobs.clone();
-            self.machine_mut(*id)
+            let knobs = self.cluster.plan.knobs.clone();
+            self.cluster
+                .machine_mut(*id)
                 .set_disk_faults(&knobs, quorate_core::fs::memory::Faults::default());
         }
         core
@@ -159,13 +167,13 @@ impl World {
     /// directions, or left with a hung disk.
     fn mend(&mut self, core: &[NodeId], chance: &mut Chance) {
         let mut open = Vec::new();
-        let ids = self.ids();
+        let ids = self.cluster.ids();
         let manner: Vec<(NodeId, u64)> = ids.iter().map(|id| (*id, chance.below(5))).collect();
         for (id, manner) in &manner {
             match manner {
                 _ if core.contains(id) => {}
-                0 => self.crash(*id, Power::Synced, FOR_GOOD),
-                3 => self.machine_mut(*id).stalled_until = FOR_GOOD,
+                0 => self.cluster.crash(*id, Power::Synced, FOR_GOOD),
+                3 => self.cluster.machine_mut(*id).stalled_until = FOR_GOOD,
                 _ => {}
             }
         }
@@ -176,7 +184,7 @@ impl World {
                 let speaks = core.contains(to) && [1, 3].contains(out) && !core.contains(from);
                 let listens = core.contains(from) && [2, 3].contains(into) && !core.contains(to);
                 let cuts = u64::from(!(inside || speaks || listens));
-                if let Some(link) = self.network.link(*from, *to) {
+                if let Some(link) = self.cluster.network.link(*from, *to) {
                     link.cuts = cuts;
                     link.clogs = 0;
                 }
@@ -184,14 +192,14 @@ impl World {
             }
         }
         for (from, to) in open {
-            self.release_link(from, to);
+            self.cluster.release_link(from, to);
         }
     }
 
     /// The leader that all healed members follow, once no membership change is in progress. A
     /// leader with a hung disk also counts, as long as it has nothing to write.
-    fn common_leader(&self, core: &[NodeId]) -> Option<(&Status, Vec<NodeId>)> {
-        let leader = self.machines.values().filter_map(super::machine::Machine::status);
+    pub(crate) fn common_leader(&self, core: &[NodeId]) -> Option<(&Status, Vec<NodeId>)> {
+        let leader = self.cluster.machines.values().filter_map(Machine::status);
         let leader = leader.filter(|status| status.settled).max_by_key(|status| status.term)?;
         let members = &leader.membership;
         let changes = members.is_joint() || !leader.membership_committed;
@@ -199,7 +207,7 @@ impl World {
         let well = core.iter().copied().filter(|id| members.member(*id).is_some());
         let well: Vec<NodeId> = well.collect();
         let follows = |id: &NodeId| {
-            let status = self.machine(*id).status();
+            let status = self.cluster.machine(*id).status();
             status.is_some_and(|s| s.term == leader.term && s.leader == Some(leader.id))
         };
         (!changes && well.iter().all(follows)).then_some((leader, well))
@@ -209,23 +217,25 @@ impl World {
     /// pending.
     fn is_settled(&self, core: &[NodeId], up_to: Index) -> bool {
         let Some((_, well)) = self.common_leader(core) else { return false };
-        let applied = |id: &NodeId| self.machine(*id).status().map(|status| status.applied);
+        let applied = |id: &NodeId| self.cluster.machine(*id).status().map(|status| status.applied);
         let level = well.iter().all(|id| applied(id).is_some_and(|applied| applied >= up_to));
-        level && self.clients.values().all(|client| client.open.is_empty())
+        level && self.clients.calling.values().all(|client| client.open.is_empty())
     }
 
     /// Whether the cluster is settled, no work is in progress and all logs end at the same index.
-    pub(super) fn is_still(&self, core: &[NodeId]) -> bool {
+    pub(crate) fn is_still(&self, core: &[NodeId]) -> bool {
         let Some((leader, well)) = self.common_leader(core) else { return false };
-        let ends = |id: &NodeId| self.machine(*id).status().map(|status| status.last_index);
+        let ends = |id: &NodeId| self.cluster.machine(*id).status().map(|status| status.last_index);
         let last = leader.last_index;
-        let quiet = well.iter().all(|id| self.machine(*id).is_quiet() && ends(id) == Some(last));
+        let quiet =
+            well.iter().all(|id| self.cluster.machine(*id).is_quiet() && ends(id) == Some(last));
         quiet && self.is_settled(core, last)
     }
 
     fn nobody_waits(&self, core: &[NodeId]) -> bool {
         core.iter().all(|id| {
-            self.machine(*id)
+            self.cluster
+                .machine(*id)
                 .process
                 .as_ref()
                 .is_none_or(|process| process.replica.waiting() == 0 && process.work.is_empty())
@@ -234,9 +244,9 @@ impl World {
 
     /// Waits for a single leader, then for all healed members to reach the end of its log at that
     /// time. Once clients are silent, waits for the log to stop growing.
-    fn settle(&mut self, core: &[NodeId]) {
-        let end = self.now + self.patience();
-        let settled = if self.silent {
+    pub(crate) fn settle(&mut self, core: &[NodeId]) {
+        let end = self.cluster.now + self.patience();
+        let settled = if self.cluster.silent {
             self.until(end, |world| world.is_still(core))
         } else {
             let mut goal = None;
@@ -248,10 +258,10 @@ impl World {
                 world.is_settled(core, up_to)
             })
         };
-        if settled || self.observer.violation.is_some() {
+        if settled || self.cluster.observer.violation.is_some() {
             return;
         }
-        let states = core.iter().map(|id| match self.machine(*id).status() {
+        let states = core.iter().map(|id| match self.cluster.machine(*id).status() {
             Some(status) => format!(
                 "n{id} {} of term {}, leader {:?}, commit {}, applied {}, last {}, {}{}",
                 status.role.as_str(),
@@ -261,7 +271,8 @@ impl World {
                 status.applied,
                 status.last_index,
                 crate::story::members_words(&status.membership),
-                self.machine(*id)
+                self.cluster
+                    .machine(*id)
                     .under_way()
                     .iter()
                     .map(|what| format!(", {what}"))
@@ -270,26 +281,31 @@ impl World {
             None => format!("n{id} down"),
         });
         let states: Vec<String> = states.collect();
-        let open: usize = self.clients.values().map(|client| client.open.len()).sum();
+        let open: usize = self.clients.calling.values().map(|client| client.open.len()).sum();
         let text = format!(
             "{} ms after all had healed there is not one leader with equal members and everyone \
              answered: {}; {open} calls open",
             self.patience() / 1_000,
             states.join("; ")
         );
-        self.observer.violated("L1", text);
+        self.cluster.observer.violated("L1", text);
     }
 
     /// A separate client makes new writes and reads in sequence, and reads every key that was used.
     fn probe(&mut self, core: &[NodeId]) {
-        let mut keys: Vec<Bytes> =
-            self.history.iter().filter_map(|operation| operation.op.key().cloned()).collect();
+        let mut keys: Vec<Bytes> = self
+            .clients
+            .history
+            .iter()
+            .filter_map(|operation| operation.op.key().cloned())
+            .collect();
         keys.sort();
         keys.dedup();
         let well = self.common_leader(core).map_or_else(|| core.to_vec(), |(_, well)| well);
         let endpoints = well.iter().map(|id| format!("n{id}")).collect();
-        self.add_client_of(PROBE, endpoints, Chance::stream(self.plan.seed, "probe", 0, 0));
-        if let Some(client) = self.clients.get_mut(&PROBE) {
+        let chance = Chance::stream(self.cluster.plan.seed, "probe", 0, 0);
+        self.clients.add_client_of(&mut self.cluster, PROBE, endpoints, chance);
+        if let Some(client) = self.clients.calling.get_mut(&PROBE) {
             client.done = true;
         }
         for number in 0..10 {
@@ -302,13 +318,13 @@ impl World {
         for key in keys {
             self.ask(&Op::Get(Get { key, ..Get::default() }));
         }
-        if self.plan.workload.bank_percent > 0 {
+        if self.cluster.plan.workload.bank_percent > 0 {
             self.ask(&bank::read_all());
         }
-        if self.observer.violation.is_none() {
-            let all = self.machines.values().all(|it| it.absent || core.contains(&it.id));
+        if self.cluster.observer.violation.is_none() {
+            let all = self.cluster.machines.values().all(|it| it.absent || core.contains(&it.id));
             let what = if all { Sometimes::WholeAgain } else { Sometimes::QuorumServedAlone };
-            self.observer.sometimes(what);
+            self.cluster.observer.sometimes(what);
         }
     }
 
@@ -316,37 +332,37 @@ impl World {
     /// few seconds, and a watch may try all nodes twice before it knows that its revision is
     /// compacted.
     fn await_watches(&mut self, core: &[NodeId]) {
-        let each_us = 5_000_000 + 2_000 * self.plan.workload.silence_ms;
-        let end = self.now + self.patience() + 2 * self.plan.machines() * each_us;
-        if !self.until(end, |world| world.untold(core).is_none())
-            && let Some(untold) = self.untold(core)
+        let each_us = 5_000_000 + 2_000 * self.cluster.plan.workload.silence_ms;
+        let end = self.cluster.now + self.patience() + 2 * self.cluster.plan.machines() * each_us;
+        if !self.until(end, |world| world.clients.untold(&world.cluster, core).is_none())
+            && let Some(untold) = self.clients.untold(&self.cluster, core)
         {
-            self.observer.violated("L4", format!("after all had healed, {untold}"));
+            self.cluster.observer.violated("L4", format!("after all had healed, {untold}"));
         }
     }
 
     /// Makes one call that must succeed. Retries if the session expires, which a slow disk can
     /// cause. It also retries if a single advance of the clock fills the leader's queue: with slow
     /// links, one is in flight nearly all the time. No real node can have so low a limit.
-    pub(super) fn ask(&mut self, op: &Op) {
+    pub(crate) fn ask(&mut self, op: &Op) {
         let patience = self.patience();
         let mut outcome = None;
         for _ in 0..10 {
-            if self.observer.violation.is_some() {
+            if self.cluster.observer.violation.is_some() {
                 return;
             }
-            if let Some(client) = self.clients.get_mut(&PROBE) {
+            if let Some(client) = self.clients.calling.get_mut(&PROBE) {
                 client.newest = None;
             }
-            self.submit(PROBE, op.clone(), patience / 1_000);
+            self.clients.submit(&mut self.cluster, PROBE, op.clone(), patience / 1_000);
             let ended = |world: &Self| {
-                world.clients.get(&PROBE).is_some_and(|client| client.newest.is_some())
+                world.clients.calling.get(&PROBE).is_some_and(|client| client.newest.is_some())
             };
-            self.until(self.now + patience + 1_000_000, ended);
-            outcome = self.clients.get(&PROBE).and_then(|client| client.newest.clone());
+            self.until(self.cluster.now + patience + 1_000_000, ended);
+            outcome = self.clients.calling.get(&PROBE).and_then(|client| client.newest.clone());
             let expired = matches!(&outcome, Some(Outcome::Unknown { reason, .. })
                 if reason.contains("session has expired"));
-            let had_no_room = self.plan.knobs.uncommitted_bytes == 1
+            let had_no_room = self.cluster.plan.knobs.uncommitted_bytes == 1
                 && matches!(&outcome, Some(Outcome::NotExecuted(failure))
                     if failure.code == ErrorCode::Overloaded);
             if !expired && !had_no_room {
@@ -355,28 +371,30 @@ impl World {
         }
         if !matches!(outcome, Some(Outcome::Done(_))) {
             let words = crate::story::op_words(op);
-            self.observer
+            self.cluster
+                .observer
                 .violated("L2", format!("after all had healed, `{words}` gives {outcome:?}"));
         }
     }
 
     /// The final checks: recomputes the state hashes and runs both history checkers.
-    fn finish(&mut self, core: &[NodeId]) {
-        if self.observer.violation.is_some() {
+    pub(crate) fn finish(&mut self, core: &[NodeId]) {
+        if self.cluster.observer.violation.is_some() {
             return;
         }
         for id in core {
-            let Some(process) = &self.machine(*id).process else { continue };
+            let Some(process) = &self.cluster.machine(*id).process else { continue };
             if process.state.hash() != process.state.recompute_hash() {
                 let text = format!("node {id}: the kept hash is not that of its state");
-                self.observer.violated("I10", text);
+                self.cluster.observer.violated("I10", text);
             }
         }
         self.check_pasts(core);
         self.check_logs(core);
-        self.observer.tally.committed = self.observer.known().committed.last().index.0;
-        self.observer.end(core);
-        if !self.is_restored {
+        self.cluster.observer.tally.committed =
+            self.cluster.observer.known().committed.last().index.0;
+        self.cluster.observer.end(core);
+        if !self.cluster.is_restored {
             self.check_history();
         }
     }
@@ -386,10 +404,11 @@ impl World {
         let mut pasts = BTreeMap::new();
         let mut differ = None;
         for id in core {
-            let machine = self.machines.get_mut(id);
+            let machine = self.cluster.machines.get_mut(id);
             let Some(process) = machine.and_then(|it| it.process.as_mut()) else { continue };
             // Until an upgrade is complete each node keeps a history of its own.
-            if !self.plan.upgrade_ms.is_empty() && process.state.history().shared_bound().is_none()
+            if !self.cluster.plan.upgrade_ms.is_empty()
+                && process.state.history().shared_bound().is_none()
             {
                 continue;
             }
@@ -403,7 +422,7 @@ impl World {
             }
         }
         if let Some(id) = differ {
-            self.observer.violated("I10", format!("node {id} has another history"));
+            self.cluster.observer.violated("I10", format!("node {id} has another history"));
         }
     }
 
@@ -412,8 +431,8 @@ impl World {
     /// times as many. All nodes also keep entries that a member lacks, for example after it lost
     /// its disk. A removed node keeps what it had, because it gets no further updates.
     fn check_logs(&mut self, core: &[NodeId]) {
-        let upkeep = self.plan.upkeep.clone();
-        let statuses = core.iter().filter_map(|id| self.machine(*id).status());
+        let upkeep = self.cluster.plan.upkeep.clone();
+        let statuses = core.iter().filter_map(|id| self.cluster.machine(*id).status());
         let somebody_lags = statuses.into_iter().any(|status| {
             let has_all = |follower: &Follower| {
                 follower.state != ProgressState::Snapshot && follower.match_index >= status.commit
@@ -424,32 +443,32 @@ impl World {
         let for_it = if somebody_lags { upkeep.catch_up_bytes as u64 / lightest } else { 0 };
         let members = self.common_leader(core).map_or_else(Vec::new, |(_, members)| members);
         for id in &members {
-            let Some(status) = self.machine(*id).status() else { continue };
+            let Some(status) = self.cluster.machine(*id).status() else { continue };
             let kept = status.last_index.0 + 1 - status.first_index.0;
             let most = 6 * upkeep.snapshot_entries + upkeep.trailing_entries + 300 + for_it;
             if kept > most {
                 let text = format!("node {id} keeps {kept} entries; {most} would do");
-                self.observer.violated("L3", text);
+                self.cluster.observer.violated("L3", text);
             }
         }
     }
 
     fn check_history(&mut self) {
-        let log = self.observer.known().oracle.logged_writes();
-        match witness::check_with_log(&self.history, &log) {
-            Err(violation) => self.observer.violated("H1", violation.to_string()),
+        let log = self.cluster.observer.known().oracle.logged_writes();
+        match witness::check_with_log(&self.clients.history, &log) {
+            Err(violation) => self.cluster.observer.violated("H1", violation.to_string()),
             Ok(witnessed) => self.cover_unknown(&witnessed),
         }
-        if self.observer.violation.is_some() {
+        if self.cluster.observer.violation.is_some() {
             return;
         }
         match wgl::check_or_guess(&self.with_what_the_log_knows(), SEARCH_STEPS) {
             wgl::Verdict::Linearizable => {}
             wgl::Verdict::Violation(example) => {
-                self.observer.violated("H2", example.to_string());
+                self.cluster.observer.violated("H2", example.to_string());
             }
             verdict @ wgl::Verdict::Unknown { .. } => {
-                self.observer.violated("H2", format!("undecided: {verdict:?}"));
+                self.cluster.observer.violated("H2", format!("undecided: {verdict:?}"));
             }
         }
     }
@@ -458,11 +477,11 @@ impl World {
     /// Each unknown write would double the search. It is dropped if it was never executed, and
     /// otherwise ends with its real result at the time it was first applied.
     fn with_what_the_log_knows(&self) -> Vec<Operation> {
-        let known = self.observer.known();
+        let known = self.cluster.observer.known();
         let fresh = known.oracle.executions().iter().filter(|done| done.fresh);
         let call_of = |done: &&Execution| {
             let posted = |client: &Client| client.posted.get(&(done.session, done.id)).copied();
-            self.clients.values().find_map(posted)
+            self.clients.calling.values().find_map(posted)
         };
         let executed: BTreeMap<u64, &Execution> =
             fresh.filter_map(|done| Some((call_of(&done)?, done))).collect();
@@ -473,18 +492,18 @@ impl World {
             let done = executed.get(&call)?;
             let place = usize::try_from(done.index - 1).ok()?;
             let outcome = done.result.clone()?.ok().map(Outcome::Done)?;
-            let ended = self.executed_at.get(place).copied();
+            let ended = self.cluster.executed_at.get(place).copied();
             Some(Operation { outcome: Some(outcome), ended, ..operation.clone() })
         };
-        (0..).zip(&self.history).filter_map(resolve).collect()
+        (0..).zip(&self.clients.history).filter_map(resolve).collect()
     }
 
     fn cover_unknown(&mut self, witnessed: &witness::Witnessed) {
         if witnessed.unknown_applied > 0 {
-            self.observer.sometimes(Sometimes::UnknownHappened);
+            self.cluster.observer.sometimes(Sometimes::UnknownHappened);
         }
         if witnessed.unknown > witnessed.unknown_applied {
-            self.observer.sometimes(Sometimes::UnknownDidNotHappen);
+            self.cluster.observer.sometimes(Sometimes::UnknownDidNotHappen);
         }
     }
 }

@@ -1,88 +1,56 @@
 //! Switches priorities and troubles on, and checks L6: after healing, the highest rank leads.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use quorate_core::raft::{ProgressState, Status, Trouble};
-use quorate_core::replica::{Conditions, Yielding};
+use quorate_core::raft::{ProgressState, Status};
+use quorate_core::replica::Yielding;
 use quorate_core::types::{Entry, NodeId};
 
-use super::World;
-use crate::chance::Chance;
 use crate::plan::Ending;
+use crate::world::World;
 
 impl World {
-    /// At some ticks, changes a node's round trips and troubles. Some nodes claim to be stopping until
-    /// healed.
-    pub(in crate::world) fn change_surroundings(&mut self, node: NodeId) {
-        if !self.plan.knobs.priorities || self.calm || !self.machine_mut(node).chance.percent(10) {
-            return;
-        }
-        let ids = self.ids();
-        let trouble = self.trouble(node, self.now / (self.plan.knobs.election_timeout_ms * 10_000));
-        let is_stopping = Chance::stream(self.plan.seed, "stopping", node.0, 0).percent(15);
-        let chance = &mut self.machine_mut(node).chance;
-        let measure = |id| (id, Duration::from_millis(chance.below(30)));
-        let round_trips = ids.into_iter().map(measure).collect();
-        self.set_surroundings(node, Yielding::ToHealth, trouble, is_stopping, round_trips);
-    }
-
-    fn set_surroundings(
-        &mut self,
-        node: NodeId,
-        yielding: Yielding,
-        trouble: Trouble,
-        is_stopping: bool,
-        round_trips: BTreeMap<NodeId, Duration>,
-    ) {
-        let Some(process) = &mut self.machine_mut(node).process else { return };
-        let conditions = &mut process.replica.host().conditions;
-        let others = std::mem::take(conditions);
-        *conditions = Conditions { is_stopping, trouble, yielding, round_trips, ..others };
-    }
-
-    /// A node's trouble in a period. Half of the runs have none.
-    fn trouble(&self, node: NodeId, period: u64) -> Trouble {
-        let has_troubles = Chance::stream(self.plan.seed, "troubles", 0, 0).percent(50);
-        match Chance::stream(self.plan.seed, "trouble", node.0, period).below(4) {
-            0 if has_troubles => Trouble::Minor,
-            1 if has_troubles => Trouble::Severe,
-            _ => Trouble::None,
-        }
-    }
-
     /// Checks L6, and then switches priorities off, because later checks need a leader that stays.
-    pub(super) fn await_preferred_leader(&mut self, core: &[NodeId]) {
-        if !self.plan.knobs.priorities {
+    pub(crate) fn await_preferred_leader(&mut self, core: &[NodeId]) {
+        if !self.cluster.plan.knobs.priorities {
             return;
         }
-        let timeout_us = self.plan.knobs.election_timeout_ms * 1_000;
+        let timeout_us = self.cluster.plan.knobs.election_timeout_ms * 1_000;
         let mut rounds = 0..self.patience() / timeout_us;
         while self.has_steady_links() && !self.follows_priorities(core, |_, _| false) {
             if rounds.next().is_none() {
                 if self.follows_priorities(core, |leader, id| self.is_left_behind(leader, id)) {
                     break;
                 }
-                return self.observer.violated("L6", "a voter of higher rank never takes over");
+                return self
+                    .cluster
+                    .observer
+                    .violated("L6", "a voter of higher rank never takes over");
             }
             self.let_leaders_yield(Yielding::ToHealth);
-            self.until(self.now + timeout_us, |_| false);
+            self.until(self.cluster.now + timeout_us, |_| false);
         }
         self.let_leaders_yield(Yielding::Never);
         // A transfer may have just begun.
-        self.until(self.now + 2 * timeout_us, |_| false);
+        self.until(self.cluster.now + 2 * timeout_us, |_| false);
         self.settle(core);
     }
 
     fn let_leaders_yield(&mut self, yielding: Yielding) {
-        for id in self.ids() {
-            self.set_surroundings(id, yielding, self.trouble(id, u64::MAX), false, BTreeMap::new());
+        for id in self.cluster.ids() {
+            self.cluster.set_surroundings(
+                id,
+                yielding,
+                self.cluster.trouble(id, u64::MAX),
+                false,
+                BTreeMap::new(),
+            );
         }
     }
 
     /// Whether all nodes can bid, and their bids arrive without gaps of an election timeout.
     fn has_steady_links(&self) -> bool {
-        let plan = &self.plan;
+        let plan = &self.cluster.plan;
         plan.ending == Ending::All
             && plan.upgrade_ms.is_empty()
             && plan.knobs.election_timeout_ms >= 5 * plan.knobs.heartbeat_ms
@@ -97,7 +65,7 @@ impl World {
         leader.followers.iter().filter(|it| it.id == id).any(|follower| {
             let lacked = (leader.last_index.0 - follower.match_index.0) * Entry::OVERHEAD as u64;
             follower.state == ProgressState::Snapshot
-                && lacked > self.plan.upkeep.catch_up_bytes as u64
+                && lacked > self.cluster.plan.upkeep.catch_up_bytes as u64
         })
     }
 
@@ -109,8 +77,8 @@ impl World {
     ) -> bool {
         let Some((leader, well)) = self.common_leader(core) else { return false };
         let voters = well.into_iter().filter(|id| leader.membership.votes(*id));
-        let mut voters = voters.filter_map(|id| self.machine(id).status());
-        let rank = |node: &Status| self.trouble(node.id, u64::MAX).rank(node.priority);
+        let mut voters = voters.filter_map(|id| self.cluster.machine(id).status());
+        let rank = |node: &Status| self.cluster.trouble(node.id, u64::MAX).rank(node.priority);
         voters.all(|voter| rank(voter) <= rank(leader) || is_excused(leader, voter.id))
             || leader.successor.is_some_and(|(_, wait)| wait > leader.election_timeout * 12)
     }

@@ -19,102 +19,102 @@ use quorate_core::watch::{Bounds, Publisher};
 
 use super::checkpoint::Checkpoint;
 use super::files::Files;
-use super::floor::FloorFile;
+use super::lives::FloorFile;
 use super::process::{Host, Process};
-use super::tunnels::Relays;
 use crate::chance::Chance;
 use crate::host::unlimited;
 use crate::plan::{Knobs, Plan, Point, Power};
+use crate::world::server::tunnels::Relays;
 
 /// A clock that runs at its own rate.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Clock {
+pub(crate) struct Clock {
     /// Parts per million of true time.
-    pub(super) rate: u64,
+    pub(crate) rate: u64,
     /// The clock's initial value plus all jumps, in microseconds.
     offset: u64,
 }
 
 impl Clock {
-    pub(super) fn at(self, now: u64) -> Moment {
+    pub(crate) fn at(self, now: u64) -> Moment {
         let local = u128::from(now) * u128::from(self.rate) / 1_000_000;
         Moment(self.offset + u64::try_from(local).unwrap_or(u64::MAX / 2))
     }
 
-    pub(super) fn jump(&mut self, us: u64) {
+    pub(crate) fn jump(&mut self, us: u64) {
         self.offset += us;
     }
 }
 
 /// A crash that happens when the node reaches a crash point.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Armed {
-    pub(super) point: Point,
-    pub(super) power: Power,
-    pub(super) down_ms: u64,
+pub(crate) struct Armed {
+    pub(crate) point: Point,
+    pub(crate) power: Power,
+    pub(crate) down_ms: u64,
 }
 
 /// A node.
-pub(super) struct Machine {
-    pub(super) id: NodeId,
-    pub(super) fs: MemoryFs,
-    pub(super) clock: Clock,
+pub(crate) struct Machine {
+    pub(crate) id: NodeId,
+    pub(crate) fs: MemoryFs,
+    pub(crate) clock: Clock,
     /// The node's newest durable checkpoint.
-    pub(super) checkpoint: Option<Checkpoint>,
-    pub(super) files: Arc<Files>,
-    pub(super) floor_file: FloorFile,
+    pub(crate) checkpoint: Option<Checkpoint>,
+    pub(crate) files: Arc<Files>,
+    pub(crate) floor_file: FloorFile,
     /// Whether the beginning of its log has ever been removed.
-    pub(super) trimmed: bool,
+    pub(crate) trimmed: bool,
     /// Counts the starts. Events scheduled in an earlier epoch are ignored.
-    pub(super) epoch: u64,
-    pub(super) process: Option<Process>,
+    pub(crate) epoch: u64,
+    pub(crate) process: Option<Process>,
     /// Counts the node's disks. Peers use it to detect a replaced disk.
-    pub(super) incarnation: u64,
+    pub(crate) incarnation: u64,
     /// Whether this is a spare that has not been started yet.
-    pub(super) absent: bool,
+    pub(crate) absent: bool,
     /// Whether the node has never started from its current disk.
-    pub(super) fresh: bool,
+    pub(crate) fresh: bool,
     /// Whether the node starts with an empty disk and gets its log from a leader.
-    pub(super) joins: bool,
+    pub(crate) joins: bool,
     /// Whether the node stopped on learning of its removal and is waiting to be restarted.
-    pub(super) retired: bool,
+    pub(crate) retired: bool,
     /// The previous disk's incarnation and the entry that added it, if that disk is still active.
-    pub(super) old_disk: Option<(u64, Index)>,
+    pub(crate) old_disk: Option<(u64, Index)>,
     /// The peers' incarnations seen so far, by node and by the entry that added it. Survives
     /// restarts.
-    pub(super) met: BTreeMap<(NodeId, Index), u64>,
+    pub(crate) met: BTreeMap<(NodeId, Index), u64>,
     /// Whether the node has lost its disk and will not restart.
-    pub(super) gone: bool,
+    pub(crate) gone: bool,
     /// Whether its log is corrupt, which the next start must detect.
-    pub(super) rotten: bool,
-    pub(super) paused_until: u64,
-    pub(super) slow: u64,
-    pub(super) stalled_until: u64,
-    pub(super) directory_lost_until: u64,
-    pub(super) full: bool,
+    pub(crate) rotten: bool,
+    pub(crate) paused_until: u64,
+    pub(crate) slow: u64,
+    pub(crate) stalled_until: u64,
+    pub(crate) directory_lost_until: u64,
+    pub(crate) full: bool,
     /// The members' common level, as the disk remembers it.
-    pub(super) common_level: u64,
-    pub(super) armed: Option<Armed>,
+    pub(crate) common_level: u64,
+    pub(crate) armed: Option<Armed>,
     /// A power failure that happens before the next start.
-    pub(super) power_goes: Option<Power>,
+    pub(crate) power_goes: Option<Power>,
     /// How long the node stays down after a disk error.
-    pub(super) down_us: u64,
-    pub(super) chance: Chance,
+    pub(crate) down_us: u64,
+    pub(crate) chance: Chance,
 }
 
 /// The state recovered at a start.
-pub(super) struct Started {
-    pub(super) recovered: Recovered,
+pub(crate) struct Started {
+    pub(crate) recovered: Recovered,
     /// The last entry that the checkpoint covers.
-    pub(super) state: Position,
+    pub(crate) state: Position,
     /// The term and vote, raised to the term of the log or the checkpoint.
-    pub(super) raised: HardState,
+    pub(crate) raised: HardState,
     /// The position that the log was reset to, if it was.
-    pub(super) reset: Option<Position>,
+    pub(crate) reset: Option<Position>,
 }
 
 impl Machine {
-    pub(super) fn new(plan: &Plan, id: NodeId) -> Self {
+    pub(crate) fn new(plan: &Plan, id: NodeId) -> Self {
         let place = usize::try_from(id.0 - 1).unwrap_or(usize::MAX);
         let rate = plan.clock_rates.get(place).copied().unwrap_or(1_000_000);
         let founds = id.0 <= plan.nodes;
@@ -152,7 +152,7 @@ impl Machine {
     }
 
     /// Replaces the disk with an empty one. The node must be stopped.
-    pub(super) fn replace_disk(&mut self) {
+    pub(crate) fn replace_disk(&mut self) {
         assert!(!self.is_up(), "the disk of a running node is not replaced");
         self.incarnation += 1;
         self.fs = new_disk();
@@ -173,17 +173,17 @@ impl Machine {
         self.down_us = 0;
     }
 
-    pub(super) fn is_up(&self) -> bool {
+    pub(crate) fn is_up(&self) -> bool {
         self.process.is_some()
     }
 
     /// Whether the process has no work in progress.
-    pub(super) fn is_quiet(&self) -> bool {
+    pub(crate) fn is_quiet(&self) -> bool {
         self.under_way().is_empty()
     }
 
     /// Describes the node's work in progress.
-    pub(super) fn under_way(&self) -> Vec<&'static str> {
+    pub(crate) fn under_way(&self) -> Vec<&'static str> {
         let Some(process) = &self.process else { return vec![] };
         let stores = !process.storing.is_empty();
         let all = [
@@ -197,20 +197,20 @@ impl Machine {
         all.into_iter().filter(|(is, _)| *is).map(|(_, what)| what).collect()
     }
 
-    pub(super) fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         self.status().is_some_and(|status| status.role == RoleKind::Leader)
     }
 
-    pub(super) fn status(&self) -> Option<&Status> {
+    pub(crate) fn status(&self) -> Option<&Status> {
         self.process.as_ref().map(|process| &process.status)
     }
 
-    pub(super) fn term(&self) -> Option<Term> {
+    pub(crate) fn term(&self) -> Option<Term> {
         self.status().map(|status| status.term)
     }
 
     /// Whether the node lacks the checkpoint that its log builds on.
-    pub(super) fn lacks_state(&self) -> bool {
+    pub(crate) fn lacks_state(&self) -> bool {
         match self.status() {
             Some(status) => status.lacks_state,
             None => self.trimmed && self.checkpoint.is_none(),
@@ -223,14 +223,14 @@ impl Machine {
         Faults { lies: knobs.lying_disks, space_left, ..Faults::default() }
     }
 
-    pub(super) fn set_disk_faults(&self, knobs: &Knobs, more: Faults) {
+    pub(crate) fn set_disk_faults(&self, knobs: &Knobs, more: Faults) {
         let lasting = self.disk_faults(knobs);
         let space_left = more.space_left.or(lasting.space_left);
         self.fs.set_faults(Faults { lies: lasting.lies, space_left, ..more });
     }
 
     /// Simulates a power failure, which discards unsynced data according to `power`.
-    pub(super) fn lose_power(&mut self, power: Power, knobs: &Knobs) {
+    pub(crate) fn lose_power(&mut self, power: Power, knobs: &Knobs) {
         let pieces = self.fs.unsynced() as u64;
         let chance = &mut self.chance;
         let count = usize::try_from(chance.below(pieces + 1)).unwrap_or(0);
@@ -247,7 +247,7 @@ impl Machine {
     }
 
     /// Reads the disk and starts. At the very first start the disk gets its first entry.
-    pub(super) fn boot(&mut self, plan: &Plan, now: u64) -> Result<(Process, Started), StoreError> {
+    pub(crate) fn boot(&mut self, plan: &Plan, now: u64) -> Result<(Process, Started), StoreError> {
         let knobs = &plan.knobs;
         self.set_disk_faults(knobs, Faults::default());
         let identity =
@@ -385,7 +385,7 @@ impl Machine {
 }
 
 /// A hash of a state and its history. It is equal on all nodes at the same applied index.
-pub(super) fn fingerprint(state: &StateMachine) -> u64 {
+pub(crate) fn fingerprint(state: &StateMachine) -> u64 {
     let history = state.history();
     // The newest and the oldest stamp stand for all of them: each is the oldest at some time.
     let stamps = [state.revision(), history.oldest()].map(|revision| history.stamp(revision));
@@ -410,7 +410,7 @@ fn new_disk() -> MemoryFs {
 }
 
 /// The members of a cluster of that size. Clients reach node 2 at `n2`.
-pub(super) fn membership(nodes: u64) -> Membership {
+pub(crate) fn membership(nodes: u64) -> Membership {
     let member = |id| Member::voter(NodeId(id), String::new(), format!("n{id}"));
     Membership::of((1..=nodes).map(member).collect())
 }

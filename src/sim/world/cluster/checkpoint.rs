@@ -11,21 +11,21 @@ use quorate_core::types::Position;
 use super::files::Files;
 
 /// The records of a state.
-pub(super) struct Checkpoint {
+pub(crate) struct Checkpoint {
     position: Position,
     records: BTreeMap<Bytes, Bytes>,
 }
 
 impl Checkpoint {
     /// A full checkpoint of a state.
-    pub(super) fn of(state: &StateMachine, files: &Files) -> Self {
+    pub(crate) fn of(state: &StateMachine, files: &Files) -> Self {
         write(&state.checkpoint_values(), files);
         let records = state.checkpoint_records().map(|Record { name, value }| (name, value));
         Self { position: state.position(), records: records.collect() }
     }
 
     /// Updates the checkpoint with the changes since it was last written.
-    pub(super) fn advance(&mut self, state: &StateMachine, changes: Changes, files: &Files) {
+    pub(crate) fn advance(&mut self, state: &StateMachine, changes: Changes, files: &Files) {
         self.position = state.position();
         let changed = changes.records(state);
         write(&changed.values(), files);
@@ -38,7 +38,7 @@ impl Checkpoint {
     }
 
     /// The last entry that the checkpoint covers.
-    pub(super) fn position(&self) -> Position {
+    pub(crate) fn position(&self) -> Position {
         self.position
     }
 
@@ -46,7 +46,7 @@ impl Checkpoint {
     ///
     /// # Panics
     /// If the records do not reproduce the saved state. The run reports this as a violation.
-    pub(super) fn load(&self, files: Arc<Files>) -> StateMachine {
+    pub(crate) fn load(&self, files: Arc<Files>) -> StateMachine {
         let mut builder = Builder::of_checkpoint(files);
         for (name, value) in &self.records {
             let added = builder.add(name, value);

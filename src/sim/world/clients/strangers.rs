@@ -12,10 +12,11 @@ use quorate_core::wire::client::{
     Welcome, encode_answer, encode_hello_answer,
 };
 
-use super::World;
-use super::connections::CLUSTER;
+use super::Clients;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
+use crate::world::cluster::Cluster;
+use crate::world::server::CLUSTER;
 
 const OTHER_CLUSTER: &str = "staging";
 const OTHER_STORE: StoreId = StoreId(u64::MAX);
@@ -23,7 +24,7 @@ const GIVEN: &str = "given";
 const LEARNED: &str = "learned";
 
 /// What a client knows of its cluster, and which of its connections have really reached another.
-pub(super) struct Strangers {
+pub(crate) struct Strangers {
     home: Home,
     conns: BTreeSet<u64>,
     twins: BTreeSet<u64>,
@@ -36,62 +37,62 @@ impl Default for Strangers {
     }
 }
 
-impl World {
+impl Clients {
     /// Bytes have reached the other end of a client's connection.
-    pub(super) fn at_node(&mut self, conn: u64, frame: &Bytes) {
-        if !self.reaches_stranger(conn, frame) {
-            self.hand_to_node(conn, frame);
+    pub(crate) fn at_node(&mut self, cluster: &mut Cluster, conn: u64, frame: &Bytes) {
+        if !self.reaches_stranger(cluster, conn, frame) {
+            cluster.server().hand_to_node(conn, frame);
         }
     }
 
     /// Lets another cluster take a frame, if the connection leads there. Returns whether it does.
-    fn reaches_stranger(&mut self, conn: u64, frame: &Bytes) -> bool {
-        let percent = self.plan.workload.stranger_percent;
-        let Some(known) = self.conns.get(&conn).filter(|_| percent > 0) else { return false };
+    fn reaches_stranger(&mut self, cluster: &mut Cluster, conn: u64, frame: &Bytes) -> bool {
+        let percent = cluster.plan.workload.stranger_percent;
+        let Some(known) = cluster.conns.get(&conn).filter(|_| percent > 0) else { return false };
         let client = known.client;
         let node = known.node;
         let Some(end) = self.ends.get_mut(&client) else { return false };
         if end.strangers.conns.contains(&conn) {
-            self.observer.violated("I24", format!("client {client} uses another cluster"));
+            cluster.observer.violated("I24", format!("client {client} uses another cluster"));
             return true;
         }
         let first = Requests::new(frame, &Limits::default()).next();
         let Some(Ok(Decoded::Request(Request { op: Op::Hello(hello), .. }))) = first else {
             return false;
         };
-        let mut chance = Chance::stream(self.plan.seed, "stranger", conn, 0);
+        let mut chance = Chance::stream(cluster.plan.seed, "stranger", conn, 0);
         // A client cannot know better before it has met its own cluster.
-        if self.calm || end.strangers.home.name().is_none() || !chance.percent(percent) {
+        if cluster.calm || end.strangers.home.name().is_none() || !chance.percent(percent) {
             return false;
         }
         end.strangers.conns.insert(conn);
         let refuses = chance.percent(30);
-        let mut cluster = OTHER_CLUSTER;
+        let mut name = OTHER_CLUSTER;
         if chance.percent(40) {
             end.strangers.twins.insert(conn);
-            cluster = CLUSTER;
+            name = CLUSTER;
         }
         let result = match hello.session {
             _ if refuses => Err(Failure::new(ErrorCode::Unauthenticated, OTHER_CLUSTER)),
             Some(1..) => Err(Failure::new(ErrorCode::SessionExpired, OTHER_CLUSTER)),
             session => Ok(Success::Hello(Welcome {
-                cluster: cluster.to_owned(),
+                cluster: name.to_owned(),
                 leader: None,
                 store: OTHER_STORE.0,
-                ..self.welcome(session.unwrap_or(1), node)
+                ..cluster.welcome(session.unwrap_or(1), node)
             })),
         };
-        self.send_down(conn, reply(0, &result, cluster, OTHER_STORE, &[]));
+        cluster.server().send_down(conn, reply(0, &result, name, OTHER_STORE, &[]));
         true
     }
 
     /// Shows a frame to the client's [`Home`] first, as the real driver does.
-    pub(super) fn at_client(&mut self, conn: u64, frame: &Bytes) {
-        let has_strangers = self.plan.workload.stranger_percent > 0;
-        let known = self.conns.get(&conn).filter(|_| has_strangers);
+    pub(crate) fn at_client(&mut self, cluster: &mut Cluster, conn: u64, frame: &Bytes) {
+        let has_strangers = cluster.plan.workload.stranger_percent > 0;
+        let known = cluster.conns.get(&conn).filter(|_| has_strangers);
         let Some((known, reply)) = known.and_then(|it| Some((it, Introduction::in_frame(frame)?)))
         else {
-            return self.hand_to_client(conn, frame);
+            return self.hand_to_client(cluster, conn, frame);
         };
         let client = known.client;
         let Some(end) = self.ends.get_mut(&client) else { return };
@@ -103,28 +104,28 @@ impl World {
         }
         let session = self.session_of(client);
         if verdict == Verdict::Believe {
-            self.hand_to_client(conn, frame);
+            self.hand_to_client(cluster, conn, frame);
         } else {
-            self.observer.sometimes(Sometimes::OtherClusterPassedOver);
-            self.lost(conn);
+            cluster.observer.sometimes(Sometimes::OtherClusterPassedOver);
+            self.lost(cluster, conn);
         }
         if is_stranger && (self.session_of(client) != session || self.was_turned_away(client)) {
-            self.observer.violated("I24", format!("client {client} believes another cluster"));
+            cluster.observer.violated("I24", format!("client {client} believes another cluster"));
         }
     }
 
     fn session_of(&self, client: u64) -> Option<u64> {
-        self.clients.get(&client)?.session.session()
+        self.calling.get(&client)?.session.session()
     }
 
     fn was_turned_away(&self, client: u64) -> bool {
-        let newest = self.clients.get(&client).and_then(|client| client.newest.as_ref());
+        let newest = self.calling.get(&client).and_then(|client| client.newest.as_ref());
         matches!(newest, Some(Outcome::NotExecuted(failure)) if failure.message == OTHER_CLUSTER)
     }
 }
 
 /// The reply of a node of `cluster`, which introduces the node if the request was `hello`.
-pub(super) fn reply(
+pub(crate) fn reply(
     id: u64,
     result: &OpResult,
     cluster: &str,

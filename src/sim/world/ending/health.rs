@@ -6,20 +6,21 @@ use quorate_core::health::{Condition, Health, assess, longest_lag, report};
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{Op, Put};
 
-use super::World;
-use super::ending::{FOR_GOOD, PROBE};
 use crate::chance::Chance;
 use crate::known::is_quorum;
 use crate::plan::Power;
+use crate::world::World;
+use crate::world::cluster::machine::Machine;
+use crate::world::ending::{FOR_GOOD, PROBE};
 
 /// The share of the runs that end with the experiment, which takes some virtual seconds.
 const PERCENT: u64 = 25;
 
 impl World {
     /// Runs the experiment in some runs. `core` lists the healed nodes.
-    pub(super) fn test_health(&mut self, core: &[NodeId]) {
-        let mut chance = Chance::stream(self.plan.seed, "health", 0, 0);
-        if self.observer.violation.is_some() || !chance.percent(PERCENT) {
+    pub(crate) fn test_health(&mut self, core: &[NodeId]) {
+        let mut chance = Chance::stream(self.cluster.plan.seed, "health", 0, 0);
+        if self.cluster.observer.violation.is_some() || !chance.percent(PERCENT) {
             return;
         }
         self.wait_until_faults_show();
@@ -28,26 +29,31 @@ impl World {
         let mut left: Vec<NodeId> = voters.filter(|id| core.contains(id)).collect();
         for _ in 0..health.may_lose.unwrap_or(0).min(left.len()) {
             let place = usize::try_from(chance.below(left.len() as u64)).unwrap_or(0);
-            self.crash(left.swap_remove(place), Power::Synced, FOR_GOOD);
+            self.cluster.crash(left.swap_remove(place), Power::Synced, FOR_GOOD);
         }
         let can_spare = |spared: &NodeId| {
             let stays = |id| id != *spared && left.contains(&id);
-            self.memberships().iter().all(|members| is_quorum(members, stays))
+            self.cluster.memberships().iter().all(|members| is_quorum(members, stays))
         };
         if !left.is_empty() && left.iter().all(can_spare) {
             let text = format!("\"{}\" was reported, and one more may fail", health.summary());
-            return self.observer.violated("I30", text);
+            return self.cluster.observer.violated("I30", text);
         }
         self.write_after(&health);
     }
 
     fn wait_until_faults_show(&mut self) {
-        let timeout = std::time::Duration::from_millis(self.plan.knobs.election_timeout_ms);
+        let timeout = std::time::Duration::from_millis(self.cluster.plan.knobs.election_timeout_ms);
         let shown =
-            |machine: &super::Machine| machine.clock.at(self.now) + longest_lag(timeout) + timeout;
-        let ends: Vec<_> = self.machines.values().map(shown).collect();
-        self.until(self.now + self.patience(), |world| {
-            world.machines.values().zip(&ends).all(|(it, end)| it.clock.at(world.now) >= *end)
+            |machine: &Machine| machine.clock.at(self.cluster.now) + longest_lag(timeout) + timeout;
+        let ends: Vec<_> = self.cluster.machines.values().map(shown).collect();
+        self.until(self.cluster.now + self.patience(), |world| {
+            world
+                .cluster
+                .machines
+                .values()
+                .zip(&ends)
+                .all(|(it, end)| it.clock.at(world.cluster.now) >= *end)
         });
     }
 
@@ -59,30 +65,32 @@ impl World {
             let is_known = health.may_lose.is_some() && health.broken_links.is_empty();
             is_known && world.is_still(core) && healed.all(|it| it.condition == Condition::Well)
         };
-        let is_shown = self.until(self.now + self.patience(), shows_core);
+        let is_shown = self.until(self.cluster.now + self.patience(), shows_core);
         let health = self.health(core);
-        if !is_shown && self.observer.violation.is_none() {
+        if !is_shown && self.cluster.observer.violation.is_none() {
             let text = format!("{core:?} are healthy, but the report is {:?}", health.faults());
-            self.observer.violated("I30", text);
+            self.cluster.observer.violated("I30", text);
         }
-        self.observer.violation.is_none().then_some(health)
+        self.cluster.observer.violation.is_none().then_some(health)
     }
 
     /// Only healed nodes are asked: the leader must find out about the others.
     fn health(&self, core: &[NodeId]) -> Health {
-        let machines = core.iter().map(|id| self.machine(*id));
-        let reports = machines.filter_map(|it| Some(report(it.status()?, it.clock.at(self.now))));
+        let machines = core.iter().map(|id| self.cluster.machine(*id));
+        let reports =
+            machines.filter_map(|it| Some(report(it.status()?, it.clock.at(self.cluster.now))));
         assess(&reports.collect::<Vec<_>>().iter().collect::<Vec<_>>())
     }
 
     fn write_after(&mut self, health: &Health) {
         // Frames were dropped on open connections during the silence, which no real stream does.
-        self.watchers.clear();
-        self.silent = false;
-        self.wake(PROBE);
+        self.clients.watchers.clear();
+        self.cluster.silent = false;
+        self.clients.wake(&mut self.cluster, PROBE);
         let key = Bytes::from_static(b"probe0");
         self.ask(&Op::Put(Put { value: key.clone(), key, lease: 0, return_previous: false }));
-        if let Some(violation) = self.observer.violation.as_mut().filter(|it| it.invariant == "L2")
+        if let Some(violation) =
+            self.cluster.observer.violation.as_mut().filter(|it| it.invariant == "L2")
         {
             violation.invariant = "I30".to_owned();
             violation.what = format!(

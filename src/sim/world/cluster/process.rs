@@ -13,71 +13,71 @@ use quorate_core::wal::Wal;
 use quorate_core::watch::Publisher;
 
 use super::snapshots::{Incoming, Sending};
-use super::tunnels::Relays;
 use crate::host::{self, Address};
+use crate::world::server::tunnels::Relays;
 
-pub(super) type Host = host::Host<Reply, Question>;
-pub(super) type Input = replica::Input<Host>;
+pub(crate) type Host = host::Host<Reply, Question>;
+pub(crate) type Input = replica::Input<Host>;
 
 /// A running node.
-pub(super) struct Process {
-    pub(super) replica: Replica<Host>,
-    pub(super) reads: Reads<Question>,
-    pub(super) shared: Arc<Shared>,
-    pub(super) wal: Wal,
-    pub(super) state: StateMachine,
-    pub(super) floor: Floor,
-    pub(super) publisher: Publisher,
-    pub(super) spill: Spill,
+pub(crate) struct Process {
+    pub(crate) replica: Replica<Host>,
+    pub(crate) reads: Reads<Question>,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) wal: Wal,
+    pub(crate) state: StateMachine,
+    pub(crate) floor: Floor,
+    pub(crate) publisher: Publisher,
+    pub(crate) spill: Spill,
     /// False in a run without small limits, and on a node of an older version.
-    pub(super) has_quota: bool,
+    pub(crate) has_quota: bool,
     /// Whether watches are catching up from the history, one part at a time.
-    pub(super) catches_up: bool,
+    pub(crate) catches_up: bool,
     /// Whether the data directory was lost at the last tick.
-    pub(super) is_secluded: bool,
+    pub(crate) is_secluded: bool,
     /// The last write that the checkers know.
-    pub(super) staged: u64,
+    pub(crate) staged: u64,
     /// The status that the core last reported.
-    pub(super) status: Status,
+    pub(crate) status: Status,
     /// When the process started, by the node's clock.
-    pub(super) since: Moment,
+    pub(crate) since: Moment,
     /// A drain is scheduled.
-    pub(super) dirty: bool,
+    pub(crate) dirty: bool,
     /// Changes that are queued for the log.
-    pub(super) handed: VecDeque<Persist>,
+    pub(crate) handed: VecDeque<Persist>,
     /// Changes that are being written and synced.
-    pub(super) syncing: Vec<Persist>,
+    pub(crate) syncing: Vec<Persist>,
     /// A trim that waits for a truncation among these changes.
-    pub(super) trim_after: Option<Index>,
+    pub(crate) trim_after: Option<Index>,
     /// Work that is queued for the state machine.
-    pub(super) work: VecDeque<Work>,
+    pub(crate) work: VecDeque<Work>,
     /// Checkpoints that are waiting to be written, in order.
-    pub(super) storing: VecDeque<Storing>,
+    pub(crate) storing: VecDeque<Storing>,
     /// Whether the first entry of `storing` is being written.
-    pub(super) stores: bool,
+    pub(crate) stores: bool,
     /// The followers that need a snapshot.
-    pub(super) targets: Vec<NodeId>,
+    pub(crate) targets: Vec<NodeId>,
     /// How many pieces of snapshots it has sent.
-    pub(super) pieces: u64,
+    pub(crate) pieces: u64,
     /// Snapshots on their way out.
-    pub(super) sending: BTreeMap<NodeId, Sending>,
+    pub(crate) sending: BTreeMap<NodeId, Sending>,
     /// The snapshot that is coming in.
-    pub(super) incoming: Option<Incoming>,
+    pub(crate) incoming: Option<Incoming>,
     /// A complete snapshot that the core has not yet accepted or rejected.
-    pub(super) received: Option<StateMachine>,
+    pub(crate) received: Option<StateMachine>,
     /// Whether an accepted snapshot is waiting to be installed.
-    pub(super) installs: bool,
+    pub(crate) installs: bool,
     /// The connections with a write that was refused because of an earlier one.
-    pub(super) held_up: BTreeSet<u64>,
-    pub(super) relays: Relays,
+    pub(crate) held_up: BTreeSet<u64>,
+    pub(crate) relays: Relays,
     /// Reads that arrived since the last drain and may use the read lease.
-    pub(super) leased: Vec<Ticket>,
+    pub(crate) leased: Vec<Ticket>,
     /// The time until which the core is idle, according to its last drain.
-    pub(super) rests_until: Option<Moment>,
+    pub(crate) rests_until: Option<Moment>,
 }
 
 /// A piece of work for the state machine.
-pub(super) enum Work {
+pub(crate) enum Work {
     /// Entries with their requests, and the ticket of each entry that this node has proposed.
     Apply(Apply<Reply>, Vec<(Index, Ticket)>),
     /// Answer these repeated writes.
@@ -91,15 +91,15 @@ pub(super) enum Work {
 }
 
 /// A checkpoint that is waiting to be written.
-pub(super) struct Storing {
-    pub(super) state: StateMachine,
+pub(crate) struct Storing {
+    pub(crate) state: StateMachine,
     /// The changes since the previous checkpoint; `None` when installing a snapshot.
-    pub(super) changes: Option<Changes>,
+    pub(crate) changes: Option<Changes>,
 }
 
 /// Who waits for the answer to a command.
 #[derive(Clone, Debug)]
-pub(super) enum Reply {
+pub(crate) enum Reply {
     /// A request of the connection with this number and window. See
     /// [`Fact::Weighed`](crate::facts::Fact::Weighed) for `reached`.
     Client {
@@ -120,10 +120,10 @@ impl Address for Reply {
 
 /// A read of a connection.
 #[derive(Clone, Debug)]
-pub(super) struct Question {
-    pub(super) conn: u64,
-    pub(super) id: u64,
-    pub(super) op: ReadOp,
+pub(crate) struct Question {
+    pub(crate) conn: u64,
+    pub(crate) id: u64,
+    pub(crate) op: ReadOp,
 }
 
 impl Asked for Question {

@@ -1,16 +1,24 @@
-//! Simulates the peer handshake, in which both ends decide whether to accept a connection. The real
-//! handshake identifies a disk by a random number that it gets at its first start.
+//! What nodes learn when they connect: each other's disk and version.
+//!
+//! The real handshake identifies a disk by a random number that it gets at its first start. An old
+//! node runs the same core, but accepts only commands that [`crate::old_reader`] can decode.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use quorate_core::kv::{Command, WriteOp};
+use quorate_core::levels::{LEVEL, Levels, V0_1, V0_3, V0_4};
 use quorate_core::raft::RoleKind;
-use quorate_core::types::{Index, NodeId};
+use quorate_core::types::{Index, Membership, NodeId};
+use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Op};
 
-use super::World;
+use super::Cluster;
 use super::machine::Machine;
-use super::queue::Event;
 use crate::coverage::Sometimes;
+use crate::facts::Fact;
+use crate::old_reader;
 use crate::plan::Power;
+use crate::world::queue::Event;
 
 /// Why a node is turned away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +47,7 @@ impl Machine {
     }
 
     /// The index of the entry that added this node; `None` if it knows no membership.
-    pub(super) fn added(&self) -> Option<Index> {
+    pub(crate) fn added(&self) -> Option<Index> {
         self.status()?.added
     }
 
@@ -91,10 +99,28 @@ impl Machine {
     }
 }
 
-impl World {
+/// How long a node is down for its upgrade.
+const RESTART_US: u64 = 50_000;
+
+/// The versions of the nodes. Empty in runs without an upgrade.
+#[derive(Default)]
+pub(crate) struct Versions {
+    /// The nodes that are not upgraded yet.
+    old: BTreeSet<NodeId>,
+    /// The writes of etcd's API that have passed the check of levels, by session and id.
+    admitted: BTreeSet<(u64, u64)>,
+}
+
+impl Versions {
+    pub(crate) fn was_admitted(&self, request: (u64, u64)) -> bool {
+        self.admitted.contains(&request)
+    }
+}
+
+impl Cluster {
     /// Whether two nodes accept a connection. If the dialling node is refused as removed, it stops,
     /// unless a leader still treats it as a member.
-    pub(super) fn shake_hands(&mut self, from: NodeId, to: NodeId) -> bool {
+    pub(crate) fn shake_hands(&mut self, from: NodeId, to: NodeId) -> bool {
         self.old_disk_speaks(from, to);
         let (dials, accepts) = self.disks(from, to);
         let from_added = self.machine(from).added();
@@ -133,7 +159,7 @@ impl World {
 
     /// Whether the receiver closes the connection on which a message arrived, because it has since
     /// learned that the sender was removed or has an old disk.
-    pub(super) fn is_cut_off(&mut self, from: NodeId, to: NodeId) -> bool {
+    pub(crate) fn is_cut_off(&mut self, from: NodeId, to: NodeId) -> bool {
         let incarnation = self.machine(from).incarnation;
         let added = self.machine(from).added();
         match self.machine_mut(to).judge(from, incarnation, added) {
@@ -148,7 +174,7 @@ impl World {
 
     /// Whether a node that stopped after its removal stays down. It restarts once it is a member
     /// again.
-    pub(super) fn stays_retired(&mut self, id: NodeId) -> bool {
+    pub(crate) fn stays_retired(&mut self, id: NodeId) -> bool {
         let members = self.observer.known().committed.membership();
         let member = members.is_some_and(|members| members.member(id).is_some());
         let stays = self.machine(id).retired && !member;
@@ -157,5 +183,122 @@ impl World {
         }
         self.machine_mut(id).retired = stays;
         stays
+    }
+
+    /// Marks the initial members as old and schedules their upgrades. Called before the first
+    /// start.
+    pub(crate) fn plan_upgrades(&mut self) {
+        for (node, at_ms) in (1..=self.plan.nodes).map(NodeId).zip(&self.plan.upgrade_ms) {
+            self.versions.old.insert(node);
+            self.observer.tell(self.now, &Fact::Version { node, level: self.plan.old_level });
+            self.queue.push(at_ms * 1_000, Event::Upgrade { node });
+        }
+    }
+
+    /// Whether a node runs version 0.1.0.
+    pub(crate) fn is_old(&self, node: NodeId) -> bool {
+        self.level(node) == V0_1
+    }
+
+    pub(crate) fn level(&self, node: NodeId) -> u64 {
+        if self.versions.old.contains(&node) { self.plan.old_level } else { LEVEL }
+    }
+
+    /// Restarts a node with the new version. Nodes that are still old when the faults end stay old.
+    pub(crate) fn upgrade(&mut self, node: NodeId) {
+        if !self.calm && self.level(node) < LEVEL {
+            self.crash(node, Power::Process, RESTART_US);
+            self.install_new_version(node);
+        }
+    }
+
+    /// Operators add only nodes of the new version, so one that is removed comes back upgraded.
+    pub(crate) fn upgrade_removed(&mut self, members: &Membership) {
+        members.removed.iter().for_each(|node| self.install_new_version(*node));
+    }
+
+    fn install_new_version(&mut self, node: NodeId) {
+        if self.versions.old.remove(&node) {
+            self.observer.tell(self.now, &Fact::Version { node, level: LEVEL });
+            self.exchange_levels(node, node);
+            self.set_mark(node);
+        }
+    }
+
+    /// A process that starts knows only what its disk remembers. In a run without an upgrade, that
+    /// is the newest level.
+    pub(crate) fn start_levels(&mut self, node: NodeId) {
+        let machine = self.machine(node);
+        let Some(process) = &machine.process else { return };
+        let has_met = |other| machine.met.contains_key(&(other, Index(0)));
+        let mut levels = Levels::at_start(node, &process.status.membership, has_met);
+        let is_upgraded = self.plan.upgrade_ms.is_empty();
+        levels.restore_common(if is_upgraded { LEVEL } else { machine.common_level });
+        levels.learn(node, self.level(node));
+        process.shared.levels(|known| *known = levels);
+    }
+
+    /// Both ends of a new connection report their level.
+    pub(crate) fn exchange_levels(&self, one: NodeId, other: NodeId) {
+        for (from, to) in [(one, other), (other, one)] {
+            if let Some(shared) = self.shared(to) {
+                shared.levels(|levels| levels.learn(from, self.level(from)));
+            }
+        }
+    }
+
+    pub(crate) fn save_common_level(&mut self, node: NodeId) {
+        let machine = self.machine_mut(node);
+        let Some(process) = &machine.process else { return };
+        machine.common_level = process.shared.levels(|levels| levels.common());
+    }
+
+    /// Why a node refuses a request because of its own version.
+    pub(crate) fn lacks_feature(&self, node: NodeId, op: &Op, is_etcd: bool) -> Option<Failure> {
+        let is_lacking = if is_etcd {
+            self.level(node) < V0_3
+        } else if matches!(op, Op::Lease(LeaseOp::EndWhenEmpty(_))) {
+            self.level(node) < V0_4
+        } else {
+            self.is_old(node) && !is_in_old_version(op)
+        };
+        is_lacking.then(|| Failure::new(ErrorCode::Unsupported, "not in this version"))
+    }
+
+    /// Checks and counts what the gateway has decided during an upgrade.
+    pub(crate) fn note_admission(
+        &mut self,
+        request: (u64, u64),
+        op: &Op,
+        is_etcd: bool,
+        checked: &Result<(), Failure>,
+    ) {
+        match checked.as_ref().map_err(|failure| failure.code) {
+            Err(ErrorCode::Unsupported) if is_etcd => {
+                self.observer.sometimes(Sometimes::EtcdWriteHeldBack);
+            }
+            Err(ErrorCode::Unsupported) => {
+                assert!(
+                    !is_in_old_version(op),
+                    "an upgrade holds up what both versions can do: {op:?}"
+                );
+                self.observer.sometimes(Sometimes::RefusedDuringUpgrade);
+            }
+            Ok(()) if is_etcd && !self.plan.upgrade_ms.is_empty() => {
+                self.observer.sometimes(Sometimes::EtcdWriteAfterUpgrade);
+                self.versions.admitted.insert(request);
+            }
+            Ok(()) | Err(_) => {}
+        }
+    }
+}
+
+fn is_in_old_version(op: &Op) -> bool {
+    match WriteOp::from_op(op) {
+        Some(op) => {
+            let command = Command::Write { session: 1, id: 1, acked: 0, value_bytes: 1, op };
+            old_reader::read(V0_1, &command.encode()).is_ok()
+        }
+        None => !matches!(op, Op::Lease(_) | Op::Resolve { .. }),
     }
 }

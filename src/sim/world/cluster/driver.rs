@@ -7,23 +7,23 @@ use quorate_core::store::LogStore;
 use quorate_core::types::{ChangeRefusal, Index, Moment, NodeId, Ticket};
 use quorate_core::wire::client::{ErrorCode, Failure};
 
-use super::World;
+use super::Cluster;
 use super::machine::fingerprint;
 use super::process::{Host, Input, Process, Reply, Work};
-use super::queue::Event;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::host::{Address, Settled};
 use crate::plan::Point;
+use crate::world::queue::Event;
 
-impl World {
+impl Cluster {
     /// Whether the node's process from `epoch` is running. If it is paused, the event is requeued.
-    pub(super) fn runs(&mut self, id: NodeId, epoch: u64, again: impl FnOnce() -> Event) -> bool {
+    pub(crate) fn runs(&mut self, id: NodeId, epoch: u64, again: impl FnOnce() -> Event) -> bool {
         let machine = self.machine(id);
         machine.epoch == epoch && machine.is_up() && !self.requeue_if_paused(id, again)
     }
 
-    pub(super) fn requeue_if_paused(&mut self, id: NodeId, again: impl FnOnce() -> Event) -> bool {
+    pub(crate) fn requeue_if_paused(&mut self, id: NodeId, again: impl FnOnce() -> Event) -> bool {
         let until = self.machine(id).paused_until;
         let paused = until > self.now && self.machine(id).is_up();
         if paused {
@@ -32,7 +32,7 @@ impl World {
         paused
     }
 
-    pub(super) fn drain(&mut self, id: NodeId, epoch: u64) {
+    pub(crate) fn drain(&mut self, id: NodeId, epoch: u64) {
         if self.runs(id, epoch, || Event::Drain { node: id, epoch }) {
             self.act(id, false);
         }
@@ -40,7 +40,7 @@ impl World {
 
     /// Drains the replica and carries out its effects. A deadline check without effects is not
     /// reported.
-    pub(super) fn act(&mut self, id: NodeId, only_deadlines: bool) {
+    pub(crate) fn act(&mut self, id: NodeId, only_deadlines: bool) {
         let now = self.now;
         let Some((process, local)) = self.wind(id) else { return };
         process.dirty = false;
@@ -117,13 +117,13 @@ impl World {
             self.hand_to_state(id, work);
         }
         self.tell_settled(id, settled);
-        self.ask_state(id, renewed);
-        self.ask_state(id, reads);
+        self.server().ask_state(id, renewed);
+        self.server().ask_state(id, reads);
         for (reply, outcome) in effects.answers {
-            self.answer_write(id, &reply, outcome);
+            self.server().answer_write(id, &reply, outcome);
         }
         for (question, failure) in effects.refused {
-            self.refuse_read(id, &question, failure);
+            self.server().refuse_read(id, &question, failure);
         }
         if trim.is_some_and(|to| !self.trim(id, to)) {
             return false;
@@ -160,7 +160,7 @@ impl World {
     // ---- the log ----
 
     /// Reports a write when Raft asks for it, even if it reaches the log later.
-    pub(super) fn tell_staged(&mut self, node: NodeId, persist: &Persist) {
+    pub(crate) fn tell_staged(&mut self, node: NodeId, persist: &Persist) {
         let Some(process) = &mut self.machine_mut(node).process else { return };
         if persist.seq > process.staged {
             process.staged = persist.seq;
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    pub(super) fn sync(&mut self, id: NodeId, epoch: u64) {
+    pub(crate) fn sync(&mut self, id: NodeId, epoch: u64) {
         if !self.runs(id, epoch, || Event::Sync { node: id, epoch }) {
             return;
         }
@@ -244,7 +244,7 @@ impl World {
 
     // ---- the state ----
 
-    pub(super) fn hand_to_state(&mut self, id: NodeId, work: Work) {
+    pub(crate) fn hand_to_state(&mut self, id: NodeId, work: Work) {
         let now = self.now;
         let apply_us = self.plan.knobs.apply_us;
         let machine = self.machine_mut(id);
@@ -258,7 +258,7 @@ impl World {
     }
 
     /// Runs the state machine's next piece of work.
-    pub(super) fn work(&mut self, id: NodeId, epoch: u64) {
+    pub(crate) fn work(&mut self, id: NodeId, epoch: u64) {
         if !self.runs(id, epoch, || Event::Apply { node: id, epoch }) {
             return;
         }
@@ -290,7 +290,7 @@ impl World {
         let mut answers = Vec::new();
         let unanswered = recall(&process.state, repeats, |reply, it| answers.push((reply, it)));
         for (reply, outcome) in answers {
-            self.answer_write(id, &reply, outcome);
+            self.server().answer_write(id, &reply, outcome);
         }
         if !unanswered.is_empty() {
             self.step(id, Input::ProposeAgain(unanswered));
@@ -339,16 +339,16 @@ impl World {
         self.applied(id, clock, answers);
     }
 
-    fn applied(&mut self, id: NodeId, clock_ms: u64, answers: Vec<(Reply, Outcome)>) {
+    pub(crate) fn applied(&mut self, id: NodeId, clock_ms: u64, answers: Vec<(Reply, Outcome)>) {
         self.show_state(id);
         for (reply, outcome) in answers {
-            self.answer_write(id, &reply, outcome);
+            self.server().answer_write(id, &reply, outcome);
         }
         let Some(process) = &self.machine(id).process else { return };
         let applied = Applied::of(&process.state, clock_ms);
-        self.answer_relayed(id);
-        self.answer_reads(id);
-        self.publish(id);
+        self.server().answer_relayed(id);
+        self.server().answer_reads(id);
+        self.server().publish(id);
         self.spill(id);
         self.step(id, Input::Applied(applied));
     }
@@ -356,7 +356,7 @@ impl World {
 
 impl Process {
     /// Writes and syncs the current batch.
-    pub(super) fn write(&mut self) -> Result<(), quorate_core::store::StoreError> {
+    pub(crate) fn write(&mut self) -> Result<(), quorate_core::store::StoreError> {
         for persist in &self.syncing {
             persist.stage(&mut self.wal)?;
         }
@@ -368,7 +368,7 @@ impl Process {
         self.wal.make_durable()
     }
 
-    pub(super) fn has_unwritten_truncation(&self) -> bool {
+    pub(crate) fn has_unwritten_truncation(&self) -> bool {
         self.syncing.iter().chain(&self.handed).any(|persist| persist.truncate_from.is_some())
     }
 }

@@ -1,42 +1,46 @@
 //! Gives inputs to a node's replica, and reports to the checkers what it does with them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::gateway::check_proposal;
 use quorate_core::kv::{Command, WriteOp};
 use quorate_core::levels::V0_2;
+use quorate_core::order::Place;
 use quorate_core::raft;
+use quorate_core::raft::Trouble;
 use quorate_core::replica::refusals::held_up;
-use quorate_core::types::{Moment, NodeId};
+use quorate_core::replica::{Conditions, Proposal, Yielding};
+use quorate_core::types::{Index, Moment, NodeId};
 use quorate_core::wire::client::{ErrorCode, Failure};
 
-use super::World;
+use super::Cluster;
 use super::process::{Input, Process, Reply};
-use super::queue::Event;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::{Fact, Lease};
 use crate::host::{EPOCH_US, Seen};
 use crate::old_reader;
+use crate::world::queue::Event;
 
 /// How far the wall clocks of neighbouring nodes are apart.
 const SKEW_US: u64 = 700_000;
 
-impl World {
+impl Cluster {
     /// Gives an input to a running node and schedules a drain, which later inputs may share.
-    pub(super) fn step(&mut self, id: NodeId, input: Input) {
+    pub(crate) fn step(&mut self, id: NodeId, input: Input) {
         self.step_alone(id, input);
         self.schedule_drain(id);
     }
 
     /// The same for what a peer or a disk reports.
-    pub(super) fn feed(&mut self, id: NodeId, input: raft::Input) {
+    pub(crate) fn feed(&mut self, id: NodeId, input: raft::Input) {
         self.step(id, Input::Raft(input));
     }
 
     /// A running node's process with its clocks set, and the time that the replica gets.
-    pub(super) fn wind(&mut self, id: NodeId) -> Option<(&mut Process, Moment)> {
+    pub(crate) fn wind(&mut self, id: NodeId) -> Option<(&mut Process, Moment)> {
         // Restored stores rely on correct clocks for their revisions.
         let unix_us = EPOCH_US + self.now + if self.is_restored { 0 } else { id.0 * SKEW_US };
         let now = self.now;
@@ -73,7 +77,7 @@ impl World {
         }
     }
 
-    pub(super) fn tick(&mut self, id: NodeId, epoch: u64) {
+    pub(crate) fn tick(&mut self, id: NodeId, epoch: u64) {
         if !self.runs(id, epoch, || Event::Tick { node: id, epoch }) {
             return;
         }
@@ -90,8 +94,8 @@ impl World {
             self.save_common_level(id);
             self.tick_as_leader(id);
         }
-        self.tend_watches(id);
-        self.tend_relays(id);
+        self.server().tend_watches(id);
+        self.server().tend_relays(id);
         if self.machine(id).process.as_ref().is_some_and(|process| !process.dirty) {
             self.act(id, true);
         }
@@ -139,7 +143,7 @@ impl World {
     }
 
     /// Reports what the replica has done since the last call. `leads` says whether it led throughout.
-    pub(super) fn tell_seen(&mut self, node: NodeId, leads: bool) {
+    pub(crate) fn tell_seen(&mut self, node: NodeId, leads: bool) {
         let now = self.now;
         // The read lease is a fifth shorter than the minimum election timeout.
         let length = Duration::from_millis(self.plan.knobs.election_timeout_ms) * 4 / 5;
@@ -191,6 +195,62 @@ impl World {
                     || !process.replica.node().has_applied_earlier_terms(),
                 "node {node} neither proposes a request nor refuses it for good"
             );
+        }
+    }
+
+    /// Proposes a command for the request with this connection and id.
+    pub(crate) fn propose_encoded(
+        &mut self,
+        node: NodeId,
+        command: Bytes,
+        request: Option<(u64, u64)>,
+        place: Option<Place>,
+    ) {
+        let Some(process) = &self.machine(node).process else { return };
+        let executed = Index(self.executed_at.len() as u64);
+        let reached = process.replica.node().status().last_index.max(executed);
+        let window = self.plan.knobs.window;
+        let client = |(conn, id)| Reply::Client { conn: (conn, window), id, reached };
+        let reply = request.map_or(Reply::Nobody, client);
+        self.step(node, Input::Propose(vec![Proposal { command, reply, place }]));
+    }
+
+    /// At some ticks, changes a node's round trips and troubles. Some nodes claim to be stopping until
+    /// healed.
+    pub(crate) fn change_surroundings(&mut self, node: NodeId) {
+        if !self.plan.knobs.priorities || self.calm || !self.machine_mut(node).chance.percent(10) {
+            return;
+        }
+        let ids = self.ids();
+        let trouble = self.trouble(node, self.now / (self.plan.knobs.election_timeout_ms * 10_000));
+        let is_stopping = Chance::stream(self.plan.seed, "stopping", node.0, 0).percent(15);
+        let chance = &mut self.machine_mut(node).chance;
+        let measure = |id| (id, Duration::from_millis(chance.below(30)));
+        let round_trips = ids.into_iter().map(measure).collect();
+        self.set_surroundings(node, Yielding::ToHealth, trouble, is_stopping, round_trips);
+    }
+
+    pub(crate) fn set_surroundings(
+        &mut self,
+        node: NodeId,
+        yielding: Yielding,
+        trouble: Trouble,
+        is_stopping: bool,
+        round_trips: BTreeMap<NodeId, Duration>,
+    ) {
+        let Some(process) = &mut self.machine_mut(node).process else { return };
+        let conditions = &mut process.replica.host().conditions;
+        let others = std::mem::take(conditions);
+        *conditions = Conditions { is_stopping, trouble, yielding, round_trips, ..others };
+    }
+
+    /// A node's trouble in a period. Half of the runs have none.
+    pub(crate) fn trouble(&self, node: NodeId, period: u64) -> Trouble {
+        let has_troubles = Chance::stream(self.plan.seed, "troubles", 0, 0).percent(50);
+        match Chance::stream(self.plan.seed, "trouble", node.0, period).below(4) {
+            0 if has_troubles => Trouble::Minor,
+            1 if has_troubles => Trouble::Severe,
+            _ => Trouble::None,
         }
     }
 }

@@ -1,18 +1,17 @@
-//! The links between nodes, one for each ordered pair, with their cuts, delays and losses.
+//! The links between nodes, one for each ordered pair, with their cuts, delays, losses and width.
 
 use std::collections::BTreeMap;
 
+use quorate_core::levels::V0_3;
 use quorate_core::raft::{Input, Message};
-use quorate_core::types::NodeId;
+use quorate_core::types::{Entry, NodeId};
 use quorate_core::wire::peer;
 
-use super::World;
-use super::queue::{Event, Packet};
+use super::Cluster;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
-
-mod narrow;
+use crate::world::queue::{Event, Lift, Packet};
 
 /// The most messages that a cut stream buffers. One more breaks the connection.
 const BACKLOG: usize = 64;
@@ -21,14 +20,14 @@ const BACKLOG: usize = 64;
 const REMEMBERED: usize = 256;
 
 /// One direction between two nodes.
-pub(super) struct Link {
+pub(crate) struct Link {
     chance: Chance,
     /// How many active faults cut the link.
-    pub(super) cuts: u64,
+    pub(crate) cuts: u64,
     /// How many active faults clog the link.
-    pub(super) clogs: u64,
+    pub(crate) clogs: u64,
     /// Whether the sender is connected.
-    pub(super) connected: bool,
+    pub(crate) connected: bool,
     /// An attempt to connect is scheduled.
     dials: bool,
     /// The connection's number.
@@ -39,19 +38,19 @@ pub(super) struct Link {
 }
 
 /// All links.
-pub(super) struct Network {
+pub(crate) struct Network {
     links: BTreeMap<(NodeId, NodeId), Link>,
     /// The percentages of lost and duplicated messages, in addition to the plan's.
-    pub(super) storm: (u64, u64),
-    pub(super) chance: Chance,
-    pub(super) history: Vec<Packet>,
+    pub(crate) storm: (u64, u64),
+    pub(crate) chance: Chance,
+    pub(crate) history: Vec<Packet>,
     /// Whether the network has healed and no longer loses messages.
-    pub(super) calm: bool,
+    pub(crate) calm: bool,
 }
 
 impl Network {
     /// Creates links between all nodes. Those between the initial members start connected.
-    pub(super) fn new(seed: u64, members: u64, machines: u64) -> Self {
+    pub(crate) fn new(seed: u64, members: u64, machines: u64) -> Self {
         let mut links = BTreeMap::new();
         for from in 1..=machines {
             for to in (1..=machines).filter(|to| *to != from) {
@@ -72,11 +71,11 @@ impl Network {
         Self { links, storm: (0, 0), chance, history: Vec::new(), calm: false }
     }
 
-    pub(super) fn link(&mut self, from: NodeId, to: NodeId) -> Option<&mut Link> {
+    pub(crate) fn link(&mut self, from: NodeId, to: NodeId) -> Option<&mut Link> {
         self.links.get_mut(&(from, to))
     }
 
-    pub(super) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+    pub(crate) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         self.links.get(&(from, to)).is_none_or(|link| link.cuts > 0)
     }
 
@@ -99,9 +98,9 @@ enum Fate {
     Arrives(u64, Option<u64>),
 }
 
-impl World {
+impl Cluster {
     /// A message leaves a node.
-    pub(super) fn send(&mut self, from: NodeId, to: NodeId, message: Message) {
+    pub(crate) fn send(&mut self, from: NodeId, to: NodeId, message: Message) {
         self.observer.tell(self.now, &Fact::Sent { from, to, message: &message });
         self.observer.tally.messages += 1;
         if matches!(&message, Message::AppendEntries { entries, .. }
@@ -136,7 +135,7 @@ impl World {
 
     /// The arrival times of a message outside Raft, such as a snapshot piece. It uses a separate
     /// channel that other traffic does not delay.
-    pub(super) fn arrivals(&mut self, from: NodeId, to: NodeId) -> (Vec<u64>, u64) {
+    pub(crate) fn arrivals(&mut self, from: NodeId, to: NodeId) -> (Vec<u64>, u64) {
         let (fate, connection) = self.fate(from, to);
         let arrivals = match fate {
             Fate::Lost | Fate::Waits => vec![],
@@ -186,7 +185,7 @@ impl World {
     }
 
     /// Delivers a message, unless its link has been cut meanwhile.
-    pub(super) fn deliver(&mut self, packet: Packet) {
+    pub(crate) fn deliver(&mut self, packet: Packet) {
         let Packet { from, to, connection, disks, message, is_part } = &packet;
         if !self.is_way(*from, *to, *connection, *disks) {
             return;
@@ -218,7 +217,7 @@ impl World {
     }
 
     /// Delivers a link's buffered messages in order, if no fault blocks it any more.
-    pub(super) fn release_link(&mut self, from: NodeId, to: NodeId) {
+    pub(crate) fn release_link(&mut self, from: NodeId, to: NodeId) {
         let now = self.now;
         let Some(link) = self.network.link(from, to) else { return };
         if link.clogs > 0 || link.cuts > 0 {
@@ -232,7 +231,7 @@ impl World {
 
     /// Breaks a connection and drops its messages in flight. The sender notices at once and
     /// redials. The receiver is notified too.
-    pub(super) fn break_link(&mut self, from: NodeId, to: NodeId) {
+    pub(crate) fn break_link(&mut self, from: NodeId, to: NodeId) {
         let now = self.now;
         let Some(link) = self.network.link(from, to) else { return };
         if !link.connected {
@@ -254,7 +253,7 @@ impl World {
     }
 
     /// Schedules a connection attempt.
-    pub(super) fn begin_to_dial(&mut self, from: NodeId, to: NodeId) {
+    pub(crate) fn begin_to_dial(&mut self, from: NodeId, to: NodeId) {
         let now = self.now;
         let Some(link) = self.network.link(from, to) else { return };
         if !link.connected && !std::mem::replace(&mut link.dials, true) {
@@ -264,13 +263,13 @@ impl World {
     }
 
     /// The disk incarnations at both ends of a link.
-    pub(super) fn disks(&self, from: NodeId, to: NodeId) -> (u64, u64) {
+    pub(crate) fn disks(&self, from: NodeId, to: NodeId) -> (u64, u64) {
         (self.machine(from).incarnation, self.machine(to).incarnation)
     }
 
     /// Whether a message sent on this connection can still arrive. If either disk has been
     /// replaced, the connection ended with the old process.
-    pub(super) fn is_way(
+    pub(crate) fn is_way(
         &mut self,
         from: NodeId,
         to: NodeId,
@@ -284,7 +283,7 @@ impl World {
     }
 
     /// Opens the connection, or tries again later.
-    pub(super) fn dial(&mut self, from: NodeId, to: NodeId) {
+    pub(crate) fn dial(&mut self, from: NodeId, to: NodeId) {
         let open = !self.network.is_cut(from, to) && !self.network.is_cut(to, from);
         let up = self.machine(from).is_up() && self.machine(to).is_up();
         let now = self.now;
@@ -307,7 +306,7 @@ impl World {
     }
 
     /// Delivers old messages again.
-    pub(super) fn replay(&mut self, messages: u64) {
+    pub(crate) fn replay(&mut self, messages: u64) {
         for _ in 0..messages {
             let place = self.network.chance.below(self.network.history.len() as u64);
             let place = usize::try_from(place).unwrap_or(0);
@@ -322,6 +321,67 @@ impl World {
                 self.observer.tally.replayed += 1;
                 self.feed(to, Input::Received { from, message });
             }
+        }
+    }
+
+    /// Delays an append, and all that follows it, by the time that its bytes take. They begin to
+    /// arrive at `start`. Links are wide again when the faults end.
+    pub(crate) fn squeeze(&mut self, packet: &Packet, start: u64) -> u64 {
+        let Packet { from, to, ref message, .. } = *packet;
+        let Message::AppendEntries { entries, .. } = message else { return start };
+        let rate = self.plan.network.bytes_per_second;
+        if rate == 0 || !self.plan.network.streams || self.network.calm {
+            return start;
+        }
+        let bytes: usize = entries.iter().map(Entry::weight).sum();
+        let end =
+            (start + bytes as u64 * 1_000_000 / rate).min(self.plan.run_ms * 1_000).max(start);
+        let mut at = start;
+        while at < end {
+            self.queue.push(at, Event::Deliver(Packet { is_part: true, ..packet.clone() }));
+            at += self.plan.knobs.heartbeat_ms * 500;
+        }
+        if let Some(link) = self.network.link(from, to) {
+            link.last_arrival = end;
+        }
+        end
+    }
+
+    /// Delivers a part of an append.
+    pub(crate) fn deliver_part(&mut self, from: NodeId, to: NodeId) {
+        if !self.network.is_cut(from, to) && self.machine(to).paused_until <= self.now {
+            self.feed(to, Input::Arriving { from });
+        }
+    }
+
+    /// Sends a fast heartbeat on the receiver's connection, past the sender's other messages.
+    pub(crate) fn overtake(&mut self, from: NodeId, to: NodeId, message: Message) {
+        let is_open = self.network.link(to, from).is_some_and(|link| link.connected);
+        if !is_open || self.network.is_cut(from, to) || self.level(to) < V0_3 {
+            return;
+        }
+        let disks = self.disks(from, to);
+        let (_, extra) = self.plan.extra_delays_us(self.now);
+        let Some(link) = self.network.link(from, to) else { return };
+        let delay =
+            extra + self.plan.network.delay_us + link.chance.around(self.plan.network.jitter_us);
+        let packet =
+            Packet { from, to, connection: link.connection, disks, message, is_part: false };
+        self.observer.sometimes(Sometimes::HeartbeatOvertook);
+        self.queue.push(self.now + delay, Event::Deliver(packet));
+    }
+
+    /// Cuts one-way links for `ms`, or until healing if that is `None`.
+    pub(crate) fn cut(&mut self, mut pairs: Vec<(NodeId, NodeId)>, ms: Option<u64>) {
+        pairs.retain(|(from, to)| match self.network.link(*from, *to) {
+            Some(link) => {
+                link.cuts += 1;
+                true
+            }
+            None => false,
+        });
+        if let Some(ms) = ms {
+            self.queue.push(self.now + ms * 1_000, Event::Lift(Lift::Cuts(pairs)));
         }
     }
 }

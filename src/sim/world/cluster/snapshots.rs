@@ -7,12 +7,12 @@ use quorate_core::kv::{Builder, StateMachine};
 use quorate_core::raft::{Follower, Input, ProgressState};
 use quorate_core::types::{Index, NodeId, Position};
 
-use super::World;
-use super::queue::{Event, Parcel, Piece};
+use super::Cluster;
 use crate::coverage::Sometimes;
+use crate::world::queue::{Event, Parcel, Piece};
 
 /// A snapshot on its way out.
-pub(super) struct Sending {
+pub(crate) struct Sending {
     state: StateMachine,
     /// The name of the last record that is known to have arrived.
     after: Bytes,
@@ -24,15 +24,15 @@ pub(super) struct Sending {
 }
 
 /// A snapshot that is coming in.
-pub(super) struct Incoming {
+pub(crate) struct Incoming {
     position: Position,
     builder: Builder,
     from: NodeId,
 }
 
-impl World {
+impl Cluster {
     /// Starts transfers to followers that need a snapshot, and cancels those no longer needed.
-    pub(super) fn send_snapshots(&mut self, id: NodeId) {
+    pub(crate) fn send_snapshots(&mut self, id: NodeId) {
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let targets = process.targets.clone();
         process.sending.retain(|peer, _| targets.contains(peer));
@@ -82,7 +82,7 @@ impl World {
     }
 
     /// A piece was not answered in time.
-    pub(super) fn resend(&mut self, id: NodeId, epoch: u64, peer: NodeId, number: u64) {
+    pub(crate) fn resend(&mut self, id: NodeId, epoch: u64, peer: NodeId, number: u64) {
         if !self.runs(id, epoch, || Event::Resend { node: id, epoch, peer, number }) {
             return;
         }
@@ -103,7 +103,7 @@ impl World {
     }
 
     /// A piece arrives.
-    pub(super) fn parcel(&mut self, parcel: &Parcel) {
+    pub(crate) fn parcel(&mut self, parcel: &Parcel) {
         let from = parcel.from;
         let to = parcel.to;
         let connection = parcel.connection;
@@ -135,7 +135,12 @@ impl World {
     }
 
     /// The transfer that an answer belongs to, unless the answer is outdated.
-    fn answered(&mut self, id: NodeId, peer: NodeId, number: u64) -> Option<&mut Sending> {
+    pub(crate) fn answered(
+        &mut self,
+        id: NodeId,
+        peer: NodeId,
+        number: u64,
+    ) -> Option<&mut Sending> {
         let sending = self.machine_mut(id).process.as_mut()?.sending.get_mut(&peer)?;
         let is_news = number > sending.answered;
         sending.answered = sending.answered.max(number);

@@ -10,20 +10,22 @@ use quorate_core::wire::client::{
     ErrorCode, WatchOp, encode_answer, encode_reply, encode_watch_answer,
 };
 
-use super::World;
-use super::queue::Event;
+use super::Server;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::slices::{catch_up, has_time};
+use crate::world::queue::Event;
 
-impl World {
+impl Server<'_> {
     /// A connection asks for a watch, or ends one.
-    pub(super) fn watch_asked(&mut self, conn: u64, node: NodeId, id: u64, op: &WatchOp) {
-        if !self.serves(node) || !self.shared(node).is_some_and(Shared::admits_watches) {
+    pub(crate) fn watch_asked(&mut self, conn: u64, node: NodeId, id: u64, op: &WatchOp) {
+        if !self.cluster.serves(node)
+            || !self.cluster.shared(node).is_some_and(Shared::admits_watches)
+        {
             return self.answer(conn, id, &Err(below_floor(node)));
         }
-        let now = self.now;
-        let machine = self.machine_mut(node);
+        let now = self.cluster.now;
+        let machine = self.cluster.machine_mut(node);
         let local = machine.clock.at(now);
         let Some(process) = &mut machine.process else { return };
         let count = process.publisher.count();
@@ -34,7 +36,7 @@ impl World {
         // Only etcd's clients ask for progress. Ask for them whenever a watch may be behind.
         let progress = process.publisher.ask_progress(conn);
         if skips {
-            self.observer.sometimes(Sometimes::WatchSkippedQuietRevisions);
+            self.cluster.observer.sometimes(Sometimes::WatchSkippedQuietRevisions);
         }
         self.give(notices);
         self.give(progress);
@@ -42,8 +44,8 @@ impl World {
     }
 
     /// Publishes newly applied changes to the watches.
-    pub(super) fn publish(&mut self, node: NodeId) {
-        let Some(process) = &mut self.machine_mut(node).process else { return };
+    pub(crate) fn publish(&mut self, node: NodeId) {
+        let Some(process) = &mut self.cluster.machine_mut(node).process else { return };
         let notices = process.publisher.publish(&process.state, has_time(&process.state));
         process.state.trim_history();
         let has_work = process.publisher.has_work();
@@ -54,9 +56,9 @@ impl World {
     }
 
     /// Runs the publisher's periodic work.
-    pub(super) fn tend_watches(&mut self, node: NodeId) {
-        let now = self.now;
-        let machine = self.machine_mut(node);
+    pub(crate) fn tend_watches(&mut self, node: NodeId) {
+        let now = self.cluster.now;
+        let machine = self.cluster.machine_mut(node);
         let local = machine.clock.at(now);
         let Some(process) = &mut machine.process else { return };
         process.publisher.rest(&mut process.state);
@@ -67,7 +69,7 @@ impl World {
     }
 
     fn begin_to_catch_up(&mut self, node: NodeId) {
-        let machine = self.machine_mut(node);
+        let machine = self.cluster.machine_mut(node);
         let epoch = machine.epoch;
         let Some(process) = &mut machine.process else { return };
         if !std::mem::replace(&mut process.catches_up, true) {
@@ -76,25 +78,25 @@ impl World {
     }
 
     fn catch_up_later(&mut self, node: NodeId) {
-        let next = self.now + self.plan.knobs.apply_us.max(1);
-        let machine = self.machine_mut(node);
+        let next = self.cluster.now + self.cluster.plan.knobs.apply_us.max(1);
+        let machine = self.cluster.machine_mut(node);
         let epoch = machine.epoch;
         let Some(process) = &mut machine.process else { return };
         if !std::mem::replace(&mut process.catches_up, true) {
-            self.queue.push(next, Event::CatchUp { node, epoch });
+            self.cluster.queue.push(next, Event::CatchUp { node, epoch });
         }
     }
 
     /// Sends one part of the history, so that other work such as applying can run between parts.
-    pub(super) fn catch_up(&mut self, node: NodeId, epoch: u64) {
-        if !self.runs(node, epoch, || Event::CatchUp { node, epoch }) {
+    pub(crate) fn catch_up(&mut self, node: NodeId, epoch: u64) {
+        if !self.cluster.runs(node, epoch, || Event::CatchUp { node, epoch }) {
             return;
         }
-        let Some(process) = &mut self.machine_mut(node).process else { return };
+        let Some(process) = &mut self.cluster.machine_mut(node).process else { return };
         let notices = catch_up(&mut process.publisher, &process.state, has_time(&process.state));
         process.catches_up = false;
         if process.publisher.has_work() {
-            self.observer.sometimes(Sometimes::WatchCaughtUpInParts);
+            self.cluster.observer.sometimes(Sometimes::WatchCaughtUpInParts);
             self.catch_up_later(node);
         }
         self.give(notices);
@@ -102,23 +104,27 @@ impl World {
 
     fn give(&mut self, notices: Notices) {
         for (conn, notices) in notices {
-            let Some(node) = self.conns.get(&conn).map(|known| known.node) else { continue };
+            let Some(node) = self.cluster.conns.get(&conn).map(|known| known.node) else {
+                continue;
+            };
             let mut frame = BytesMut::new();
-            let store = self.store_of(node);
-            let (mut events, mut bytes) = self.unreported.remove(&conn).unwrap_or_default();
+            let store = self.cluster.store_of(node);
+            let (mut events, mut bytes) = self.cluster.unreported.remove(&conn).unwrap_or_default();
             let mut asked = None;
             for (id, notice) in notices {
-                self.observer
-                    .tell(self.now, &Fact::Noticed { node, connection: conn, id, notice: &notice });
+                self.cluster.observer.tell(
+                    self.cluster.now,
+                    &Fact::Noticed { node, connection: conn, id, notice: &notice },
+                );
                 match notice {
                     Notice::Stream(_) => {}
                     Notice::Report => {
-                        self.observer.sometimes(Sometimes::ReportAsked);
+                        self.cluster.observer.sometimes(Sometimes::ReportAsked);
                         asked = Some((std::mem::take(&mut events), std::mem::take(&mut bytes)));
                     }
                     Notice::Answer(result) => {
                         if result.as_ref().is_err_and(|it| it.code == ErrorCode::Compacted) {
-                            self.compacted_on.insert(conn);
+                            self.cluster.compacted_on.insert(conn);
                         }
                         encode_watch_answer(&mut frame, id, &result, store);
                     }
@@ -140,25 +146,32 @@ impl World {
     /// Reports the events before a request for a report, and perhaps the `later` ones. In runs with
     /// small limits, a connection otherwise reports only when a quarter of its queue is used.
     fn report_sent(&mut self, conn: u64, asked: Option<(usize, usize)>, later: (usize, usize)) {
-        let Some(at) = self.conns.get(&conn).map(|known| known.last_to_client) else { return };
-        let most = if self.plan.storage.is_some() { self.plan.upkeep.lag_events / 4 } else { 0 };
+        let Some(at) = self.cluster.conns.get(&conn).map(|known| known.last_to_client) else {
+            return;
+        };
+        let most = if self.cluster.plan.storage.is_some() {
+            self.cluster.plan.upkeep.lag_events / 4
+        } else {
+            0
+        };
         let is_due = later.0 > most;
         if !is_due {
-            self.unreported.insert(conn, later);
+            self.cluster.unreported.insert(conn, later);
         }
         for (events, bytes) in asked.into_iter().chain(is_due.then_some(later)) {
-            self.queue.push(at.max(self.now), Event::Taken { conn, events, bytes });
+            self.cluster.queue.push(at.max(self.cluster.now), Event::Taken { conn, events, bytes });
         }
     }
 
     /// Records that a client has consumed events, unless its connection has gone silent.
-    pub(super) fn taken(&mut self, conn: u64, events: usize, bytes: usize) {
-        let Some(known) = self.conns.get(&conn).filter(|known| !known.deaf && !known.mute) else {
+    pub(crate) fn taken(&mut self, conn: u64, events: usize, bytes: usize) {
+        let Some(known) = self.cluster.conns.get(&conn).filter(|known| !known.deaf && !known.mute)
+        else {
             return;
         };
         let node = known.node;
         let epoch = known.epoch;
-        let machine = self.machine_mut(node);
+        let machine = self.cluster.machine_mut(node);
         if let Some(process) = &mut machine.process
             && machine.epoch == epoch
         {
@@ -170,10 +183,10 @@ impl World {
     }
 
     /// A connection is gone, and its watches with it.
-    pub(super) fn closed(&mut self, conn: u64) {
-        self.unreported.remove(&conn);
-        let Some(known) = self.conns.remove(&conn) else { return };
-        let machine = self.machine_mut(known.node);
+    pub(crate) fn closed(&mut self, conn: u64) {
+        self.cluster.unreported.remove(&conn);
+        let Some(known) = self.cluster.conns.remove(&conn) else { return };
+        let machine = self.cluster.machine_mut(known.node);
         if let Some(process) = &mut machine.process
             && machine.epoch == known.epoch
         {

@@ -1,30 +1,38 @@
-//! Checkpoints, log trimming and installing snapshots. This simulates the storage of
-//! checkpoints, whose writes are sequential and atomic.
+//! Checkpoints, log trimming and installing snapshots; the quota and the history's retention. The
+//! writes of checkpoints are sequential and atomic.
 
 use std::time::Duration;
 
-use quorate_core::kv::{Changes, StateMachine};
+use bytes::Bytes;
+use quorate_core::capacity::{Capacities, Capacity, Policy};
+use quorate_core::kv::{Changes, Command, StateMachine};
+use quorate_core::levels::V0_4;
 use quorate_core::raft::{Fetch, Input, Install};
 use quorate_core::replica;
 use quorate_core::store::LogStore;
 use quorate_core::types::{Index, NodeId};
 
-use super::World;
+use super::Cluster;
 use super::checkpoint::Checkpoint;
 use super::machine::{Machine, fingerprint};
 use super::process::{Storing, Work};
-use super::queue::Event;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::plan::{Point, Power};
+use crate::world::queue::Event;
 
 /// How many bytes of trimmed segments are freed in one step.
 const RECLAIMED: u64 = 4_000;
 
-impl World {
+/// How often members repeat their reports.
+const REPORT_US: u64 = 2_000_000;
+/// The quota that an operator sets when the faults end.
+const RAISED_BYTES: u64 = 1 << 40;
+
+impl Cluster {
     /// Trims entries that a checkpoint covers. Returns whether the node is still running.
-    pub(super) fn trim(&mut self, id: NodeId, to: Index) -> bool {
+    pub(crate) fn trim(&mut self, id: NodeId, to: Index) -> bool {
         let now = self.now;
         self.observer.tell(now, &Fact::Trimmed { node: id, to });
         let Some(process) = &mut self.machine_mut(id).process else { return false };
@@ -53,7 +61,7 @@ impl World {
 
     /// Reads entries for a follower from the log. The log's writer does this, so it takes some
     /// time.
-    pub(super) fn fetch(&mut self, id: NodeId, fetch: Fetch) {
+    pub(crate) fn fetch(&mut self, id: NodeId, fetch: Fetch) {
         let now = self.now;
         let mean = self.plan.disks.jitter_us;
         let machine = self.machine_mut(id);
@@ -62,7 +70,7 @@ impl World {
         self.queue.push(at, Event::Fetched { node: id, epoch, fetch });
     }
 
-    pub(super) fn fetched(&mut self, id: NodeId, epoch: u64, fetch: Fetch) {
+    pub(crate) fn fetched(&mut self, id: NodeId, epoch: u64, fetch: Fetch) {
         if !self.runs(id, epoch, || Event::Fetched { node: id, epoch, fetch }) {
             return;
         }
@@ -79,7 +87,7 @@ impl World {
     }
 
     /// Starts a checkpoint of the current state.
-    pub(super) fn capture(&mut self, id: NodeId) {
+    pub(crate) fn capture(&mut self, id: NodeId) {
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let changes = Some(process.state.take_changes());
         let state = process.state.point_in_time();
@@ -101,7 +109,7 @@ impl World {
     }
 
     /// A checkpoint is written; now it becomes durable.
-    pub(super) fn stored(&mut self, id: NodeId, epoch: u64) {
+    pub(crate) fn stored(&mut self, id: NodeId, epoch: u64) {
         if !self.runs(id, epoch, || Event::Stored { node: id, epoch }) {
             return;
         }
@@ -151,7 +159,7 @@ impl World {
     }
 
     /// Moves replaced values out of memory.
-    pub(super) fn spill(&mut self, id: NodeId) {
+    pub(crate) fn spill(&mut self, id: NodeId) {
         let Some(machine) = self.machines.get_mut(&id) else { return };
         let Some(process) = &mut machine.process else { return };
         process.spill.add(process.state.take_replaced()).expect("files in memory do not fail");
@@ -159,7 +167,7 @@ impl World {
     }
 
     /// Handles the core's decision on a received snapshot.
-    pub(super) fn judged(&mut self, id: NodeId, install: Install) -> bool {
+    pub(crate) fn judged(&mut self, id: NodeId, install: Install) -> bool {
         let Some(process) = &mut self.machine_mut(id).process else { return false };
         let Some(state) = process.received.take() else {
             self.observer
@@ -181,7 +189,7 @@ impl World {
     }
 
     /// Replaces the state with a snapshot and answers the requests that waited for its index.
-    pub(super) fn install(&mut self, id: NodeId, mut state: StateMachine) {
+    pub(crate) fn install(&mut self, id: NodeId, mut state: StateMachine) {
         let now = self.now;
         let position = state.position();
         let hash = fingerprint(&state);
@@ -202,30 +210,159 @@ impl World {
             return;
         }
         self.show_state(id);
-        self.answer_reads(id);
-        self.publish(id);
+        self.server().answer_reads(id);
+        self.server().publish(id);
         let rest = self.rest();
         self.step(id, replica::Input::Installed { position, timed, rest });
     }
 
     /// The pause after a checkpoint of typical duration. It is half as long as on a real node,
     /// because more checkpoints expose more bugs.
-    fn rest(&self) -> Duration {
+    pub(crate) fn rest(&self) -> Duration {
         Duration::from_micros(self.plan.upkeep.store_us) * 9
     }
 
     /// Whether this node may lose its data: in every possible membership, a majority must still
     /// have their disks and checkpoints.
-    pub(super) fn may_lose(&self, id: NodeId) -> bool {
+    pub(crate) fn may_lose(&self, id: NodeId) -> bool {
         self.memberships().iter().all(|members| self.can_go_on(members, Some(id)))
     }
 
     /// Crashes the node and deletes its checkpoint, unless too few possible leaders would remain.
-    pub(super) fn lose_checkpoint(&mut self, id: NodeId, down_us: u64) {
+    pub(crate) fn lose_checkpoint(&mut self, id: NodeId, down_us: u64) {
         if !self.may_lose(id) || self.machine(id).gone {
             return;
         }
         self.crash(id, Power::Synced, down_us);
         self.machine_mut(id).checkpoint = None;
     }
+
+    /// Gives a process that starts its capacity. It has heard no other node yet.
+    pub(crate) fn start_capacities(&mut self, node: NodeId) {
+        let Some(storage) = self.plan.storage else { return };
+        let epoch = self.machine(node).epoch;
+        let mut chance = Chance::stream(self.plan.seed, "capacity", node.0, epoch);
+        let mut draw = |least: u64| least * chance.between(2, 6) / 2;
+        let own = Capacity {
+            history_memory_bytes: draw(storage.history_memory_bytes),
+            history_disk_bytes: draw(storage.history_disk_bytes),
+            quota_bytes: if self.calm { RAISED_BYTES } else { draw(storage.quota_bytes) },
+            lacks_memory: false,
+        };
+        let policy = Policy {
+            has_own_quota: storage.has_own_quota || self.calm,
+            has_own_history: storage.has_own_history,
+            recent_ms: storage.recent_ms,
+            least_reply_bytes: match storage.reply_bytes {
+                0 => Policy::LEAST_REPLY_BYTES,
+                bytes => bytes,
+            },
+        };
+        let is_able = self.level(node) >= V0_4;
+        let Some(process) = &mut self.machine_mut(node).process else { return };
+        process.has_quota = is_able;
+        if is_able {
+            *process.shared.capacities() = Capacities::new(node, own, policy);
+        }
+        let quota_bytes = own.quota_bytes;
+        let is_chosen = policy.has_own_quota;
+        self.observer.tell(self.now, &Fact::QuotaSet { node, quota_bytes, is_chosen });
+    }
+
+    /// An operator raises the quota of every node, so that the final writes have room.
+    pub(crate) fn raise_quotas(&mut self) {
+        self.ids().into_iter().for_each(|node| self.start_capacities(node));
+    }
+
+    /// Repeats a node's report to all that it can reach. Call this at each tick.
+    pub(crate) fn repeat_capacity(&mut self, from: NodeId) {
+        if self.plan.storage.is_none() || self.now % REPORT_US >= self.plan.knobs.tick_ms * 1_000 {
+            return;
+        }
+        for to in self.ids() {
+            if to != from && !self.network.is_cut(from, to) {
+                self.report_capacity(from, to);
+            }
+        }
+    }
+
+    pub(crate) fn report_capacity(&mut self, from: NodeId, to: NodeId) {
+        let able = |id| self.machine(id).process.as_ref().filter(|process| process.has_quota);
+        let Some((sender, receiver)) = able(from).zip(able(to)) else { return };
+        let bytes = sender.shared.capacities().own().encode();
+        let capacity = Capacity::decode(&bytes).expect("a report arrives as it was sent");
+        receiver.shared.capacities().learn(from, capacity);
+        let quota_bytes = capacity.quota_bytes;
+        self.observer.tell(self.now, &Fact::QuotaHeard { node: to, from, quota_bytes });
+    }
+
+    /// Reports a leader's proposal, if the quota concerns it.
+    pub(crate) fn weigh_proposed(&mut self, node: NodeId, command: &Bytes, is_admitted: bool) {
+        let Some(process) = self.machine(node).process.as_ref().filter(|it| it.has_quota) else {
+            return;
+        };
+        if is_admitted {
+            let has_room = process.state.summary().size_bytes < process.shared.quota_bytes();
+            if has_room && std::mem::take(&mut self.is_full) && !self.calm {
+                self.observer.sometimes(Sometimes::QuotaHadRoomAgain);
+            }
+        } else if !matches!(Command::decode(command), Ok(Command::Retain(_))) {
+            return match Command::decode(command) {
+                Ok(Command::LimitReplies { .. }) => {
+                    self.observer.sometimes(Sometimes::RepliesLimited);
+                }
+                Ok(Command::Resolve { .. }) => {
+                    self.observer.sometimes(Sometimes::DeniedWriteBarred);
+                }
+                _ => {}
+            };
+        } else if !self.plan.upgrade_ms.is_empty() {
+            self.observer.sometimes(Sometimes::RetainedAfterUpgrade);
+        }
+        self.tell_weighed(node, command, None);
+    }
+
+    /// Reports a refusal for lack of space. See [`Fact::Weighed`] for `reached`.
+    pub(crate) fn weigh_refused(&mut self, node: NodeId, command: &Bytes, reached: Index) {
+        self.tell_weighed(node, command, Some(reached));
+        self.observer.sometimes(Sometimes::QuotaRefused);
+        self.is_full = true;
+    }
+
+    fn tell_weighed(&mut self, node: NodeId, command: &Bytes, refused: Option<Index>) {
+        let Some(process) = self.machines.get(&node).and_then(|it| it.process.as_ref()) else {
+            return;
+        };
+        let status = &*process.shared.status();
+        let size = process.state.summary().size_bytes;
+        let is_refused = refused.is_some();
+        let reached = refused.unwrap_or_default();
+        let stored = written_key(command).and_then(|key| process.state.value_length(&key));
+        let fact = Fact::Weighed { status, command, size, stored, is_refused, reached };
+        self.observer.tell(self.now, &fact);
+    }
+
+    /// Reports the history of the first node that has applied an entry.
+    pub(crate) fn tell_history(&mut self, node: NodeId) {
+        let process = self.machines.get(&node).and_then(|it| it.process.as_ref());
+        let Some(process) = process.filter(|_| self.plan.storage.is_some()) else { return };
+        let history = process.state.history();
+        if history.shared_bound().is_none() {
+            return;
+        }
+        if history.retention().is_some() && Some(history.bytes()) > history.shared_bound() {
+            self.observer.sometimes(Sometimes::HistoryGrewBeyondItsSize);
+        }
+        let account = process.state.summary().account;
+        let size = account.total() - account.access;
+        self.observer.tell(self.now, &Fact::Kept { oldest: history.oldest(), size });
+    }
+}
+
+/// The key of a write of one key.
+fn written_key(command: &Bytes) -> Option<Bytes> {
+    let command = Command::decode(command).ok()?;
+    let command = if let Command::By { command, .. } = command { *command } else { command };
+    let Command::Write { op, .. } = command else { return None };
+    op.key().cloned()
 }

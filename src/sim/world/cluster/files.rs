@@ -10,7 +10,7 @@ use quorate_core::store::StoreError;
 use crate::coverage::{Coverage, Sometimes};
 
 #[derive(Debug, Default)]
-pub(super) struct Files {
+pub(crate) struct Files {
     files: MemoryFiles,
     /// How many files were written.
     count: AtomicU64,
@@ -23,14 +23,14 @@ pub(super) struct Files {
 
 impl Files {
     /// Retires all files. The next checkpoint must be a full one. Returns whether there were any.
-    pub(super) fn retire(&self) -> bool {
+    pub(crate) fn retire(&self) -> bool {
         self.files.retire();
         let count = self.count.load(Relaxed);
         self.first.swap(count, Relaxed) < count
     }
 
     /// Counts what has happened since the last call.
-    pub(super) fn cover(&self, coverage: &mut Coverage) {
+    pub(crate) fn cover(&self, coverage: &mut Coverage) {
         for (count, what) in [
             (&self.spilled, Sometimes::ValuesSpilled),
             (&self.received, Sometimes::SnapshotValuesWentToFiles),

@@ -2,10 +2,10 @@
 
 use quorate_core::types::{NodeId, Term};
 
-use super::World;
-use super::connections::Standing;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
+use crate::world::World;
+use crate::world::server::Standing;
 
 /// A client that connects in the end and never calls.
 const NEWCOMER: u64 = 1_000_001;
@@ -20,38 +20,52 @@ struct Settled {
 
 impl World {
     /// Lets the plan's idle time pass. `well` lists the healed members.
-    pub(super) fn idle(&mut self, leader: NodeId, well: &[NodeId]) {
+    pub(crate) fn idle(&mut self, leader: NodeId, well: &[NodeId]) {
         let term = self.term_led_by(leader);
-        let chance = Chance::stream(self.plan.seed, "newcomer", 0, 0);
-        self.add_client_of(NEWCOMER, vec![format!("n{leader}")], chance);
+        let chance = Chance::stream(self.cluster.plan.seed, "newcomer", 0, 0);
+        self.clients.add_client_of(&mut self.cluster, NEWCOMER, vec![format!("n{leader}")], chance);
         // First let clients recover from the faults, for example from an answer that never arrives.
-        self.until(self.now + (self.plan.workload.silence_ms + 500) * 1_000, |_| false);
-        let settled: Vec<Settled> =
-            self.ends.keys().filter_map(|client| self.settled(*client, leader, well)).collect();
-        self.until(self.now + self.plan.idle_ms * 1_000, |_| false);
+        self.until(
+            self.cluster.now + (self.cluster.plan.workload.silence_ms + 500) * 1_000,
+            |_| false,
+        );
+        let settled: Vec<Settled> = self
+            .clients
+            .ends
+            .keys()
+            .filter_map(|client| self.settled(*client, leader, well))
+            .collect();
+        self.until(self.cluster.now + self.cluster.plan.idle_ms * 1_000, |_| false);
         // A change of members that was still under way may have brought another leader.
         if term.is_none() || self.term_led_by(leader) != term {
             return;
         }
         if !settled.iter().any(|settled| settled.client == NEWCOMER) {
-            return self.observer.violated("L5", "a new client has no session at the leader");
+            return self
+                .cluster
+                .observer
+                .violated("L5", "a new client has no session at the leader");
         }
         for Settled { client, conn, session } in settled {
             // A watch on quiet keys may still be looking for a node that has its revision.
-            let has_left = self.ends.get(&client).and_then(|end| end.conn) != Some(conn);
-            if has_left && !self.compacted_on.contains(&conn) {
-                self.observer.violated("L5", format!("idle client {client} lost its connection"));
+            let has_left = self.clients.ends.get(&client).and_then(|end| end.conn) != Some(conn);
+            if has_left && !self.cluster.compacted_on.contains(&conn) {
+                self.cluster
+                    .observer
+                    .violated("L5", format!("idle client {client} lost its connection"));
             }
             if session != 0 && !self.has_session(leader, session) {
-                self.observer.violated("L5", format!("idle client {client} lost its session"));
+                self.cluster
+                    .observer
+                    .violated("L5", format!("idle client {client} lost its session"));
             }
-            self.observer.sometimes(Sometimes::IdleClientStayed);
+            self.cluster.observer.sometimes(Sometimes::IdleClientStayed);
         }
     }
 
     fn settled(&self, client: u64, leader: NodeId, well: &[NodeId]) -> Option<Settled> {
-        let conn = self.ends.get(&client)?.conn?;
-        let known = self.conns.get(&conn).filter(|known| !known.mute && !known.deaf)?;
+        let conn = self.clients.ends.get(&client)?.conn?;
+        let known = self.cluster.conns.get(&conn).filter(|known| !known.mute && !known.deaf)?;
         let Standing::Open(session) = known.standing else { return None };
         let is_served = match session {
             0 => well.contains(&known.node),
@@ -61,11 +75,11 @@ impl World {
     }
 
     fn has_session(&self, node: NodeId, session: u64) -> bool {
-        let process = self.machine(node).process.as_ref();
+        let process = self.cluster.machine(node).process.as_ref();
         process.is_some_and(|process| process.state.session_exists(session))
     }
 
     fn term_led_by(&self, node: NodeId) -> Option<Term> {
-        self.machine(node).term().filter(|_| self.machine(node).leads())
+        self.cluster.machine(node).term().filter(|_| self.cluster.machine(node).leads())
     }
 }

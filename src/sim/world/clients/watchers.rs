@@ -8,12 +8,13 @@ use quorate_core::client::{Config, Watcher, WatcherAction};
 use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::client::{ErrorCode, EventKind, Events, Failure, Watch, Watched};
 
-use super::World;
-use super::ends::Noticed;
+use super::Clients;
 use crate::bank;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
+use crate::world::clients::connections::Noticed;
+use crate::world::cluster::Cluster;
 
 /// The base of the watchers' ids, above those of the workload's clients.
 const WATCHERS: u64 = 2_000_000;
@@ -28,7 +29,7 @@ const EMPTY: u64 = 1;
 const MOST_WATCHES: usize = 8;
 
 /// One client that watches.
-pub(super) struct Watching {
+pub(crate) struct Watching {
     watcher: Watcher,
     chance: Chance,
     watches: BTreeMap<u64, Followed>,
@@ -46,61 +47,61 @@ struct Followed {
     begun_on: u64,
 }
 
-impl World {
-    pub(super) fn add_watchers(&mut self) {
-        (0..self.plan.workload.watchers).for_each(|_| self.add_watcher());
+impl Clients {
+    pub(crate) fn add_watchers(&mut self, cluster: &mut Cluster) {
+        (0..cluster.plan.workload.watchers).for_each(|_| self.add_watcher(cluster));
     }
 
-    pub(super) fn add_watcher(&mut self) {
+    pub(crate) fn add_watcher(&mut self, cluster: &mut Cluster) {
         let number = self.watchers.len() as u64;
         let id = WATCHERS + number;
-        let seed = self.plan.seed;
+        let seed = cluster.plan.seed;
         let mut chance = Chance::stream(seed, STREAM, number, 0);
         let config = Config {
-            endpoints: (1..=self.plan.machines()).map(|id| format!("n{id}")).collect(),
-            silence: Duration::from_millis(self.plan.workload.silence_ms),
+            endpoints: (1..=cluster.plan.machines()).map(|id| format!("n{id}")).collect(),
+            silence: Duration::from_millis(cluster.plan.workload.silence_ms),
             seed: chance.draw(),
             ..Config::default()
         };
-        let watcher = Watcher::new(config, Moment(self.now));
+        let watcher = Watcher::new(config, Moment(cluster.now));
         let watching = Watching { watcher, chance, watches: BTreeMap::new(), next_token: 1 };
         self.watchers.insert(id, watching);
-        self.add_end(id, Chance::stream(seed, STREAM, number, 1));
+        self.add_end(cluster, id, Chance::stream(seed, STREAM, number, 1));
         for _ in 0..=number {
-            self.follow(id, 0);
+            self.follow(cluster, id, 0);
         }
     }
 
     /// Has the first watcher start another watch at an old revision, unless it has many.
-    pub(super) fn watch_the_past(&mut self, chance: &mut Chance) {
-        let leader = self.leader().and_then(|id| self.machine(id).process.as_ref());
+    pub(crate) fn watch_the_past(&mut self, cluster: &mut Cluster, chance: &mut Chance) {
+        let leader = cluster.leader().and_then(|id| cluster.machine(id).process.as_ref());
         let Some(oldest) = leader.map(|process| process.state.history().oldest()) else { return };
         let has_room =
             self.watchers.get(&WATCHERS).is_some_and(|it| it.watches.len() < MOST_WATCHES);
-        if has_room && !self.is_restored {
-            self.follow(WATCHERS, oldest.saturating_sub(chance.around(10)).max(EMPTY + 1));
-            self.pump_watcher(WATCHERS);
+        if has_room && !cluster.is_restored {
+            self.follow(cluster, WATCHERS, oldest.saturating_sub(chance.around(10)).max(EMPTY + 1));
+            self.pump_watcher(cluster, WATCHERS);
         }
     }
 
     /// Starts another watch at `from_revision`.
-    fn follow(&mut self, id: u64, from_revision: u64) {
-        let now = self.now;
+    pub(crate) fn follow(&mut self, cluster: &mut Cluster, id: u64, from_revision: u64) {
+        let now = cluster.now;
         let Some(watching) = self.watchers.get_mut(&id) else { return };
         let token = watching.next_token;
         watching.next_token += 1;
         let mut watch = watching.wish(from_revision);
-        self.prefer_quiet_keys(&mut watch, token);
+        self.prefer_quiet_keys(cluster, &mut watch, token);
         let Some(watching) = self.watchers.get_mut(&id) else { return };
         watching.watcher.follow(Moment(now), token, watch.clone().into());
         let followed = Followed { watch: watch.clone(), told: None, room_at: None, begun_on: 0 };
         watching.watches.insert(token, followed);
-        self.observer.tell(now, &Fact::Watched { client: id, token, watch: &watch });
+        cluster.observer.tell(now, &Fact::Watched { client: id, token, watch: &watch });
     }
 
     /// Registers with the new store's invariants the watches that have not begun, or began in an
     /// empty store. They must receive all events of the new store.
-    pub(super) fn tell_what_fits_any_store(&mut self) {
+    pub(crate) fn tell_what_fits_any_store(&mut self, cluster: &mut Cluster) {
         for (client, watching) in &self.watchers {
             for (token, Followed { watch, told, .. }) in &watching.watches {
                 if *told > Some(EMPTY) {
@@ -108,17 +109,19 @@ impl World {
                 }
                 let client = *client;
                 let token = *token;
-                self.observer.tell(self.now, &Fact::Watched { client, token, watch });
+                cluster.observer.tell(cluster.now, &Fact::Watched { client, token, watch });
                 if let Some(revision) = *told {
-                    self.observer.tell(self.now, &Fact::WatchBegan { client, token, revision });
+                    cluster
+                        .observer
+                        .tell(cluster.now, &Fact::WatchBegan { client, token, revision });
                 }
             }
         }
     }
 
-    pub(super) fn watcher_noticed(&mut self, id: u64, what: &Noticed<'_>) {
-        let at = self.now;
-        let now = Moment(self.now);
+    pub(crate) fn watcher_noticed(&mut self, cluster: &mut Cluster, id: u64, what: &Noticed<'_>) {
+        let at = cluster.now;
+        let now = Moment(cluster.now);
         let Some(watching) = self.watchers.get_mut(&id) else { return };
         match what {
             Noticed::Connected => watching.watcher.connected(now),
@@ -129,42 +132,46 @@ impl World {
         for (token, followed) in &mut watching.watches {
             if followed.room_at.take_if(|room_at| *room_at <= at).is_some() {
                 watching.watcher.resume(*token);
-                self.observer.sometimes(Sometimes::WatchResumed);
+                cluster.observer.sometimes(Sometimes::WatchResumed);
             }
         }
-        self.pump_watcher(id);
+        self.pump_watcher(cluster, id);
     }
 
-    fn pump_watcher(&mut self, id: u64) {
+    fn pump_watcher(&mut self, cluster: &mut Cluster, id: u64) {
         while let Some(action) = self.watchers.get_mut(&id).and_then(|it| it.watcher.poll()) {
             match action {
-                WatcherAction::Connect { address } => self.connect(id, &address),
-                WatcherAction::Disconnect => self.hang_up(id),
-                WatcherAction::Send(frame) => self.send_up(id, frame),
-                WatcherAction::Began { token, revision } => self.began(id, token, revision),
-                WatcherAction::Told { token, events } => self.on_watch_events(id, token, &events),
-                WatcherAction::Ended { token, failure } => self.ended(id, token, &failure),
+                WatcherAction::Connect { address } => self.connect(cluster, id, &address),
+                WatcherAction::Disconnect => self.hang_up(cluster, id),
+                WatcherAction::Send(frame) => self.send_up(cluster, id, frame),
+                WatcherAction::Began { token, revision } => {
+                    self.began(cluster, id, token, revision)
+                }
+                WatcherAction::Told { token, events } => {
+                    self.on_watch_events(cluster, id, token, &events)
+                }
+                WatcherAction::Ended { token, failure } => self.ended(cluster, id, token, &failure),
             }
         }
         let Some(watching) = self.watchers.get(&id) else { return };
         let room = watching.watches.values().filter_map(|followed| followed.room_at);
         let at = room.map(Moment).chain(watching.watcher.wake_at()).min();
-        self.wake_by(id, at);
+        self.wake_by(cluster, id, at);
     }
 
-    fn began(&mut self, id: u64, token: u64, revision: u64) {
+    fn began(&mut self, cluster: &mut Cluster, id: u64, token: u64, revision: u64) {
         let conn = self.ends.get(&id).and_then(|end| end.conn).unwrap_or(0);
         let followed = self.watchers.get_mut(&id).and_then(|it| it.watches.get_mut(&token));
         let Some(followed) = followed else { return };
         let from = followed.watch.from_revision;
         followed.told = Some(if from == 0 { revision } else { from - 1 });
         followed.begun_on = conn;
-        self.observer.tell(self.now, &Fact::WatchBegan { client: id, token, revision });
+        cluster.observer.tell(cluster.now, &Fact::WatchBegan { client: id, token, revision });
     }
 
-    fn on_watch_events(&mut self, id: u64, token: u64, events: &Events) {
-        let now = self.now;
-        let calm = self.calm;
+    fn on_watch_events(&mut self, cluster: &mut Cluster, id: u64, token: u64, events: &Events) {
+        let now = cluster.now;
+        let calm = cluster.calm;
         let conn = self.ends.get(&id).and_then(|end| end.conn).unwrap_or(0);
         let Some(watching) = self.watchers.get_mut(&id) else { return };
         let Some(followed) = watching.watches.get_mut(&token) else { return };
@@ -175,33 +182,33 @@ impl World {
         }
         followed.told = Some(events.revision);
         if !events.events.is_empty() && followed.begun_on != conn {
-            self.observer.sometimes(Sometimes::WatchWentOnElsewhere);
+            cluster.observer.sometimes(Sometimes::WatchWentOnElsewhere);
         }
-        self.observer.tell(now, &Fact::WatchDelivered { client: id, token, events });
+        cluster.observer.tell(now, &Fact::WatchDelivered { client: id, token, events });
     }
 
     /// Restarts a watch that ended because of compaction. A real program would reread the keys
     /// first.
-    fn ended(&mut self, id: u64, token: u64, failure: &Failure) {
+    fn ended(&mut self, cluster: &mut Cluster, id: u64, token: u64, failure: &Failure) {
         let Some(watching) = self.watchers.get_mut(&id) else { return };
         watching.watches.remove(&token);
         if failure.message.contains("another store") {
-            self.observer.sometimes(Sometimes::WatchOutlivedItsStore);
+            cluster.observer.sometimes(Sometimes::WatchOutlivedItsStore);
         } else if failure.code == ErrorCode::Compacted {
-            self.observer.sometimes(Sometimes::WatchCompacted);
+            cluster.observer.sometimes(Sometimes::WatchCompacted);
         }
-        self.observer.tell(self.now, &Fact::WatchEnded { client: id, token, failure });
-        self.follow(id, failure.revision.unwrap_or(0));
+        cluster.observer.tell(cluster.now, &Fact::WatchEnded { client: id, token, failure });
+        self.follow(cluster, id, failure.revision.unwrap_or(0));
     }
 
     /// Describes a watch that has not received all events, if any. A watch is excused if its node
     /// cannot detect being cut off, for example because it can still receive from the leader.
-    pub(super) fn untold(&self, core: &[NodeId]) -> Option<String> {
-        let oracle = &self.observer.known().oracle;
+    pub(crate) fn untold(&self, cluster: &Cluster, core: &[NodeId]) -> Option<String> {
+        let oracle = &cluster.observer.known().oracle;
         for (id, watching) in &self.watchers {
             let conn = self.ends.get(id).and_then(|end| end.conn);
-            let node = conn.and_then(|conn| self.conns.get(&conn)).map(|known| known.node);
-            let is_blind = |node: &NodeId| !core.contains(node) && self.is_kept_up(*node);
+            let node = conn.and_then(|conn| cluster.conns.get(&conn)).map(|known| known.node);
+            let is_blind = |node: &NodeId| !core.contains(node) && cluster.is_kept_up(*node);
             if node.as_ref().is_some_and(is_blind) {
                 continue;
             }

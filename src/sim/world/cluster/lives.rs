@@ -1,30 +1,52 @@
-//! Starts and crashes of processes, and their effect on the disk.
+//! Starts and crashes of processes, their effect on the disk, and the file `applied` that gives the
+//! next start its floor.
 
+use quorate_core::floor::{Floor, SYNC_INTERVAL};
 use quorate_core::fs::memory::Faults;
+use quorate_core::levels::V0_4;
 use quorate_core::raft::Input;
+use quorate_core::replica::{Mark, Shared};
 use quorate_core::store::StoreError;
-use quorate_core::types::NodeId;
+use quorate_core::types::{NodeId, Position};
 
-use super::World;
+use super::Cluster;
 use super::machine::Started;
-use super::queue::Event;
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::plan::{Point, Power};
+use crate::world::queue::Event;
 
-impl World {
+/// The recent contents of the file, each with the true time of its write.
+#[derive(Debug, Default)]
+pub(crate) struct FloorFile(Vec<(u64, Position)>);
+
+impl FloorFile {
+    pub(crate) fn found(&self) -> Option<Position> {
+        self.0.last().map(|(_, position)| *position)
+    }
+
+    /// Drops some of the writes that may not have been synced.
+    fn lose_unsynced(&mut self, chance: &mut Chance) {
+        let unsynced_us = chance.below(u64::try_from(SYNC_INTERVAL.as_micros()).unwrap_or(1));
+        let last = self.0.last().map_or(0, |(at, _)| *at);
+        self.0.retain(|(at, _)| at + unsynced_us <= last);
+    }
+}
+
+impl Cluster {
     /// Reports the rate of every clock at the beginning of a run.
-    pub(super) fn tell_clocks(&mut self) {
+    pub(crate) fn tell_clocks(&mut self) {
         self.ids().into_iter().for_each(|id| self.tell_clock(id, 0));
     }
 
-    pub(super) fn tell_clock(&mut self, node: NodeId, jumped_us: u64) {
+    pub(crate) fn tell_clock(&mut self, node: NodeId, jumped_us: u64) {
         let rate = self.machine(node).clock.rate;
         self.observer.tell(self.now, &Fact::Clock { node, rate, jumped_us });
     }
 
     /// The node's process starts from its disk.
-    pub(super) fn start(&mut self, id: NodeId) {
+    pub(crate) fn start(&mut self, id: NodeId) {
         let now = self.now;
         let machine = self.machine(id);
         if machine.is_up() || machine.gone || machine.absent || self.stays_retired(id) {
@@ -115,7 +137,7 @@ impl World {
     }
 
     /// Crashes the node if a crash is armed for this point. Returns whether it did.
-    pub(super) fn ends_at(&mut self, id: NodeId, point: Point) -> bool {
+    pub(crate) fn ends_at(&mut self, id: NodeId, point: Point) -> bool {
         let Some(armed) = self.machine(id).armed.filter(|armed| armed.point == point) else {
             return false;
         };
@@ -143,7 +165,7 @@ impl World {
     }
 
     /// Crashes the node and restarts it after `down_us`.
-    pub(super) fn crash(&mut self, id: NodeId, power: Power, down_us: u64) {
+    pub(crate) fn crash(&mut self, id: NodeId, power: Power, down_us: u64) {
         let now = self.now;
         if !self.machine(id).is_up() {
             return;
@@ -159,7 +181,7 @@ impl World {
         self.observer.tell(now, &Fact::Stopped { node: id, for_good: false });
         self.queue.push(now + down_us.max(1), Event::Start { node: id });
         let noticed = power == Power::Process;
-        self.close_connections(id, noticed);
+        self.server().close_connections(id, noticed);
         if noticed {
             for other in self.ids().into_iter().filter(|other| *other != id) {
                 self.break_link(id, other);
@@ -184,7 +206,7 @@ impl World {
     }
 
     /// The disk failed: the process ends, and is started again later.
-    pub(super) fn disk_failed(&mut self, id: NodeId, error: &StoreError) {
+    pub(crate) fn disk_failed(&mut self, id: NodeId, error: &StoreError) {
         let StoreError::Io { action, full, .. } = error else {
             return self.observer.violated("I17", format!("node {id}: {error}"));
         };
@@ -203,20 +225,98 @@ impl World {
     }
 
     /// A node notices that a peer's connection has closed.
-    pub(super) fn silence(&mut self, id: NodeId, epoch: u64, peer: NodeId) {
+    pub(crate) fn silence(&mut self, id: NodeId, epoch: u64, peer: NodeId) {
         if self.machine(id).epoch == epoch {
             self.feed(id, Input::Silenced { peer });
         }
     }
 
     /// A node loses its disk permanently.
-    pub(super) fn lose_for_good(&mut self, id: NodeId) {
+    pub(crate) fn lose_for_good(&mut self, id: NodeId) {
         self.crash(id, Power::Synced, 1);
         let now = self.now;
         let machine = self.machine_mut(id);
         if !machine.gone {
             machine.gone = true;
             self.observer.tell(now, &Fact::Stopped { node: id, for_good: true });
+        }
+    }
+
+    /// Whether a node answers from its own state. If so, a stale read could see that state now.
+    pub(crate) fn serves(&mut self, node: NodeId) -> bool {
+        let mark = self.shared(node).map(Shared::mark).filter(|mark| mark.is_above_floor);
+        let Some(index) = mark.map(|mark| mark.summary.applied) else { return false };
+        self.observer.tell(self.now, &Fact::Served { node, index });
+        true
+    }
+
+    /// The floor of a running node. Older versions have none.
+    fn floor(&self, node: NodeId) -> Floor {
+        let process = self.machine(node).process.as_ref().filter(|_| self.level(node) >= V0_4);
+        process.map(|process| process.floor).unwrap_or_default()
+    }
+
+    /// Call it when a node's state or its version has changed.
+    pub(crate) fn set_mark(&self, node: NodeId) {
+        if let Some(process) = &self.machine(node).process {
+            process.shared.set_mark(Mark::of(&process.state, self.floor(node)));
+        }
+    }
+
+    /// Publishes and records a new state, before anything is answered from it.
+    pub(crate) fn show_state(&mut self, node: NodeId) {
+        self.set_mark(node);
+        let Some(process) = &self.machine(node).process else { return };
+        let record = (self.now, process.state.position());
+        if self.serves(node) && self.level(node) >= V0_4 {
+            self.machine_mut(node).floor_file.0.push(record);
+        }
+    }
+
+    /// Has a node that starts apply its log up to its floor.
+    pub(crate) fn replay_to_floor(&mut self, node: NodeId) {
+        self.show_state(node);
+        let Some(process) = &self.machine(node).process else { return };
+        let floor = self.floor(node);
+        if floor.is_reached_by(process.state.position()) {
+            return;
+        }
+        let Some(input) = floor.replay() else {
+            return self.observer.sometimes(Sometimes::StartedWithoutAFloor);
+        };
+        self.observer.sometimes(Sometimes::StartedBelowItsFloor);
+        self.feed(node, input);
+    }
+
+    /// Applies a crash to the file. Now and then it is damaged altogether.
+    pub(crate) fn crash_floor(&mut self, node: NodeId, power: Power) {
+        let mut chance = Chance::stream(self.plan.seed, "floor", node.0, self.now);
+        if power == Power::Process {
+            return;
+        }
+        self.observer.tell(self.now, &Fact::PowerFailed { node });
+        let file = &mut self.machine_mut(node).floor_file;
+        if chance.percent(10) {
+            *file = FloorFile::default();
+        }
+        file.lose_unsynced(&mut chance);
+    }
+
+    /// Starts a stopped node.
+    pub(crate) fn bring_up(&mut self, id: NodeId) {
+        self.machine_mut(id).absent = false;
+        self.start(id);
+        for other in self.ids().into_iter().filter(|other| *other != id) {
+            self.begin_to_dial(id, other);
+            self.begin_to_dial(other, id);
+        }
+    }
+
+    pub(crate) fn free_disk(&mut self, id: NodeId) {
+        let knobs = self.plan.knobs.clone();
+        let machine = self.machine_mut(id);
+        if std::mem::take(&mut machine.full) {
+            machine.set_disk_faults(&knobs, Faults::default());
         }
     }
 }

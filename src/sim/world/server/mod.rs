@@ -1,0 +1,292 @@
+//! The node's side of clients' connections: `hello`, sessions and answers. This stands in for
+//! `ClientSessionActor` and its socket.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::kv::{Command, drawn, session_lifetime_ms};
+use quorate_core::replica::{Outcome, Shared};
+use quorate_core::types::{Index, NodeId};
+use quorate_core::wire::client::{ErrorCode, Failure, Hello, OpResult, Success, Welcome};
+
+use crate::chance::Chance;
+use crate::coverage::Sometimes;
+use crate::world::clients::strangers::reply;
+use crate::world::cluster::Cluster;
+use crate::world::cluster::process::{Question, Reply};
+use crate::world::ending::PROBE;
+use crate::world::queue::Event;
+
+mod requests;
+pub(crate) mod tunnels;
+mod watches;
+
+/// The cluster as its clients' connections see it.
+pub(crate) struct Server<'a> {
+    pub(crate) cluster: &'a mut Cluster,
+}
+
+pub(crate) const CLUSTER: &str = "simulated";
+
+/// The state of a connection at the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// No `hello` yet.
+    New,
+    /// `hello` is being answered. Holds the session id, or 0 if the entry's index will be the id.
+    Greeting(u64),
+    /// In a session.
+    Open(u64),
+}
+
+/// One connection.
+pub(crate) struct Conn {
+    pub(crate) client: u64,
+    pub(crate) node: NodeId,
+    /// The epoch of the node's process that accepted the connection.
+    pub(crate) epoch: u64,
+    pub(crate) standing: Standing,
+    /// The token that the client presented; 0 for none.
+    pub(crate) token: u64,
+    /// The ids of renewals for which the keys of the lease are read first.
+    pub(crate) renewing: Vec<u64>,
+    /// When the session was last kept alive through the log.
+    pub(crate) kept_alive: u64,
+    /// Whether frames to the node are dropped.
+    pub(crate) mute: bool,
+    /// Whether frames to the client are dropped.
+    pub(crate) deaf: bool,
+    /// The latest arrival time in each direction, which keeps frames in order.
+    pub(crate) last_to_node: u64,
+    pub(crate) last_to_client: u64,
+}
+
+impl Server<'_> {
+    pub(crate) fn greet(&mut self, conn: u64, node: NodeId, hello: &Hello) {
+        let client = self.cluster.conns.get(&conn).map_or(0, |known| known.client);
+        match self.token_of(node, client) {
+            Ok(token) => self.cluster.conns.entry(conn).and_modify(|known| known.token = token),
+            Err(failure) => return self.answer(conn, 0, &Err(failure)),
+        };
+        self.bind(conn, node, hello.session, hello.relay);
+    }
+
+    /// Opens or resumes the session.
+    pub(crate) fn enter(&mut self, conn: u64, node: NodeId, session: Option<u64>) {
+        if session == Some(0) {
+            return self.greet_without_session(conn, node);
+        }
+        if session.is_some() && self.cluster.is_old(node) {
+            self.cluster.observer.sometimes(Sometimes::ResumedAtAnOldNode);
+        }
+        let is_numbered = self.cluster.shared(node).is_some_and(Shared::numbers_sessions);
+        let knobs = &self.cluster.plan.knobs;
+        let interval = Duration::from_millis(knobs.clock_interval_ms);
+        let (command, session) = match session {
+            None | Some(0) => {
+                let number =
+                    drawn(Chance::stream(self.cluster.plan.seed, "session", conn, 0).draw());
+                let number = if is_numbered { number } else { 0 };
+                // The other clients may rightly hold all sessions for ever.
+                let is_probe =
+                    self.cluster.conns.get(&conn).is_some_and(|known| known.client == PROBE);
+                let command = Command::OpenSession {
+                    ttl_ms: session_lifetime_ms(knobs.session_ttl_ms, interval),
+                    window: knobs.window,
+                    max_sessions: knobs.max_sessions + u64::from(is_probe),
+                    number,
+                };
+                (command, number)
+            }
+            Some(session) => (Command::KeepAlive { session }, session),
+        };
+        if let Some(known) = self.cluster.conns.get_mut(&conn) {
+            known.standing = Standing::Greeting(session);
+        }
+        self.propose(conn, &command, Some(0), None);
+    }
+
+    /// Answers a sessionless `hello`. Any node can do this at once.
+    fn greet_without_session(&mut self, conn: u64, node: NodeId) {
+        if let Some(known) = self.cluster.conns.get_mut(&conn) {
+            known.standing = Standing::Open(0);
+        }
+        let welcome = self.cluster.welcome(0, node);
+        self.answer(conn, 0, &Ok(Success::Hello(welcome)));
+    }
+
+    pub(crate) fn greeted(
+        &mut self,
+        conn: u64,
+        node: NodeId,
+        session: u64,
+        index: Index,
+        result: OpResult,
+    ) -> OpResult {
+        let session = if session == 0 { index.0 } else { session };
+        let state = self.cluster.machine(node).process.as_ref().map(|process| &process.state);
+        // Version 0.1.0 does not say which ids were used.
+        let state = state.filter(|_| !self.cluster.is_old(node));
+        // The session may have expired right after its keep-alive.
+        let recalls = |_| state.map_or(Ok(0), |state| state.next_id(session));
+        let next_id = result.and_then(recalls);
+        let now = self.cluster.now;
+        if let Some(known) = self.cluster.conns.get_mut(&conn) {
+            let open = next_id.is_ok();
+            known.standing = if open { Standing::Open(session) } else { Standing::New };
+            known.kept_alive = now;
+        }
+        Ok(Success::Hello(Welcome { next_id: next_id?, ..self.cluster.welcome(session, node) }))
+    }
+
+    /// Reads and pings keep a session alive. Returns a keep-alive command if one is due.
+    pub(crate) fn keep_alive(&mut self, conn: u64, session: u64) -> Option<Command> {
+        let quarter = self.cluster.limits().keep_alive_interval();
+        let now = self.cluster.now;
+        let known = self.cluster.conns.get_mut(&conn)?;
+        let quarter = u64::try_from(quarter.as_micros()).unwrap_or(u64::MAX);
+        if now - known.kept_alive < quarter {
+            return None;
+        }
+        known.kept_alive = now;
+        Some(Command::KeepAlive { session })
+    }
+
+    /// Sends a frame from a node to a client.
+    pub(crate) fn send_down(&mut self, conn: u64, frame: Bytes) {
+        let latency = self.cluster.latency(conn);
+        let now = self.cluster.now;
+        let Some(known) = self.cluster.conns.get_mut(&conn) else { return };
+        known.last_to_client = known.last_to_client.max(now + latency);
+        let at = known.last_to_client;
+        self.cluster.queue.push(at, Event::ToClient { conn, frame });
+    }
+
+    /// Closes the connections of a stopped node. `noticed` says whether the clients find out.
+    pub(crate) fn close_connections(&mut self, node: NodeId, noticed: bool) {
+        let conns = self.cluster.conns.iter().filter(|(_, known)| known.node == node);
+        let conns: Vec<u64> = conns.map(|(conn, _)| *conn).collect();
+        for conn in conns {
+            let latency = self.cluster.latency(conn);
+            if let Some(known) = self.cluster.conns.get_mut(&conn) {
+                known.mute = true;
+            }
+            if noticed {
+                self.cluster.queue.push(self.cluster.now + latency, Event::Lost { conn });
+            }
+        }
+    }
+
+    /// Answers each question once its index is applied.
+    pub(crate) fn ask_state(&mut self, node: NodeId, questions: Vec<(Index, Question)>) {
+        let Some((process, now)) = self.cluster.wind(node).filter(|_| !questions.is_empty()) else {
+            return;
+        };
+        for question in process.reads.ask(&process.shared, now, questions) {
+            self.answer_read(node, &question);
+        }
+    }
+
+    /// Answers the questions that have waited for the state as it is now.
+    pub(crate) fn answer_reads(&mut self, node: NodeId) {
+        let Some((process, now)) = self.cluster.wind(node) else { return };
+        for question in process.reads.ready(&process.shared, now) {
+            self.answer_read(node, &question);
+        }
+    }
+
+    fn answer_read(&mut self, node: NodeId, question: &Question) {
+        if self.is_turned_out(question.conn, node) {
+            return;
+        }
+        let Some(process) = &self.cluster.machine(node).process else { return };
+        let result = process.state.read(&question.op);
+        if !self.cluster.machine(node).leads() {
+            self.cluster.observer.sometimes(Sometimes::FollowerRead);
+        }
+        self.answer_restricted(question.conn, question.id, result);
+    }
+
+    pub(crate) fn refuse_read(&mut self, node: NodeId, question: &Question, failure: Failure) {
+        if failure.code == ErrorCode::NoLeader && self.cluster.machine(node).leads() {
+            self.cluster.observer.sometimes(Sometimes::ReadRefusedOnStepDown);
+        }
+        self.answer(question.conn, question.id, &Err(failure));
+    }
+
+    pub(crate) fn answer_write(&mut self, node: NodeId, reply: &Reply, outcome: Outcome) {
+        let Outcome { index, result } = outcome;
+        let is_unknown = result.as_ref().is_err_and(|it| it.code == ErrorCode::UnknownOutcome);
+        match *reply {
+            Reply::Client { conn: (conn, _), id, .. } => {
+                if !self.send_back(conn, id, index, &result) {
+                    self.answer_entry(node, conn, id, index, result);
+                }
+            }
+            Reply::Change if index > Index(0) => {
+                self.cluster.observer.sometimes(Sometimes::ChangeDone)
+            }
+            Reply::Change if is_unknown => {
+                self.cluster.observer.sometimes(Sometimes::ChangeEndedUnknown)
+            }
+            Reply::Change | Reply::Nobody => {}
+        }
+    }
+
+    /// Answers a request that needed a log entry.
+    pub(crate) fn answer_entry(
+        &mut self,
+        node: NodeId,
+        conn: u64,
+        id: u64,
+        index: Index,
+        result: OpResult,
+    ) {
+        let standing = self.cluster.conns.get(&conn).map(|known| known.standing);
+        let result = match standing {
+            Some(Standing::Greeting(session)) if id == 0 => {
+                self.greeted(conn, node, session, index, result)
+            }
+            Some(Standing::New | Standing::Greeting(_) | Standing::Open(_)) | None => result,
+        };
+        self.answer(conn, id, &result);
+    }
+
+    /// Sends a client to the leader.
+    pub(crate) fn redirect(&mut self, node: NodeId, conn: u64, id: u64) {
+        let Some(process) = &self.cluster.machine(node).process else { return };
+        let failure = process.shared.not_leader(|| None);
+        self.answer(conn, id, &Err(failure));
+    }
+
+    pub(crate) fn answer(&mut self, conn: u64, id: u64, result: &OpResult) {
+        if self.send_back(conn, id, Index(0), result) {
+            return;
+        }
+        if result.as_ref().is_err_and(|failure| failure.code == ErrorCode::NotLeader) {
+            self.cluster.observer.sometimes(Sometimes::SentToLeader);
+        }
+        self.count_answer(conn);
+        let listed = if id == 0 { self.cluster.plan.machines() } else { 0 };
+        let members: Vec<String> = (1..=listed).map(|node| format!("n{node}")).collect();
+        let store = self.cluster.conns.get(&conn).map(|known| self.cluster.store_of(known.node));
+        self.send_down(conn, reply(id, result, CLUSTER, store.unwrap_or_default(), &members));
+    }
+
+    /// A connection attempt reaches the node's address. The node may be down.
+    pub(crate) fn open(&mut self, conn: u64) {
+        let latency = self.cluster.latency(conn);
+        let Some(known) = self.cluster.conns.get_mut(&conn) else { return };
+        let node = known.node;
+        if self.cluster.requeue_if_paused(node, || Event::Open { conn }) {
+            return;
+        }
+        let machine = self.cluster.machine(node);
+        let stands = machine.is_up();
+        let epoch = machine.epoch;
+        if let Some(known) = self.cluster.conns.get_mut(&conn) {
+            known.epoch = epoch;
+            self.cluster.queue.push(self.cluster.now + latency, Event::Opened { conn, stands });
+        }
+    }
+}

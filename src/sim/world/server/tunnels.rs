@@ -1,0 +1,407 @@
+//! Followers that serve clients through a tunnel to the leader ([`quorate_core::tunnel`]).
+//!
+//! A *lane* is the connection of a tunnel. It shares the faults of the nodes' link. Its messages are
+//! numbered, so none arrives twice or after a lost one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::forward::{Finished, Forwarded, Route, TIMEOUT};
+use quorate_core::kv::ReadOp;
+use quorate_core::levels::V0_3;
+use quorate_core::raft::Input;
+use quorate_core::tunnel::{Admission, SignsOfLife, Situation, Tunnels};
+use quorate_core::types::{Entry, Index, Moment, NodeId, Term};
+use quorate_core::wire::client::{OpResult, Relay};
+use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request};
+
+use super::Server;
+use crate::chance::Chance;
+use crate::coverage::Sometimes;
+use crate::world::cluster::process::Question;
+use crate::world::queue::{Event, Hop};
+
+/// The round trip that nodes believe in, in the runs in which they are apart.
+const DISTANCE: Duration = Duration::from_millis(80);
+
+/// What one process knows of the connections that asked for relaying.
+#[derive(Default)]
+pub(crate) struct Relays {
+    /// A waiter is a connection and a request id.
+    tunnels: Tunnels<Option<(u64, u64)>>,
+    forwarded: Forwarded<u64>,
+    guests: BTreeMap<u64, Guest>,
+    suspended_until: Moment,
+    next_signs: Moment,
+}
+
+struct Guest {
+    wish: Relay,
+    /// While `hello` waits: since when, and the session that it asks for.
+    waits: Option<(Moment, Option<u64>)>,
+    tunnel: Option<u64>,
+    unanswered: u64,
+    signs: SignsOfLife,
+}
+
+impl Relays {
+    pub(crate) fn applied(&mut self, now: Moment, entry: &Entry, result: Option<&OpResult>) {
+        if let Some(result) = result
+            && let Some(tag) = self.forwarded.applied(entry, result)
+        {
+            let answer = Answer { tag, index: entry.index, result: result.clone() };
+            self.tunnels.answered(now, answer, None);
+        }
+    }
+}
+
+/// The leader's numbers for relayed connections start here, above those of clients.
+const FIRST_ADDRESS: u64 = 1 << 40;
+
+/// All lanes, by number.
+#[derive(Default)]
+pub(crate) struct Lanes {
+    all: BTreeMap<u64, Lane>,
+    /// The lane of each relayed connection, by the leader's number for it.
+    addresses: BTreeMap<u64, u64>,
+}
+
+struct Lane {
+    up: Direction,
+    down: Direction,
+    /// Whether the follower knows that the lane is broken.
+    is_closed: bool,
+    /// The leader's number for each of the follower's connections.
+    addresses: BTreeMap<u64, u64>,
+}
+
+struct Direction {
+    from: NodeId,
+    to: NodeId,
+    /// The epoch of the receiving process.
+    epoch: u64,
+    last_arrival: u64,
+    has_gap: bool,
+}
+
+impl Lane {
+    fn direction(&mut self, hop: &Hop) -> &mut Direction {
+        if matches!(hop, Hop::Request { .. }) { &mut self.up } else { &mut self.down }
+    }
+}
+
+impl Server<'_> {
+    fn relays(&mut self, node: NodeId) -> Option<&mut Relays> {
+        self.cluster.machine_mut(node).process.as_mut().map(|process| &mut process.relays)
+    }
+
+    fn guest(&mut self, conn: u64) -> Option<&mut Guest> {
+        self.relays(self.cluster.conns.get(&conn)?.node)?.guests.get_mut(&conn)
+    }
+
+    pub(crate) fn is_relayed(&mut self, conn: u64) -> bool {
+        self.guest(conn).is_some_and(|guest| guest.tunnel.is_some())
+    }
+
+    pub(crate) fn count_request(&mut self, conn: u64) {
+        if let Some(guest) = self.guest(conn) {
+            guest.unanswered += 1;
+        }
+    }
+
+    pub(crate) fn count_answer(&mut self, conn: u64) {
+        if let Some(guest) = self.guest(conn) {
+            guest.unanswered = guest.unanswered.saturating_sub(1);
+            guest.signs.answered();
+        }
+    }
+
+    /// Continues an authenticated `hello`.
+    pub(crate) fn bind(
+        &mut self,
+        conn: u64,
+        node: NodeId,
+        session: Option<u64>,
+        wish: Option<Relay>,
+    ) {
+        let Some(wish) = wish.filter(|_| self.cluster.level(node) >= V0_3) else {
+            return self.enter(conn, node, session);
+        };
+        // Such a client only asks for signs of life.
+        let waits = (wish != Relay::Never).then_some((Moment(self.cluster.now), session));
+        let Some(relays) = self.relays(node) else { return };
+        let signs = SignsOfLife::default();
+        relays.guests.insert(conn, Guest { wish, waits, tunnel: None, unanswered: 1, signs });
+        match waits {
+            Some(_) => self.tend_relays(node),
+            None => self.enter(conn, node, session),
+        }
+    }
+
+    /// Follows the leader, decides on waiting connections, and sends signs of life.
+    pub(crate) fn tend_relays(&mut self, node: NodeId) {
+        let Some(process) = self.cluster.machines.get_mut(&node).and_then(|it| it.process.as_mut())
+        else {
+            return;
+        };
+        process.relays.guests.retain(|conn, _| self.cluster.conns.contains_key(conn));
+        if process.relays.guests.is_empty() && process.relays.tunnels.waiting() == 0 {
+            return;
+        }
+        let waiting = process.relays.guests.iter().filter(|(_, guest)| guest.waits.is_some());
+        let waiting: Vec<u64> = waiting.map(|(conn, _)| *conn).collect();
+        self.follow_leader(node);
+        for conn in waiting {
+            self.admit_guest(node, conn);
+        }
+        self.answer_relayed(node);
+        self.show_life(node);
+    }
+
+    fn follow_leader(&mut self, node: NodeId) {
+        let now = Moment(self.cluster.now);
+        let Some(process) = &mut self.cluster.machine_mut(node).process else { return };
+        let relays = &mut process.relays;
+        if relays.tunnels.is_stuck(now, process.status.write_delay)
+            || process.incoming.is_some()
+            || process.installs
+        {
+            relays.suspended_until = now + TIMEOUT;
+        }
+        let current = relays.tunnels.route();
+        let route = self.route_to_leader(node, current);
+        let Some(relays) = self.relays(node) else { return };
+        let ended = relays.tunnels.open();
+        let was_busy = relays.tunnels.waiting() > 0;
+        if relays.tunnels.follow(route).is_none() {
+            return;
+        }
+        let bound = relays.guests.iter().filter(|(_, guest)| guest.tunnel == ended);
+        let bound: Vec<u64> = bound.map(|(conn, _)| *conn).collect();
+        if was_busy {
+            self.cluster.observer.sometimes(Sometimes::TunnelEnded);
+        }
+        self.answer_relayed(node);
+        // Requests may still arrive before the connection closes. The tunnel must refuse them.
+        for conn in bound {
+            let at = self.cluster.now + self.cluster.latency(conn);
+            let last = self.cluster.conns.get(&conn).map_or(0, |known| known.last_to_client);
+            self.cluster.queue.push(at.max(last), Event::Lost { conn });
+        }
+    }
+
+    fn can_relay(&self, node: NodeId) -> bool {
+        self.cluster.is_kept_up(node)
+            && self.cluster.machine(node).process.as_ref().is_some_and(|process| {
+                Moment(self.cluster.now) >= process.relays.suspended_until
+                    && process.state.store().is_known()
+                    && process
+                        .status
+                        .leader
+                        .is_some_and(|leader| self.cluster.level(leader) >= V0_3)
+            })
+    }
+
+    fn route_to_leader(&mut self, node: NodeId, current: Option<Route>) -> Option<Route> {
+        let status = self.cluster.machine(node).status().filter(|_| self.can_relay(node))?;
+        let leader = status.leader.filter(|leader| *leader != node)?;
+        let term = status.term;
+        let same =
+            current.filter(|route| route.term == term && self.is_lane_open(route.connection));
+        same.or_else(|| Some(Route { leader, term, connection: self.open_lane(node, leader)? }))
+    }
+
+    fn admit_guest(&mut self, node: NodeId, conn: u64) {
+        let now = Moment(self.cluster.now);
+        let seed = self.cluster.plan.seed;
+        let Some(process) = &self.cluster.machine(node).process else { return };
+        let situation = Situation {
+            node,
+            leader: process.status.leader,
+            distance: Chance::stream(seed, "apart", 0, 0).percent(50).then_some(DISTANCE),
+            is_possible: self.can_relay(node),
+            tunnel: process.relays.tunnels.open(),
+        };
+        let client = self.cluster.conns.get(&conn).map_or(0, |known| known.client);
+        let is_beside = Chance::stream(seed, "beside", client, node.0).percent(70);
+        let round_trip = if is_beside { Duration::ZERO } else { DISTANCE };
+        let Some(guest) = self.guest(conn) else { return };
+        let Some((since, session)) = guest.waits.take() else { return };
+        match situation.admit(guest.wish, round_trip, now.since(since)) {
+            Admission::Wait => guest.waits = Some((since, session)),
+            Admission::Direct => self.enter(conn, node, session),
+            Admission::Through(tunnel) => {
+                guest.tunnel = Some(tunnel);
+                self.send_down(conn, Bytes::new());
+                self.enter(conn, node, session);
+            }
+            Admission::Redirect => self.redirect(node, conn, 0),
+        }
+    }
+
+    /// Sends a request of a relayed connection to the leader. Without an id, it is not answered.
+    pub(crate) fn pass_on(&mut self, node: NodeId, conn: u64, id: Option<u64>, request: Request) {
+        let now = Moment(self.cluster.now);
+        self.follow_leader(node);
+        let Some(tunnel) = self.guest(conn).and_then(|guest| guest.tunnel) else { return };
+        let Some(relays) = self.relays(node) else { return };
+        let tag = relays.tunnels.send(now, tunnel, &request, id.map(|id| (conn, id)));
+        let Some((tag, route)) = tag.zip(relays.tunnels.route()) else {
+            return self.answer_relayed(node);
+        };
+        if let Request::Ordered { command, .. } = &request {
+            relays.forwarded.expect(now, command, tag);
+        }
+        self.send_request(route.connection, conn, tag, request);
+    }
+
+    /// The leader's answer has reached the follower.
+    pub(crate) fn returned(&mut self, node: NodeId, term: Term, answer: Answer) {
+        let now = Moment(self.cluster.now);
+        let Some(relays) = self.relays(node) else { return };
+        if let Some(position) = relays.tunnels.answered(now, answer, Some(term)) {
+            self.cluster.feed(node, Input::Committed(position));
+        }
+        self.answer_relayed(node);
+    }
+
+    pub(crate) fn answer_relayed(&mut self, node: NodeId) {
+        let now = Moment(self.cluster.now);
+        let Some(process) = &mut self.cluster.machine_mut(node).process else { return };
+        let applied = process.state.applied();
+        process.relays.tunnels.applied(now, applied);
+        let open = process.relays.tunnels.open();
+        for Finished { waiter, index, result } in process.relays.tunnels.drain() {
+            let Some((conn, id)) = waiter else { continue };
+            let is_open = self.guest(conn).is_some_and(|guest| guest.tunnel == open);
+            assert!(!is_open || index <= applied, "node {node} answers {index} before applying it");
+            if result.is_ok() && id > 0 {
+                self.cluster.observer.sometimes(Sometimes::Relayed);
+            }
+            self.answer_entry(node, conn, id, index, result);
+        }
+    }
+
+    fn show_life(&mut self, node: NodeId) {
+        let now = Moment(self.cluster.now);
+        let write_delay =
+            self.cluster.machine(node).status().map(|it| it.write_delay).unwrap_or_default();
+        let Some(relays) = self.relays(node).filter(|it| now >= it.next_signs) else { return };
+        relays.next_signs = now + SignsOfLife::CHECK_EVERY;
+        let bytes = relays.tunnels.bytes();
+        let due = relays.guests.iter_mut().filter_map(|(conn, guest)| {
+            (guest.unanswered > 0 && guest.signs.is_due(guest.tunnel.map(|_| bytes), write_delay))
+                .then_some(*conn)
+        });
+        for conn in due.collect::<Vec<u64>>() {
+            self.send_down(conn, Bytes::new());
+        }
+    }
+
+    pub(crate) fn open_lane(&mut self, node: NodeId, leader: NodeId) -> Option<u64> {
+        let is_connected = self.cluster.network.link(node, leader)?.connected;
+        if !is_connected
+            || self.cluster.network.is_cut(node, leader)
+            || !self.cluster.machine(leader).is_up()
+        {
+            return None;
+        }
+        let direction = |from, to| Direction {
+            from,
+            to,
+            epoch: self.cluster.machine(to).epoch,
+            last_arrival: 0,
+            has_gap: false,
+        };
+        let up = direction(node, leader);
+        let down = direction(leader, node);
+        let number = self.cluster.lanes.all.len() as u64;
+        self.cluster
+            .lanes
+            .all
+            .insert(number, Lane { up, down, is_closed: false, addresses: BTreeMap::new() });
+        Some(number)
+    }
+
+    /// A lost message goes unnoticed until the next one gets through, or the network heals.
+    pub(crate) fn is_lane_open(&self, number: u64) -> bool {
+        self.cluster.lanes.all.get(&number).is_some_and(|lane| {
+            !(lane.is_closed || self.cluster.network.calm && (lane.up.has_gap || lane.down.has_gap))
+        })
+    }
+
+    pub(crate) fn send_request(&mut self, lane: u64, conn: u64, tag: u64, request: Request) {
+        self.send_hop(lane, Hop::Request { conn, tag, request });
+    }
+
+    /// Sends an answer back if `address` belongs to a relayed connection. Returns whether it does.
+    pub(crate) fn send_back(
+        &mut self,
+        address: u64,
+        tag: u64,
+        index: Index,
+        result: &OpResult,
+    ) -> bool {
+        let Some(&lane) = self.cluster.lanes.addresses.get(&address) else { return false };
+        let term = self
+            .cluster
+            .lanes
+            .all
+            .get(&lane)
+            .and_then(|lane| self.cluster.machine(lane.down.from).term());
+        let answer = Answer { tag, index, result: result.clone() };
+        for message in Encoder::default().answers(term.unwrap_or_default(), [answer].into_iter()) {
+            let (term, answers) =
+                Decoder::default().answers(&message).expect("it was just encoded");
+            answers.into_iter().for_each(|answer| self.send_hop(lane, Hop::Answer(term, answer)));
+        }
+        true
+    }
+
+    fn send_hop(&mut self, number: u64, hop: Hop) {
+        let Some(lane) = self.cluster.lanes.all.get_mut(&number) else { return };
+        let Direction { from, to, .. } = *lane.direction(&hop);
+        let (arrivals, _) = self.cluster.arrivals(from, to);
+        let Some(lane) = self.cluster.lanes.all.get_mut(&number) else { return };
+        let direction = lane.direction(&hop);
+        match arrivals.first() {
+            None => direction.has_gap = true,
+            Some(_) if direction.has_gap => lane.is_closed = true,
+            Some(at) => {
+                direction.last_arrival = direction.last_arrival.max(*at);
+                self.cluster.queue.push(direction.last_arrival, Event::Hop(number, Box::new(hop)));
+            }
+        }
+    }
+
+    pub(crate) fn hop(&mut self, number: u64, hop: Hop) {
+        let Some(lane) = self.cluster.lanes.all.get_mut(&number) else { return };
+        let Direction { to, epoch, .. } = *lane.direction(&hop);
+        if !self.cluster.runs(to, epoch, || Event::Hop(number, Box::new(hop.clone()))) {
+            return;
+        }
+        match hop {
+            Hop::Answer(term, answer) => self.returned(to, term, answer),
+            Hop::Request { conn, tag, request } => {
+                let Some(lane) = self.cluster.lanes.all.get_mut(&number) else { return };
+                let unused = FIRST_ADDRESS + self.cluster.lanes.addresses.len() as u64;
+                let address = *lane.addresses.entry(conn).or_insert(unused);
+                self.cluster.lanes.addresses.insert(address, number);
+                self.execute_relayed(to, address, tag, request);
+            }
+        }
+    }
+
+    fn execute_relayed(&mut self, node: NodeId, conn: u64, id: u64, request: Request) {
+        match request {
+            Request::Ordered { place, command, .. } => {
+                self.cluster.propose_encoded(node, command, Some((conn, id)), place);
+            }
+            Request::Renew(lease) => {
+                self.renew(node, lease, Question { conn, id, op: ReadOp::Lease(lease, false) });
+            }
+            other => unreachable!("simulated connections do not relay {other:?}"),
+        }
+    }
+}
