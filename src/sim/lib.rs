@@ -22,7 +22,6 @@
 //! | Check linearizability | [`history`] |
 //! | Explain a failure | [`story`], [`shrink`] |
 //! | Test the simulator itself | [`canary`], [`coverage`], `bugs/` |
-//! | Forward calls, drive etcd's API, check timers | [`forwarding`] |
 //! | Check users and roles | [`users`] |
 //! | Check the copy of another store | [`copy`] |
 //! | Check streams on a short history | [`streams`] |
@@ -59,7 +58,6 @@ pub mod copy;
 pub mod coverage;
 pub mod explorer;
 pub mod facts;
-pub mod forwarding;
 pub mod habits;
 pub mod history;
 mod host;

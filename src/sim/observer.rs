@@ -130,6 +130,17 @@ impl Observer {
         self.invariants.sole = Some(claim.to_owned());
     }
 
+    /// The only claim that is checked, if not all are.
+    #[must_use]
+    pub fn only_claim(&self) -> Option<&str> {
+        self.invariants.sole.as_deref()
+    }
+
+    /// Stops checking these invariants.
+    pub fn ignore(&mut self, ids: &[&str]) {
+        self.invariants.ignore(ids);
+    }
+
     /// Records a violation. Only the first one is kept.
     pub fn violated(&mut self, invariant: &str, what: impl Into<String>) {
         if self.violation.is_none() && is_checked(self.invariants.sole.as_ref(), invariant) {

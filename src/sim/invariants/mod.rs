@@ -169,6 +169,10 @@ impl Invariants {
         self.list.retain(|it| it.outlives_stores() || ["I1", "I9", "I10"].contains(&it.id()));
     }
 
+    pub(crate) fn ignore(&mut self, ids: &[&str]) {
+        self.list.retain(|it| !ids.contains(&it.id()));
+    }
+
     /// What is known of the run.
     #[must_use]
     pub fn known(&self) -> &Known {

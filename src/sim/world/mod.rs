@@ -9,6 +9,7 @@
 //! | `cluster/` | `Cluster` | the nodes, their disks and clocks, and the links between them |
 //! | `server/` | `Server` | the nodes' side of clients' connections |
 //! | `clients/` | `Clients` | clients of the native protocol, which call and watch |
+//! | `gateways/` | `Gateways` | clients of etcd's API and of the forwarder, at every member |
 //! | `faults.rs`, `operator.rs` | `Operators` | faults, and changes of the members |
 //! | `ending/` | `World` | healing, the final checks, and a store that is made anew |
 //! | `queue.rs` | `Queue` | the events |
@@ -18,9 +19,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crate::invariants::Violation;
 use crate::observer::Observer;
 use crate::plan::Plan;
-use crate::{forwarding, streams, users};
+use crate::{streams, users};
 use clients::Clients;
 use cluster::Cluster;
+pub use gateways::CLAIMS;
+use gateways::Gateways;
 use operator::Operators;
 use queue::Event;
 
@@ -28,12 +31,13 @@ mod clients;
 mod cluster;
 mod ending;
 mod faults;
+mod gateways;
 mod operator;
 mod queue;
 mod server;
 
-/// One in this many seeds also runs the [`forwarding`] simulation.
-const FORWARDING_EVERY: u64 = 4;
+/// One in this many seeds also has a run with gateways.
+const GATEWAYS_EVERY: u64 = 4;
 /// One in this many seeds also runs the [`users`] simulation.
 const USERS_EVERY: u64 = 4;
 /// One in this many seeds also runs the [`streams`] simulation.
@@ -54,19 +58,28 @@ pub struct Run {
 /// Runs a plan. The same plan gives the same run.
 #[must_use]
 pub fn run(plan: &Plan, story: bool) -> Run {
-    run_to_its_end(World::new(plan.clone(), story))
+    run_to_its_end(World::new(plan.clone(), story, None), World::run)
 }
 
 /// Runs a plan past the violations of other claims, to see whether this one notices a planted bug.
 #[must_use]
 pub fn run_with_one_claim(plan: &Plan, claim: &str) -> Run {
-    let mut world = World::new(plan.clone(), false);
-    world.cluster.observer.check_only(claim);
-    run_to_its_end(world)
+    run_to_its_end(World::new(plan.clone(), false, Some(claim)), World::run)
 }
 
-fn run_to_its_end(mut world: World) -> Run {
-    let ended = catch_unwind(AssertUnwindSafe(|| world.run()));
+/// Runs the workload of a seed in which every member forwards calls and speaks etcd's API.
+#[must_use]
+pub fn run_gateways(seed: u64, story: bool) -> Run {
+    run_gateways_with(seed, story, None)
+}
+
+fn run_gateways_with(seed: u64, story: bool, only_claim: Option<&str>) -> Run {
+    let (plan, gateways) = Gateways::of_seed(seed);
+    run_to_its_end(World::new(plan, story, only_claim), |world| gateways.run(world))
+}
+
+fn run_to_its_end(mut world: World, run: impl FnOnce(&mut World)) -> Run {
+    let ended = catch_unwind(AssertUnwindSafe(|| run(&mut world)));
     if let Err(panic) = ended {
         let Violation { invariant, what } = Violation::of_panic(&*panic);
         world.cluster.observer.violated(&invariant, what);
@@ -81,10 +94,12 @@ fn run_to_its_end(mut world: World) -> Run {
 
 /// Runs the further simulation that belongs to a seed.
 fn run_smaller(seed: u64, observer: &mut Observer) {
-    if seed % FORWARDING_EVERY == 1
-        && let Err(violation) = forwarding::run(seed, &mut observer.coverage)
-    {
-        observer.violated(&violation.invariant, violation.what);
+    if seed % GATEWAYS_EVERY == 1 && observer.violation.is_none() {
+        let other = run_gateways_with(seed, false, observer.only_claim()).watch;
+        observer.coverage.add(&other.coverage);
+        if let Some(Violation { invariant, what }) = other.violation {
+            observer.violated(&invariant, format!("{what} (sim --gateways 1 --from {seed})"));
+        }
     }
     if seed % USERS_EVERY == 3
         && let Err(what) = users::run(seed)
@@ -111,8 +126,9 @@ struct World {
 }
 
 impl World {
-    fn new(plan: Plan, story: bool) -> Self {
-        let cluster = Cluster::new(plan, story);
+    fn new(plan: Plan, story: bool, only_claim: Option<&str>) -> Self {
+        let mut cluster = Cluster::new(plan, story);
+        only_claim.into_iter().for_each(|claim| cluster.observer.check_only(claim));
         Self { cluster, clients: Clients::default(), operators: Operators::default() }
     }
 

@@ -2,20 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
+use quorate_sim::canary;
 use quorate_sim::coverage::{Coverage, Sometimes};
-use quorate_sim::invariants::Violation;
 use quorate_sim::ledger::{Campaign, Seen};
 use quorate_sim::observer::Tally;
 use quorate_sim::plan::{Plan, Theme};
 use quorate_sim::world::{self, Run};
-use quorate_sim::{canary, forwarding};
 
 use crate::watchdog::watched;
 use crate::{Args, ledger, replay};
@@ -88,15 +86,15 @@ pub(crate) fn campaign(args: &Args) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Runs seeds of the smaller simulation alone, on one core.
-pub(crate) fn forwarding(seeds: Range<u64>) -> ExitCode {
+/// Runs only the workload with gateways, on one core. For a single seed, it prints the story's end.
+pub(crate) fn gateways(seeds: Range<u64>, last: usize) -> ExitCode {
     let mut coverage = Coverage::default();
     let mut failures = 0;
-    for seed in seeds {
-        let run = AssertUnwindSafe(|| forwarding::run(seed, &mut coverage));
-        if let Err(violation) =
-            catch_unwind(run).unwrap_or_else(|it| Err(Violation::of_panic(&*it)))
-        {
+    for seed in seeds.clone() {
+        let observer = world::run_gateways(seed, seeds.end - seeds.start == 1).watch;
+        coverage.add(&observer.coverage);
+        observer.story.iter().for_each(|story| println!("{}", story.render(last)));
+        if let Some(violation) = observer.violation {
             println!("seed {seed}: {}: {}", violation.invariant, violation.what);
             failures += 1;
         }

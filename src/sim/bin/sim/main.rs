@@ -6,7 +6,7 @@
 //! sim --seeds 1000              run a campaign on all cores
 //! sim --minutes 10 --ledger     run for ten minutes and add the result to docs/reliability.json
 //! sim --page                    regenerate the figures in the docs and the README
-//! sim --forwarding 1000         run only the smaller simulation, with etcd's API
+//! sim --gateways 1000           run only the workload of etcd's API
 //! sim --record                  hunt the planted bugs that have no recorded run, and record them
 //! sim --hunt sample             check that planted bugs are still found as recorded
 //! sim --plant DIR               copy the sources to DIR and add the planted bugs
@@ -48,9 +48,9 @@ struct Args {
     /// Run a campaign for N minutes
     #[arg(long, value_name = "N")]
     minutes: Option<u64>,
-    /// Run N seeds of the smaller simulation alone, which has etcd's API
+    /// Run only the workload of etcd's API and forwarded calls, for N seeds
     #[arg(long, value_name = "N", conflicts_with_all = ["seed", "plan", "seeds", "minutes"])]
-    forwarding: Option<u64>,
+    gateways: Option<u64>,
     /// The campaign's first seed
     #[arg(long, value_name = "SEED", default_value_t = 1)]
     from: u64,
@@ -115,8 +115,8 @@ fn main() -> ExitCode {
     if let Some(choice) = args.hunt.as_ref().or(args.record.as_ref()) {
         return record::hunt(choice, args.record.is_some());
     }
-    if let Some(seeds) = args.forwarding {
-        return campaign::forwarding(args.from..args.from.saturating_add(seeds));
+    if let Some(seeds) = args.gateways {
+        return campaign::gateways(args.from..args.from.saturating_add(seeds), args.last);
     }
     if let Some(seed) = args.seed {
         return replay::replay(&Plan::of_seed(seed, args.wish()), &args);

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use quorate_sim::invariants;
 use quorate_sim::plan::Plan;
 use quorate_sim::shrink::shrink;
 use quorate_sim::world::{self, Run};
-use quorate_sim::{forwarding, invariants};
 
 use crate::Args;
 
@@ -69,7 +69,7 @@ pub(crate) fn claim(id: &str) -> String {
     if let Some(invariant) = known {
         return invariant.claim().to_owned();
     }
-    if let Some((_, claim)) = forwarding::CLAIMS.into_iter().find(|(known, _)| *known == id) {
+    if let Some((_, claim)) = world::CLAIMS.into_iter().find(|(known, _)| *known == id) {
         return claim.to_owned();
     }
     let sentence = match id {

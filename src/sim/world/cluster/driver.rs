@@ -54,6 +54,12 @@ impl Cluster {
             "node {id} has lost its directory, but sends or writes"
         );
         process.rests_until = process.replica.rests_until(local);
+        if let Some(mailbox) = &mut process.mailbox
+            && let Err(what) =
+                mailbox.timers.drained(local, &effects, &process.replica.node().status())
+        {
+            self.observer.violated("T1", format!("node {id} {what}"));
+        }
         let has_answers = !effects.answers.is_empty() || !effects.refused.is_empty();
         if only_deadlines && !settled.has_effects && !has_answers && effects.persists.is_empty() {
             return;
@@ -215,6 +221,12 @@ impl Cluster {
         if self.ends_at(id, Point::Synced) {
             return;
         }
+        if let Some(last) = batch.iter().rev().find_map(|persist| persist.entries.last())
+            && let Some(Process { mailbox: Some(mailbox), status, .. }) =
+                &self.machines[&id].process
+        {
+            mailbox.cover_old_reports(last.position(), status, &mut self.observer.coverage);
+        }
         let seq = batch.last().map_or(0, |persist| persist.seq);
         let promises: Vec<_> = batch.into_iter().flat_map(|persist| persist.then).collect();
         let half = promises.len() / 2;
@@ -313,6 +325,9 @@ impl Cluster {
             let Some(process) = &mut self.machine_mut(id).process else { return };
             let result = process.state.apply(entry);
             process.relays.applied(now, entry, result.as_ref());
+            if let Some((mailbox, result)) = process.mailbox.as_mut().zip(result.as_ref()) {
+                mailbox.applied.push((entry.clone(), result.clone()));
+            }
             let hash = fingerprint(&process.state);
             let waiter = waiting.next_if(|(index, _)| *index <= entry.index);
             let ticket = tickets.next_if(|(index, _)| *index <= entry.index).map(|(_, it)| it);
@@ -325,6 +340,7 @@ impl Cluster {
             self.observer.tell(self.now, &fact);
             if entry.index.0 > self.executed_at.len() as u64 {
                 self.executed_at.push(self.now);
+                self.first_applied.iter_mut().for_each(|entries| entries.push(entry.clone()));
                 self.tell_history(id);
             }
             if let Some((index, reply)) = waiter {

@@ -53,6 +53,9 @@ impl Cluster {
     /// Returns whether Raft got anything but a tick.
     fn step_alone(&mut self, id: NodeId, input: Input) -> bool {
         let Some((process, local)) = self.wind(id) else { return false };
+        if let (Some(mailbox), Input::Raft(input)) = (&mut process.mailbox, &input) {
+            mailbox.stepped(local, input, &process.replica.node().status());
+        }
         let has_led = process.replica.node().leads();
         process.replica.step(local, input);
         let leads = has_led && process.replica.node().leads();

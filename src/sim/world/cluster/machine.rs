@@ -20,7 +20,8 @@ use quorate_core::watch::{Bounds, Publisher};
 use super::checkpoint::Checkpoint;
 use super::files::Files;
 use super::lives::FloorFile;
-use super::process::{Host, Process};
+use super::process::{Host, Mailbox, Process};
+use super::timers::{Deadlines, Timers};
 use crate::chance::Chance;
 use crate::host::unlimited;
 use crate::plan::{Knobs, Plan, Point, Power};
@@ -59,6 +60,9 @@ pub(crate) struct Machine {
     pub(crate) id: NodeId,
     pub(crate) fs: MemoryFs,
     pub(crate) clock: Clock,
+    pub(crate) priority: u16,
+    /// Set if its processes have gateways.
+    deadlines: Option<Deadlines>,
     /// The node's newest durable checkpoint.
     pub(crate) checkpoint: Option<Checkpoint>,
     pub(crate) files: Arc<Files>,
@@ -119,8 +123,11 @@ impl Machine {
         let rate = plan.clock_rates.get(place).copied().unwrap_or(1_000_000);
         let founds = id.0 <= plan.nodes;
         let others = (1..=plan.nodes).map(|other| ((NodeId(other), Index(0)), 1));
+        let priority = Chance::stream(plan.seed, "priority", id.0, 0).pick(&[0, 1, 2, 2]);
         Self {
             id,
+            priority: if plan.knobs.priorities { priority } else { 0 },
+            deadlines: None,
             fs: new_disk(),
             incarnation: 1,
             absent: !founds,
@@ -149,6 +156,12 @@ impl Machine {
             down_us: 0,
             chance: Chance::stream(plan.seed, "machine", id.0, 0),
         }
+    }
+
+    /// Gives the node's processes a mailbox and a clock that shows the true time, and checks T1.
+    pub(crate) fn serve_gateway(&mut self, deadlines: Deadlines) {
+        self.deadlines = Some(deadlines);
+        self.clock.offset = 0;
     }
 
     /// Replaces the disk with an empty one. The node must be stopped.
@@ -299,6 +312,7 @@ impl Machine {
         let (replica, shared) = self.replica(plan, boot, now);
         let spill_bytes = plan.storage.map_or(0, |storage| storage.spill_bytes);
         let publisher = Publisher::of(&mut state, bounds(plan), plan.upkeep.history_bytes);
+        let timers = self.deadlines.map(|it| Timers::new(&self.config(plan), it, Moment(now)));
         let process = Process {
             status: replica.node().status(),
             replica,
@@ -329,6 +343,7 @@ impl Machine {
             installs: false,
             held_up: BTreeSet::new(),
             relays: Relays::default(),
+            mailbox: timers.map(Mailbox::new),
             leased: Vec::new(),
             rests_until: None,
         };
@@ -358,7 +373,6 @@ impl Machine {
     fn config(&self, plan: &Plan) -> Config {
         let knobs = &plan.knobs;
         let seed = Chance::stream(plan.seed, "node", self.id.0, self.epoch).draw();
-        let priority = Chance::stream(plan.seed, "priority", self.id.0, 0).pick(&[0, 1, 2, 2]);
         Config {
             heartbeat: Duration::from_millis(knobs.heartbeat_ms),
             election_timeout: Duration::from_millis(knobs.election_timeout_ms),
@@ -376,7 +390,7 @@ impl Machine {
             catch_up_bytes: plan.upkeep.catch_up_bytes as u64,
             promote_learners: plan.members.promote,
             promote_after: Duration::from_millis(plan.members.promote_after_ms),
-            priority: if knobs.priorities { priority } else { 0 },
+            priority: self.priority,
             lease_reads: knobs.lease_reads,
             announce_pause: knobs.announce_commits.then_some(Config::ANNOUNCE_PAUSE),
             ..Config::new(self.id, seed)

@@ -7,11 +7,12 @@
 //! | `inputs.rs`, `driver.rs` | feed the replica, and carry out its effects, with crash points |
 //! | `storage.rs`, `checkpoint.rs`, `files.rs` | checkpoints, the quota, values in files |
 //! | `network.rs`, `handshake.rs`, `snapshots.rs` | links, versions and transfers between nodes |
+//! | `timers.rs` | Raft's part of T1 |
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::replica::Shared;
-use quorate_core::types::{Change, Index, MemberRole, Membership, NodeId, StoreId};
+use quorate_core::types::{Change, Entry, Index, MemberRole, Membership, NodeId, StoreId};
 use quorate_core::wire::client::{Leader, Limits, Welcome};
 
 use super::queue::{Event, Queue};
@@ -25,6 +26,7 @@ use crate::plan::{Plan, Target};
 use handshake::Versions;
 use machine::Machine;
 use network::Network;
+use process::Mailbox;
 
 pub(crate) mod checkpoint;
 mod driver;
@@ -37,6 +39,7 @@ pub(crate) mod network;
 pub(crate) mod process;
 mod snapshots;
 mod storage;
+pub(crate) mod timers;
 
 /// The nodes and all that lies between them.
 pub(crate) struct Cluster {
@@ -59,6 +62,8 @@ pub(crate) struct Cluster {
     pub(crate) unreported: BTreeMap<u64, (usize, usize)>,
     /// When each entry was first applied, from index 1.
     pub(crate) executed_at: Vec<u64>,
+    /// The entries that were applied for the first time, if a workload takes them.
+    pub(crate) first_applied: Option<Vec<Entry>>,
     /// Whether new calls and faults have stopped.
     pub(crate) calm: bool,
     /// Whether clients have stopped sending and the cluster's clock has stopped advancing.
@@ -88,6 +93,7 @@ impl Cluster {
             compacted_on: BTreeSet::new(),
             unreported: BTreeMap::new(),
             executed_at: Vec::new(),
+            first_applied: None,
             calm: false,
             silent: false,
             is_restored: false,
@@ -138,6 +144,10 @@ impl Cluster {
 
     pub(crate) fn machine_mut(&mut self, id: NodeId) -> &mut Machine {
         self.machines.get_mut(&id).expect("only nodes that are there are named")
+    }
+
+    pub(crate) fn mailbox(&mut self, id: NodeId) -> Option<&mut Mailbox> {
+        self.machine_mut(id).process.as_mut()?.mailbox.as_mut()
     }
 
     /// The leader of the highest term.

@@ -26,6 +26,8 @@ pub(crate) struct Link {
     pub(crate) cuts: u64,
     /// How many active faults clog the link.
     pub(crate) clogs: u64,
+    /// Until when the link loses appends, as if it dropped large packets. The receiver lags.
+    loses_appends_until: u64,
     /// Whether the sender is connected.
     pub(crate) connected: bool,
     /// An attempt to connect is scheduled.
@@ -58,6 +60,7 @@ impl Network {
                     chance: Chance::stream(seed, "link", from, to),
                     cuts: 0,
                     clogs: 0,
+                    loses_appends_until: 0,
                     connected: from <= members && to <= members,
                     dials: false,
                     connection: 1,
@@ -73,6 +76,10 @@ impl Network {
 
     pub(crate) fn link(&mut self, from: NodeId, to: NodeId) -> Option<&mut Link> {
         self.links.get_mut(&(from, to))
+    }
+
+    pub(crate) fn lose_appends(&mut self, from: NodeId, to: NodeId, until: u64) {
+        self.link(from, to).into_iter().for_each(|link| link.loses_appends_until = until);
     }
 
     pub(crate) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
@@ -110,6 +117,11 @@ impl Cluster {
         }
         if matches!(message, Message::FastHeartbeat { .. }) {
             return self.overtake(from, to, message);
+        }
+        if matches!(message, Message::AppendEntries { .. })
+            && self.network.link(from, to).is_some_and(|link| self.now < link.loses_appends_until)
+        {
+            return;
         }
         let (fate, connection) = self.fate(from, to);
         let disks = self.disks(from, to);
@@ -369,6 +381,12 @@ impl Cluster {
             Packet { from, to, connection: link.connection, disks, message, is_part: false };
         self.observer.sometimes(Sometimes::HeartbeatOvertook);
         self.queue.push(self.now + delay, Event::Deliver(packet));
+    }
+
+    /// Cuts a node off from all others.
+    pub(crate) fn isolate(&mut self, node: NodeId, ms: u64) {
+        let pairs = self.ids().into_iter().flat_map(|other| [(node, other), (other, node)]);
+        self.cut(pairs.collect(), Some(ms));
     }
 
     /// Cuts one-way links for `ms`, or until healing if that is `None`.

@@ -6,13 +6,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_core::floor::Floor;
 use quorate_core::kv::{Changes, ReadOp, Spill, StateMachine};
-use quorate_core::raft::{Persist, Status};
-use quorate_core::replica::{self, Apply, Asked, Proposal, Reads, Replica, Shared};
-use quorate_core::types::{Index, Moment, NodeId, Ticket};
+use quorate_core::raft::{self, Message, Persist, Shortcut, Status};
+use quorate_core::replica::{self, Apply, Asked, Outcome, Proposal, Reads, Replica, Shared};
+use quorate_core::types::{Entry, Index, Moment, NodeId, Position, Term, Ticket};
 use quorate_core::wal::Wal;
-use quorate_core::watch::Publisher;
+use quorate_core::watch::{Notice, Publisher};
+use quorate_core::wire::client::OpResult;
 
 use super::snapshots::{Incoming, Sending};
+use super::timers::Timers;
+use crate::coverage::{Coverage, Sometimes};
 use crate::host::{self, Address};
 use crate::world::server::tunnels::Relays;
 
@@ -70,10 +73,73 @@ pub(crate) struct Process {
     /// The connections with a write that was refused because of an earlier one.
     pub(crate) held_up: BTreeSet<u64>,
     pub(crate) relays: Relays,
+    /// Only a process with a gateway has one.
+    pub(crate) mailbox: Option<Mailbox>,
     /// Reads that arrived since the last drain and may use the read lease.
     pub(crate) leased: Vec<Ticket>,
     /// The time until which the core is idle, according to its last drain.
     pub(crate) rests_until: Option<Moment>,
+}
+
+/// The number that stands for a process's gateway among its connections.
+pub(crate) const GATEWAY: u64 = u64::MAX;
+
+/// What a process has for its gateway, until that takes it.
+pub(crate) struct Mailbox {
+    pub(crate) timers: Timers,
+    /// The latest report of stored entries from each peer.
+    pub(crate) reports: BTreeMap<NodeId, Position>,
+    /// The commands that were applied, each with its result.
+    pub(crate) applied: Vec<(Entry, OpResult)>,
+    /// The answers to forwarded writes, each with the term in which it was given.
+    pub(crate) answers: Vec<(Sender, Term, Outcome)>,
+    /// The answers to reads, by their tags.
+    pub(crate) reads: Vec<(u64, Outcome)>,
+    pub(crate) notices: Vec<Vec<(u64, Notice)>>,
+}
+
+impl Mailbox {
+    pub(crate) fn new(timers: Timers) -> Self {
+        Self {
+            timers,
+            reports: BTreeMap::new(),
+            applied: Vec::new(),
+            answers: Vec::new(),
+            reads: Vec::new(),
+            notices: Vec::new(),
+        }
+    }
+
+    /// Notes an input before the node gets it.
+    pub(crate) fn stepped(&mut self, now: Moment, input: &raft::Input, own: &Status) {
+        self.timers.stepped(now, input, own);
+        if let raft::Input::Received { from, message } = input
+            && let Message::Shortcut { term, step: Shortcut::Stored(index) } = *message
+        {
+            self.reports.insert(*from, Position { term, index });
+        }
+    }
+
+    /// Counts the reports of earlier terms that cover `last`, which the present leader created.
+    pub(crate) fn cover_old_reports(&self, last: Position, own: &Status, seen: &mut Coverage) {
+        let Some(leader) = own.leader.filter(|_| last.term == own.term) else { return };
+        let is_old = |report: &Position| report.term < last.term && report.index >= last.index;
+        for (from, _) in self.reports.iter().filter(|(_, report)| is_old(report)) {
+            match (own.membership.voters().count(), *from == leader) {
+                (3, true) => seen.hit(Sometimes::OldReportOfTheLeader),
+                (5, false) if leader != own.id => seen.hit(Sometimes::OldReportOfAPeer),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Identifies a forwarded request. Its answer never reaches a later process of the same node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sender {
+    pub(crate) node: NodeId,
+    pub(crate) epoch: u64,
+    pub(crate) tag: u64,
 }
 
 /// A piece of work for the state machine.
@@ -107,6 +173,7 @@ pub(crate) enum Reply {
         id: u64,
         reached: Index,
     },
+    Forwarded(Sender),
     /// An operator's membership change.
     Change,
     Nobody,

@@ -177,7 +177,9 @@ impl Cluster {
             return None;
         }
         let status = process.replica.node().status();
-        if position.index < status.snapshot_floor {
+        // The log may also overtake a snapshot after this check. Runs with gateways let that happen.
+        let is_checked = process.mailbox.is_none() || machine.chance.percent(50);
+        if position.index < status.snapshot_floor && is_checked {
             let holds = !status.lacks_state;
             return Some(if holds { Piece::Holds { number } } else { Piece::TooOld { number } });
         }

@@ -176,6 +176,9 @@ impl Cluster {
         };
         assert!(state.position() == install.position, "a verdict on another snapshot");
         if !install.accept {
+            if install.position.index < process.state.applied() {
+                self.observer.sometimes(Sometimes::SnapshotOvertaken);
+            }
             self.observer.sometimes(Sometimes::SnapshotRefused);
             return true;
         }
@@ -197,12 +200,16 @@ impl Cluster {
         let joins = machine.joins;
         let Some(process) = &mut machine.process else { return };
         let first = joins && process.state.applied().0 == 0;
+        let has_stream = process.mailbox.is_some() && process.publisher.count() > 0;
         process.publisher.replaced(&mut state);
         process.state = state;
         process.state.current_values().load().expect("a snapshot's values are where they went");
         let timed = process.state.timed();
         process.installs = false;
         self.observer.tell(now, &Fact::Installed { node: id, position, hash });
+        if has_stream {
+            self.observer.sometimes(Sometimes::StreamMetASnapshot);
+        }
         if first {
             self.observer.sometimes(Sometimes::AddedNodeGotASnapshot);
         }

@@ -77,7 +77,8 @@ impl World {
         for id in self.cluster.ids() {
             // A new epoch invalidates all earlier events.
             let epoch = self.cluster.machine(id).epoch + 1;
-            let mut machine = Machine { epoch, ..Machine::new(&self.cluster.plan, id) };
+            let mut machine = Machine::new(&self.cluster.plan, id);
+            machine.epoch = epoch;
             if let Some(state) = restored.filter(|_| !machine.joins) {
                 machine.checkpoint = Some(Checkpoint::of(state, &machine.files));
                 machine.fresh = false;

@@ -201,6 +201,10 @@ impl Server<'_> {
         }
         let Some(process) = &self.cluster.machine(node).process else { return };
         let result = process.state.read(&question.op);
+        let index = process.state.applied();
+        if let Some(mailbox) = self.cluster.mailbox(node) {
+            return mailbox.reads.push((question.id, Outcome { index, result }));
+        }
         if !self.cluster.machine(node).leads() {
             self.cluster.observer.sometimes(Sometimes::FollowerRead);
         }
@@ -211,7 +215,10 @@ impl Server<'_> {
         if failure.code == ErrorCode::NoLeader && self.cluster.machine(node).leads() {
             self.cluster.observer.sometimes(Sometimes::ReadRefusedOnStepDown);
         }
-        self.answer(question.conn, question.id, &Err(failure));
+        match self.cluster.mailbox(node) {
+            Some(mailbox) => mailbox.reads.push((question.id, Outcome::failed(failure))),
+            None => self.answer(question.conn, question.id, &Err(failure)),
+        }
     }
 
     pub(crate) fn answer_write(&mut self, node: NodeId, reply: &Reply, outcome: Outcome) {
@@ -222,6 +229,12 @@ impl Server<'_> {
                 if !self.send_back(conn, id, index, &result) {
                     self.answer_entry(node, conn, id, index, result);
                 }
+            }
+            Reply::Forwarded(sender) => {
+                let Some(process) = &mut self.cluster.machine_mut(node).process else { return };
+                let term = process.replica.node().status().term;
+                let answer = (sender, term, Outcome { index, result });
+                process.mailbox.as_mut().expect("it has a gateway").answers.push(answer);
             }
             Reply::Change if index > Index(0) => {
                 self.cluster.observer.sometimes(Sometimes::ChangeDone)

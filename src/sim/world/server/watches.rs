@@ -38,8 +38,8 @@ impl Server<'_> {
         if skips {
             self.cluster.observer.sometimes(Sometimes::WatchSkippedQuietRevisions);
         }
-        self.give(notices);
-        self.give(progress);
+        self.give(node, notices);
+        self.give(node, progress);
         self.begin_to_catch_up(node);
     }
 
@@ -49,7 +49,7 @@ impl Server<'_> {
         let notices = process.publisher.publish(&process.state, has_time(&process.state));
         process.state.trim_history();
         let has_work = process.publisher.has_work();
-        self.give(notices);
+        self.give(node, notices);
         if has_work {
             self.catch_up_later(node);
         }
@@ -64,11 +64,11 @@ impl Server<'_> {
         process.publisher.rest(&mut process.state);
         if process.status.is_kept_up(local) {
             let notices = process.publisher.progress(local);
-            self.give(notices);
+            self.give(node, notices);
         }
     }
 
-    fn begin_to_catch_up(&mut self, node: NodeId) {
+    pub(crate) fn begin_to_catch_up(&mut self, node: NodeId) {
         let machine = self.cluster.machine_mut(node);
         let epoch = machine.epoch;
         let Some(process) = &mut machine.process else { return };
@@ -99,14 +99,18 @@ impl Server<'_> {
             self.cluster.observer.sometimes(Sometimes::WatchCaughtUpInParts);
             self.catch_up_later(node);
         }
-        self.give(notices);
+        self.give(node, notices);
     }
 
-    fn give(&mut self, notices: Notices) {
+    fn give(&mut self, node: NodeId, notices: Notices) {
         for (conn, notices) in notices {
-            let Some(node) = self.cluster.conns.get(&conn).map(|known| known.node) else {
+            if let Some(mailbox) = self.cluster.mailbox(node) {
+                mailbox.notices.push(notices);
                 continue;
-            };
+            }
+            if !self.cluster.conns.contains_key(&conn) {
+                continue;
+            }
             let mut frame = BytesMut::new();
             let store = self.cluster.store_of(node);
             let (mut events, mut bytes) = self.cluster.unreported.remove(&conn).unwrap_or_default();
@@ -177,7 +181,7 @@ impl Server<'_> {
         {
             process.publisher.taken(conn, events, bytes);
             let progress = process.publisher.ask_progress(conn);
-            self.give(progress);
+            self.give(node, progress);
             self.begin_to_catch_up(node);
         }
     }

@@ -10,10 +10,10 @@ use quorate_core::kv::{ReadOp, StateMachine};
 use quorate_core::types::{Index, Moment, NodeId};
 use quorate_core::wire::client::{Consistency, ErrorCode, Get, OpResult, Success};
 
-use super::faults::Faults;
-use super::process::Process;
+use super::saboteur::Faults;
 use super::{Checked, Scene, violated};
 use crate::coverage::Sometimes;
+use crate::world::cluster::process::Process;
 
 /// How long a call is tried, as documented.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -21,8 +21,8 @@ use quorate_core::kv::{ReadOp, StateMachine, WriteOp};
 use quorate_core::wire::client::{Limits, OpResult, Success};
 use quorate_etcd::{Error, Store};
 
-use super::process::Process;
 use super::{Checked, Scene, Waiter, violated};
+use crate::world::cluster::process::Process;
 
 pub(super) use timeline::Timeline;
 
@@ -84,7 +84,7 @@ impl Api {
             }
             if let Poll::Ready(result) = call.as_mut().poll(&mut Context::from_waker(Waker::noop()))
             {
-                scene.timeline.answered(number, &result, scene.coverage)?;
+                scene.timeline.answered(number, &result, &mut scene.coverage)?;
                 ended.push(number);
             }
             match port.asked.take() {

@@ -8,12 +8,9 @@ use quorate_core::watch::{Notice, Notices, StreamNotice};
 use quorate_core::wire::client::Limits;
 use quorate_etcd::watch::{Message, WatchStream, event};
 
-use super::super::process::Process;
 use super::super::{CALLS_END, Checked, Scene};
 use super::watcher::Watcher;
-use crate::slices::{catch_up, has_time};
-
-const CONNECTION: u64 = 1;
+use crate::world::cluster::process::{GATEWAY, Process};
 
 pub(super) struct Stream {
     stream: WatchStream,
@@ -39,14 +36,10 @@ impl Stream {
     /// `seen` is the highest revision that the node has reported to its clients.
     pub(super) fn step(&mut self, process: &mut Process, seen: u64, scene: &mut Scene) -> Checked {
         let now = scene.now;
-        let Process { publisher, state, status, .. } = process;
-        self.queue(catch_up(publisher, state, has_time(state)));
-        state.trim_history();
-        if status.is_kept_up(now) {
-            self.queue(publisher.progress(now));
-        }
+        let Process { publisher, state, status, mailbox, shared, .. } = process;
+        self.inbox.extend(mailbox.iter_mut().flat_map(|mailbox| mailbox.notices.drain(..)));
         let mut op = self.stream.own_request();
-        if now < CALLS_END && status.added.is_some() {
+        if now < CALLS_END && status.added.is_some() && shared.admits_watches() {
             if self.stream.is_ready() && scene.chance.percent(3) {
                 op = self.stream.request(self.watcher.request(seen, scene), |_| Ok(()));
             }
@@ -55,13 +48,13 @@ impl Stream {
             }
         }
         if let Some(op) = op {
-            self.queue(publisher.stream_request(CONNECTION, op, now, state));
+            self.queue(publisher.stream_request(GATEWAY, op, now, state));
         }
         while now >= self.slow_until
             && let Some(notices) = self.inbox.pop_front()
         {
             for bytes in notices.iter().filter_map(|(_, notice)| queued_bytes(notice)) {
-                publisher.taken(CONNECTION, 1, bytes);
+                publisher.taken(GATEWAY, 1, bytes);
             }
             self.stream.receive(notices);
             while let Some(Message { mut response, shared }) = self.stream.next_message() {

@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use quorate_core::kv::Command;
-use quorate_core::types::{Entry, NodeId, Payload, Position};
+use quorate_core::types::{Entry, Payload};
 use quorate_core::wire::client::{EventKind, Watch, Watched};
 use quorate_etcd::Error;
 use quorate_etcd::messages::KeyValue;
@@ -23,10 +23,8 @@ use crate::oracle::Oracle;
 
 type Answer = Result<Response, Error>;
 
-pub(in crate::forwarding) struct Timeline {
+pub(crate) struct Timeline {
     oracle: Oracle,
-    /// The entries that were applied for the first time, until they are taken.
-    newly_applied: Vec<Position>,
     states: Vec<State>,
     /// The keys at each revision.
     past: Vec<Rc<Keys>>,
@@ -41,7 +39,6 @@ impl Default for Timeline {
     fn default() -> Self {
         Self {
             oracle: Oracle::default(),
-            newly_applied: Vec::new(),
             states: vec![State { revision: 1, ..State::default() }],
             past: vec![Rc::default(); 2],
             unexplained: BTreeSet::new(),
@@ -67,22 +64,9 @@ impl Timeline {
         self.calls.cast_signed() + 1
     }
 
-    pub(in crate::forwarding) fn take_newly_applied(&mut self) -> Vec<Position> {
-        std::mem::take(&mut self.newly_applied)
-    }
-
-    pub(in crate::forwarding) fn applied(&mut self, node: NodeId, entry: &Entry) -> Checked {
-        match self.oracle.at(entry.index.0) {
-            Some(known) if known.term == entry.term.0 => return Ok(()),
-            Some(_) => {
-                return violated(
-                    "I4",
-                    format!("node {node} applies another entry {}", entry.index),
-                );
-            }
-            None => self.oracle.execute(entry.index.0, entry.term.0, &entry.payload),
-        }
-        self.newly_applied.push(entry.position());
+    /// Takes the next entry of the log.
+    pub(crate) fn applied(&mut self, entry: &Entry) {
+        self.oracle.execute(entry.index.0, entry.term.0, &entry.payload);
         let before = self.now().clone();
         let raised = self.oracle.at(entry.index.0).map_or(0, |execution| execution.raised);
         (0..raised).for_each(|_| self.add_revision());
@@ -94,14 +78,13 @@ impl Timeline {
             compacted: self.oracle.compacted().cast_signed(),
         };
         if after == before {
-            return Ok(());
+            return;
         }
         // F1's writes only raise the revision, and the clock ends leases.
         if (State { revision, ..before }) != after && !is_clock(entry) {
             self.unexplained.insert(self.states.len() - 1);
         }
         self.states.push(after);
-        Ok(())
     }
 
     fn add_revision(&mut self) {
@@ -206,7 +189,7 @@ impl Timeline {
         self.unexplained.contains(&at) && execution.after == self.states[at + 1]
     }
 
-    pub(in crate::forwarding) fn at_end(&self) -> Checked {
+    pub(crate) fn at_end(&self) -> Checked {
         for &at in &self.unexplained {
             let made_it = |(request, start): &(Request, usize)| {
                 let (execution, _) = Execution::of(request, &self.states[at], &self.past);

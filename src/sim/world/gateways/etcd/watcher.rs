@@ -12,7 +12,7 @@ use quorate_etcd::messages::{
     WatchProgressRequest, WatchRequest, WatchResponse,
 };
 
-use super::super::faults::Faults;
+use super::super::saboteur::Faults;
 use super::super::{Checked, STEP, Scene, violated};
 use super::Timeline;
 use super::model::is_in;

@@ -13,28 +13,39 @@
 //! | a learner is promoted | `promote_after` | a second more, without faults |
 //! | a voter of higher priority takes over | three election timeouts | a second more, likewise |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_core::raft::{
-    AppendOutcome, Config, Message, Note, RoleKind, Status, StepDownReason, TransferCause,
+    AppendOutcome, Config, Input, Message, Note, RoleKind, Status, StepDownReason, TransferCause,
 };
 use quorate_core::replica;
 use quorate_core::types::{Index, MemberRole, Moment, NodeId};
 
-use super::faults::Faults;
 use super::process::Host;
-use super::{Checked, STEP, Scene, violated};
 use crate::known::is_quorum;
 
+/// How often a node checks its deadlines in the runs that have this check.
+const STEP: Duration = Duration::from_millis(10);
 /// How long it may take until a wait begins that needs the member's answers.
 const SLACK: Duration = Duration::from_secs(1);
 
 type Effects = replica::Effects<Host>;
 type Judged = Result<(), &'static str>;
 
-/// The timers of one process.
-pub(super) struct Timers {
+/// The deadlines that hold only in runs with few faults.
+#[derive(Clone, Copy)]
+pub(crate) struct Deadlines {
+    pub(crate) for_promotions: bool,
+    /// One node has a priority, and must take over.
+    pub(crate) for_handovers: bool,
+}
+
+/// The timers of one process, whose clock is exact.
+pub(crate) struct Timers {
+    deadlines: Deadlines,
+    /// The number and the start of each write that is not synced.
+    unsynced: VecDeque<(u64, Moment)>,
     config: Config,
     last_drain: Moment,
     /// A process that stood still reads its sockets until then, and suspects nobody.
@@ -70,8 +81,10 @@ struct Leading {
 }
 
 impl Timers {
-    pub(super) fn new(config: &Config, now: Moment) -> Self {
+    pub(super) fn new(config: &Config, deadlines: Deadlines, now: Moment) -> Self {
         Self {
+            deadlines,
+            unsynced: VecDeque::new(),
             config: config.clone(),
             last_drain: now,
             grace: now,
@@ -86,7 +99,17 @@ impl Timers {
         }
     }
 
-    pub(super) fn received(&mut self, now: Moment, from: NodeId, message: &Message, own: &Status) {
+    /// Notes an input before the node gets it. `own` is the node's status.
+    pub(super) fn stepped(&mut self, now: Moment, input: &Input, own: &Status) {
+        match input {
+            Input::Received { from, message } => self.received(now, *from, message, own),
+            Input::Silenced { peer } if own.leader == Some(*peer) => self.leader_closed(now),
+            Input::Persisted { seq } => self.unsynced.retain(|(number, _)| number > seq),
+            _ => {}
+        }
+    }
+
+    fn received(&mut self, now: Moment, from: NodeId, message: &Message, own: &Status) {
         self.heard.insert(from, now);
         if let Message::AppendEntriesReply { outcome: AppendOutcome::Accepted(index), .. } = message
             && let Some(leading) = &mut self.leading
@@ -118,27 +141,19 @@ impl Timers {
         }
     }
 
-    /// A peer's sockets have closed.
-    pub(super) fn closed(&mut self, now: Moment, is_leader: bool) {
-        if is_leader {
-            self.earliest_election = self.earliest_election.min(now + self.config.heartbeat);
-            self.latest_election = self.latest_election.min(now + self.config.heartbeat * 2);
-        }
+    fn leader_closed(&mut self, now: Moment) {
+        self.earliest_election = self.earliest_election.min(now + self.config.heartbeat);
+        self.latest_election = self.latest_election.min(now + self.config.heartbeat * 2);
     }
 
     fn extend_wait(&mut self, now: Moment) {
         self.latest_election = now + self.config.election_timeout * (2 + self.extra_timeouts);
     }
 
-    /// Checks a drain. `disk_waits` is the age of the oldest unsynced write.
-    pub(super) fn drained(
-        &mut self,
-        scene: &Scene,
-        effects: &Effects,
-        status: &Status,
-        disk_waits: Duration,
-    ) -> Checked {
-        let now = scene.now;
+    /// Checks a drain.
+    pub(super) fn drained(&mut self, now: Moment, effects: &Effects, status: &Status) -> Judged {
+        let disk_waits = self.unsynced.front().map_or(Duration::ZERO, |(_, at)| now.since(*at));
+        self.unsynced.extend(effects.persists.iter().map(|persist| (persist.seq, now)));
         if now.since(self.last_drain) > STEP {
             self.grace = self.grace.max(now + self.config.heartbeat);
             self.leading.iter_mut().for_each(|leading| leading.outrun = None);
@@ -156,13 +171,13 @@ impl Timers {
             RoleKind::Leader => {
                 self.check_disk(now, status, disk_waits)?;
                 self.check_leader(now, effects, status)?;
-                self.check_waits(now, status, scene.faults)
+                self.check_waits(now, status)
             }
             _ => self.check_election(now, effects, status, disk_waits),
         });
         self.last_drain = now;
         self.write_delay = status.write_delay;
-        judged.or_else(|what| violated("T1", format!("node {} {what}", status.id)))
+        judged
     }
 
     fn noted(&mut self, now: Moment, note: &Note, status: &Status, disk_waits: Duration) -> Judged {
@@ -271,13 +286,13 @@ impl Timers {
     }
 
     /// Checks the waits before a promotion, and before a transfer by priority.
-    fn check_waits(&mut self, now: Moment, status: &Status, faults: Faults) -> Judged {
+    fn check_waits(&mut self, now: Moment, status: &Status) -> Judged {
         let Config { election_timeout: timeout, promote_after, .. } = self.config;
         let Some(leading) = &mut self.leading else { return Ok(()) };
         for member in &status.membership.members {
             if member.role == MemberRole::Learner {
                 let since = *leading.learners.entry(member.id).or_insert(now);
-                if faults == Faults::Members && now.since(since) > promote_after + SLACK {
+                if self.deadlines.for_promotions && now.since(since) > promote_after + SLACK {
                     return Err("does not promote a learner");
                 }
             } else if let Some(since) = leading.learners.remove(&member.id)
@@ -286,8 +301,7 @@ impl Timers {
                 return Err("promotes a learner early");
             }
         }
-        // In a run without faults, one node has a priority.
-        let is_outranked = faults == Faults::None && status.priority == 0;
+        let is_outranked = self.deadlines.for_handovers && status.priority == 0;
         if is_outranked && now.since(leading.since) > timeout * 3 + SLACK {
             return Err("does not hand over to a higher priority");
         }

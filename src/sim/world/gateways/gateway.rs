@@ -1,0 +1,243 @@
+//! One process's forwarder and its clients, connected as the actors connect them.
+
+use std::collections::BTreeMap;
+
+use quorate_core::forward::{self, Call, Forwarded, Forwarder, Route};
+use quorate_core::gateway::check_forwarded;
+use quorate_core::kv::{WriteOp, drawn};
+use quorate_core::raft;
+use quorate_core::replica::{Outcome, Proposal, Yielding};
+use quorate_core::types::{Index, Moment, NodeId, Term};
+use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_core::wire::forward::{Answer, Request};
+
+use super::etcd::Api;
+use super::links::Packet;
+use super::saboteur::Faults;
+use super::{CALLS_END, Checked, Scene, Waiter, checks, violated};
+use crate::chance::Chance;
+use crate::world::cluster::Cluster;
+use crate::world::cluster::process::{GATEWAY, Input, Process, Question, Reply, Sender};
+
+pub(super) const SESSION_TTL_MS: u64 = 60_000;
+
+/// What a node's processes have in common.
+#[derive(Clone, Copy)]
+struct Settings {
+    forward: forward::Config,
+    takes_shortcuts: bool,
+    /// The chance of a new call in each step, for each kind of client.
+    call_percent: u64,
+}
+
+pub(super) struct Gateway {
+    pub(super) id: NodeId,
+    pub(super) forwarder: Forwarder<Waiter>,
+    pub(super) etcd: Api,
+    /// Whether no fault excuses a failed or slow call on this node.
+    pub(super) is_spared: bool,
+    pub(super) overloaded_until: Moment,
+    pub(super) full_until: Moment,
+    pub(super) connection: u64,
+    /// Inputs for the replica, which wait while the process is paused.
+    pub(super) orders: Vec<Input>,
+    route: Option<Route>,
+    route_changed: Moment,
+    forwarded: Forwarded<u64>,
+    /// When each linearizable read was asked for, by its tag.
+    asked: BTreeMap<u64, Moment>,
+    settings: Settings,
+    /// The epoch of its process.
+    epoch: u64,
+}
+
+impl Gateway {
+    pub(super) fn first(id: NodeId, voters: u64, faults: Faults, chance: &mut Chance) -> Self {
+        let forward = forward::Config {
+            calls: faults.limit(10, chance),
+            bytes: 1 << 20,
+            window: faults.limit(2, chance) as u64,
+            session_ttl_ms: SESSION_TTL_MS,
+            max_sessions: faults.limit(5, chance) as u64,
+            value_bytes: 100,
+        };
+        let takes_shortcuts = faults == Faults::Overwrites || chance.percent(60);
+        let settings = Settings { forward, takes_shortcuts, call_percent: 18 / voters };
+        Self { is_spared: faults.are_mild(), ..Self::new(id, settings, 1) }
+    }
+
+    fn new(id: NodeId, settings: Settings, epoch: u64) -> Self {
+        Self {
+            id,
+            forwarder: Forwarder::new(settings.forward),
+            etcd: Api::default(),
+            is_spared: false,
+            overloaded_until: Moment(0),
+            full_until: Moment(0),
+            connection: 0,
+            orders: Vec::new(),
+            route: None,
+            route_changed: Moment(0),
+            forwarded: Forwarded::default(),
+            asked: BTreeMap::new(),
+            settings,
+            epoch,
+        }
+    }
+
+    fn process<'a>(&self, cluster: &'a mut Cluster) -> &'a mut Process {
+        cluster.machine_mut(self.id).process.as_mut().expect("no process ends during a step")
+    }
+
+    pub(super) fn step(&mut self, cluster: &mut Cluster, scene: &mut Scene) -> Checked {
+        let machine = cluster.machine(self.id);
+        if machine.epoch != self.epoch || !machine.is_up() {
+            scene.checks.crashed(self.id);
+            *self = Self::new(self.id, self.settings, machine.epoch);
+        }
+        if !machine.is_up() || machine.paused_until > cluster.now {
+            return Ok(());
+        }
+        self.set_conditions(self.process(cluster), scene.now);
+        self.take_results(cluster, scene);
+        for packet in scene.links.receive(scene.now, self.id) {
+            self.receive(cluster, scene, packet);
+        }
+        self.orders.drain(..).for_each(|input| cluster.step(self.id, input));
+        if scene.now < CALLS_END && self.process(cluster).status.added.is_some() {
+            self.start_calls(scene);
+        }
+        let process = self.process(cluster);
+        self.etcd.step(process, &mut self.forwarder, scene)?;
+        if process.publisher.has_work() {
+            cluster.server().begin_to_catch_up(self.id);
+        }
+        self.forward(cluster, scene)?;
+        checks::age_is_true(scene, self.process(cluster))?;
+        scene.checks.nothing_is_late(scene.now, self.id)
+    }
+
+    fn set_conditions(&self, process: &mut Process, now: Moment) {
+        let distant = process.status.membership.ids().filter(|_| self.settings.takes_shortcuts);
+        let host = process.replica.host();
+        host.is_disk_full = now < self.full_until;
+        host.conditions.yielding = Yielding::ToPriority;
+        host.conditions.distant = distant.collect();
+    }
+
+    /// Passes on what the process has done for those who wait.
+    fn take_results(&mut self, cluster: &mut Cluster, scene: &mut Scene) {
+        let process = self.process(cluster);
+        let Some(mailbox) = &mut process.mailbox else { return };
+        for (entry, result) in mailbox.applied.drain(..) {
+            if let Some(tag) = self.forwarded.applied(&entry, &result) {
+                let answer = Answer { tag, index: entry.index, result };
+                self.forwarder.answered(scene.now, answer, None);
+            }
+        }
+        for (tag, Outcome { index, result }) in mailbox.reads.drain(..) {
+            if let Some(asked) = self.asked.remove(&tag).filter(|_| index > Index(0)) {
+                process.shared.note_confirmed(asked);
+            }
+            self.forwarder.answered(scene.now, Answer { tag, index, result }, None);
+        }
+        for (to, term, outcome) in std::mem::take(&mut mailbox.answers) {
+            self.answer(cluster, scene, (to, term), outcome);
+        }
+    }
+
+    fn answer(
+        &self,
+        cluster: &mut Cluster,
+        scene: &mut Scene,
+        (to, term): (Sender, Term),
+        it: Outcome,
+    ) {
+        let answer = Box::new(Answer { tag: to.tag, index: it.index, result: it.result });
+        let remote = (to.node != self.id).then_some(term);
+        scene.links.send(cluster, self.id, to.node, Packet::Answer(to, remote, answer));
+    }
+
+    fn receive(&mut self, cluster: &mut Cluster, scene: &mut Scene, packet: Packet) {
+        let (sender, request) = match packet {
+            Packet::Request(sender, request) => (sender, request),
+            Packet::Answer(to, remote, answer) if to.epoch == self.epoch => {
+                return self.forwarder.answered(scene.now, *answer, remote);
+            }
+            Packet::Answer(..) => return,
+        };
+        let refusal = |code| Err(Failure::new(code, "simulated"));
+        let checked = match request {
+            _ if scene.now < self.overloaded_until => refusal(ErrorCode::Overloaded),
+            Request::Propose(command) => check_forwarded(&command).map(|()| command),
+            _ => refusal(ErrorCode::Unsupported),
+        };
+        match checked {
+            Ok(command) => {
+                let proposal = Proposal { command, reply: Reply::Forwarded(sender), place: None };
+                cluster.step(self.id, Input::Propose(vec![proposal]));
+                cluster.feed(self.id, raft::Input::Expedite);
+            }
+            Err(failure) => {
+                let term = self.process(cluster).status.term;
+                self.answer(cluster, scene, (sender, term), Outcome::failed(failure));
+            }
+        }
+    }
+
+    fn start_calls(&mut self, scene: &mut Scene) {
+        while scene.chance.percent(self.settings.call_percent) {
+            let number = scene.checks.called(scene.now, self.id);
+            let op = WriteOp::Increment { key: checks::key(number), by: 1 };
+            let token = scene.chance.pick(&scene.tokens);
+            self.forwarder.submit(scene.now, Call::Write { token, op }, Waiter::Counter(number));
+        }
+        while scene.chance.percent(self.settings.call_percent) {
+            self.etcd.start_call(scene);
+        }
+    }
+
+    fn forward(&mut self, cluster: &mut Cluster, scene: &mut Scene) -> Checked {
+        let now = scene.now;
+        let Process { status, state, .. } = self.process(cluster);
+        let raft::Status { leader, term, .. } = *status;
+        let route = leader.map(|leader| Route { leader, term, connection: self.connection });
+        if std::mem::replace(&mut self.route, route) != route {
+            self.route_changed = now;
+        }
+        self.forwarder.applied(state.applied());
+        self.forwarder.observe(status);
+        scene.checks.note_write_delay(status.write_delay);
+        let effects = self.forwarder.drain(now, route, || drawn(scene.chance.draw()));
+        for (tag, request) in effects.requests {
+            let Some(leader) = leader else {
+                return violated("F1", "a request is sent without a route".to_owned());
+            };
+            if let Request::Propose(command) = &request
+                && self.settings.takes_shortcuts
+                && leader != self.id
+            {
+                self.forwarded.expect(now, command, tag);
+            }
+            let sender = Sender { node: self.id, epoch: self.epoch, tag };
+            scene.links.send(cluster, self.id, leader, Packet::Request(sender, request));
+        }
+        for (tag, op) in effects.reads {
+            self.asked.insert(tag, now);
+            cluster.server().read(self.id, Question { conn: GATEWAY, id: tag, op });
+        }
+        if let Some(position) = effects.committed {
+            cluster.feed(self.id, raft::Input::Committed(position));
+        }
+        for finished in effects.finished {
+            match finished.waiter {
+                Waiter::Counter(call) => {
+                    let since = self.is_spared.then_some(self.route_changed);
+                    checks::answered(scene, self.process(cluster), since, call, &finished.result)?;
+                }
+                Waiter::Etcd(call) => self.etcd.answered(call, finished.result),
+            }
+        }
+        Ok(())
+    }
+}
