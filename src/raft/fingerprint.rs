@@ -10,7 +10,7 @@ use std::hash::{Hash, Hasher};
 
 use super::leader::Leader;
 use super::leader::progress::Progress;
-use super::log::applying::Applying;
+use super::log::disk::Applying;
 use super::log::disk::Disk;
 use super::node::{Node, Role};
 use crate::types::Moment;

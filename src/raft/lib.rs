@@ -44,10 +44,9 @@
 //! | `log/` | the entries in memory; writing and applying them; checkpoints, trimming, and what lagging members get |
 //! | `slowness` | telling a delay that all nodes share from the failure of one |
 //! | `reads` | ReadIndex on leaders and followers; the read lease |
-//! | `shortcut/` | followers that count a majority themselves, for commits and for reads |
+//! | `shortcut` | followers that count a majority themselves, for commits and for reads |
 //! | `members` | membership changes |
 //! | `status`, `notes`, `caught_up` | what a node reports about itself |
-//! | `rest` | how long an idle node can go without a tick |
 //!
 //! # Roles
 //!
@@ -105,7 +104,7 @@
 //!
 //! Heartbeats are a separate message type. They carry a round number and the commit index, capped
 //! at the follower's match index. Their replies promise nothing about the disk, so neither reads
-//! nor check-quorum wait for a sync. `leader/narrow.rs` lets them pass large appends.
+//! nor check-quorum wait for a sync. `leader/appends.rs` lets them pass large appends.
 //!
 //! # Deviations and omissions
 //!
@@ -147,7 +146,6 @@ mod message;
 mod node;
 mod notes;
 mod reads;
-mod rest;
 mod shortcut;
 mod slowness;
 mod status;
@@ -157,7 +155,7 @@ mod tests;
 pub use config::{Boot, Config};
 pub use effects::{Apply, Effects, Fetch, Input, Install, Persist, Refusal};
 pub use election::priority::{Bid, PriorityStep, Rank, Surroundings, Trouble};
-pub use leader::keeping_up::longest_lag;
+pub use leader::heartbeats::longest_lag;
 pub use leader::progress::ProgressState;
 pub use leader::repeats::Proposal;
 pub use message::{AppendOutcome, Message};

@@ -4,26 +4,27 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::caught_up::CaughtUp;
-use super::config::{Boot, Config};
-use super::effects::{Effects, Fetch, Input, Install, Refusal};
-use super::election::priority::Priorities;
-use super::election::transfer::Transfer;
-use super::leader::Leader;
-use super::leader::narrow::Congestion;
-use super::log::Log;
-use super::log::applying::Applying;
-use super::log::compaction::Compaction;
-use super::log::disk::Disk;
-use super::log::loading::Loading;
-use super::message::Message;
-use super::notes::Note;
-use super::random::Random;
-use super::reads::Asking;
-use super::shortcut::early_commit::Reports;
-use super::slowness::Slowness;
-use super::status::Status;
-use crate::types::{HardState, Index, Membership, Moment, NodeId, Position, Term, Ticket};
+use crate::caught_up::CaughtUp;
+use crate::config::{Boot, Config};
+use crate::effects::{Effects, Fetch, Input, Install, Refusal};
+use crate::election::priority::Priorities;
+use crate::election::transfer::Transfer;
+use crate::leader::Leader;
+use crate::leader::appends::Congestion;
+use crate::leader::progress::{Progress, ProgressState};
+use crate::log::Log;
+use crate::log::compaction::Compaction;
+use crate::log::disk::{Applying, Disk, Loading};
+use crate::message::Message;
+use crate::notes::Note;
+use crate::random::Random;
+use crate::reads::Asking;
+use crate::shortcut::Reports;
+use crate::slowness::Slowness;
+use crate::status::Status;
+use crate::types::{
+    HardState, Index, MemberRole, Membership, Moment, NodeId, Position, Term, Ticket,
+};
 
 /// One member of a Raft group.
 ///
@@ -373,4 +374,57 @@ impl Node {
         assert!(!forgotten, "dropped from memory before it was applied");
         assert!(self.disk.durable.term <= self.hard_state.term, "the term fell");
     }
+}
+
+impl Node {
+    /// When the next drain is needed if no input arrives; `None` while work is in progress.
+    ///
+    /// The delay is at most one heartbeat or a quarter of the election timeout, whichever is
+    /// longer. A much longer gap would be mistaken for a pause of this process. A slightly longer
+    /// one saves a wake-up, because the next heartbeat causes a drain anyway.
+    #[must_use]
+    pub fn rests_until(&self, now: Moment) -> Option<Moment> {
+        let due = match &self.role {
+            _ if !self.is_idle() => None,
+            Role::Follower => Some(self.election_deadline),
+            Role::Leader(leader) => self.leader_rests_until(leader),
+            Role::PreCandidate(_) | Role::Candidate(_) => None,
+        };
+        let longest = self.config.heartbeat.max(self.config.election_timeout / 4);
+        due.map(|due| due.min(now + longest))
+    }
+
+    /// Whether all entries are durable and applied, and no checkpoint or request is pending.
+    fn is_idle(&self) -> bool {
+        let last = self.log.last().index;
+        self.log.durable() == last
+            && self.applying.applied == last
+            && self.disk.outstanding.is_empty()
+            && self.loading.asked.is_none()
+            && self.asking.is_empty()
+            && self.handed_over.is_none()
+            && !self.awaits_state()
+            && !self.wants_checkpoint()
+    }
+
+    fn leader_rests_until(&self, leader: &Leader) -> Option<Moment> {
+        let last = self.log.last().index;
+        let learns = |role| self.config.promote_learners && role == MemberRole::Learner;
+        let is_busy = leader.transfer.is_some()
+            || !leader.reads.is_empty()
+            || self.membership.is_joint()
+            || !self.membership.votes(self.config.id)
+            || self.membership.members.iter().any(|member| learns(member.role))
+            || leader.progress.values().any(|progress| self.owes_announcement(progress))
+            || !leader.progress.values().all(|progress| rests(progress, last));
+        let alone = self.contact().map(|heard| heard + self.config.election_timeout);
+        let due = alone.map_or(leader.heartbeat_due, |alone| alone.min(leader.heartbeat_due));
+        (!is_busy).then_some(due)
+    }
+}
+
+/// Whether a follower is up to date or disconnected, and no disk read is pending for it.
+fn rests(progress: &Progress, last: Index) -> bool {
+    let has_all = progress.state == ProgressState::Replicate && progress.match_index == last;
+    progress.fetching.is_none() && (!progress.connected || (has_all && !progress.wants_snapshot))
 }

@@ -3,7 +3,6 @@
 
 mod failures;
 pub(super) mod priority;
-mod succession;
 pub(super) mod transfer;
 
 use std::time::Duration;

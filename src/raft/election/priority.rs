@@ -1,5 +1,5 @@
 //! How a follower offers to lead: because it has a priority, or because its leader is in trouble.
-//! `succession` has the leader's side.
+//! `transfer` has the leader's side.
 //!
 //! Leadership goes only to a higher [`Rank`], and each node knows only its own. So it cannot go round
 //! in circles, even if all nodes are in trouble or their configuration files disagree. Elections
@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::failures::Failures;
-use super::succession::Bidder;
+use super::transfer::Bidder;
 use crate::message::Message;
 use crate::node::Node;
 use crate::types::{Moment, NodeId, Term};

@@ -1,10 +1,8 @@
 //! Leading: accepting proposals, committing (Raft §5.4.2), and knowing when to stop (dissertation
 //! §6.2).
 
-mod appends;
-mod heartbeats;
-pub(crate) mod keeping_up;
-pub(super) mod narrow;
+pub(crate) mod appends;
+pub(crate) mod heartbeats;
 pub(super) mod progress;
 pub(super) mod repeats;
 
@@ -18,7 +16,7 @@ use super::notes::{Note, StepDownReason};
 use super::reads::Reads;
 use super::status::Follower;
 use crate::types::{Entry, Index, Moment, NodeId, Payload, Ticket};
-use keeping_up::KeepingUp;
+use heartbeats::KeepingUp;
 use progress::Progress;
 use repeats::{Proposal, Repeats};
 

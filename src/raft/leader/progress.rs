@@ -13,7 +13,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::keeping_up::KeepingUp;
+use super::heartbeats::KeepingUp;
 use crate::types::{Index, Moment};
 
 /// How the leader replicates to a follower.

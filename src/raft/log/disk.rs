@@ -1,15 +1,27 @@
-//! The writes that a node has handed to its disk, and which of them are durable.
+//! The way of entries to the disk, back from it, and on to the state machine.
 //!
 //! Each drain hands out at most one [`Persist`]. Its entries, term and vote count only once
 //! `Input::Persisted` has come back.
+//!
+//! # Entries that a start left on disk
+//!
+//! The log after the checkpoint may be far longer than what a running node holds in memory. A start
+//! cannot apply it at once either: the commit index is not stored. So the node starts with the
+//! terms of these entries only ([`Unloaded`](crate::types::Unloaded)), which is enough to vote and
+//! to compare logs. It reads the entries when it learns that they are committed.
+//!
+//! ```text
+//!   committed, on disk only ─► fetches: [for this node] ─► Fetched ─► apply ─► the next piece
+//! ```
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::effects::Persist;
+use crate::effects::{Apply, Fetch, Persist};
 use crate::node::{Node, Role};
 use crate::notes::Note;
-use crate::types::{HardState, Index, Moment};
+use crate::store::Fetched;
+use crate::types::{Entry, HardState, Index, Moment};
 
 /// Tracks the writes that were handed to the disk.
 #[derive(Clone, Debug)]
@@ -160,5 +172,129 @@ impl Node {
     /// How long the oldest pending `Persist` has been waiting.
     pub(crate) fn disk_waits(&self, now: Moment) -> Duration {
         self.disk.outstanding.front().map_or(Duration::ZERO, |oldest| now.since(oldest.since))
+    }
+}
+
+/// The node's progress in reading its own log from disk.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Loading {
+    /// The last entry that the start left on disk.
+    until: Index,
+    /// When the pending read was requested, if there is one.
+    pub(crate) asked: Option<Moment>,
+    /// Entries that were read and are applied next.
+    pub(super) piece: VecDeque<Entry>,
+}
+
+impl Loading {
+    pub(crate) fn until(until: Index) -> Self {
+        Self { until, ..Self::default() }
+    }
+
+    /// The first entries of the piece, as many as fit into `room` bytes, but at least one.
+    fn take(&mut self, room: usize) -> Vec<Entry> {
+        let mut bytes = 0;
+        let fitting = self.piece.iter().take_while(|entry| {
+            bytes += entry.weight();
+            bytes <= room
+        });
+        let count = fitting.count().max(1).min(self.piece.len());
+        let entries = self.piece.drain(..count).collect();
+        if self.piece.is_empty() {
+            self.piece.shrink_to_fit();
+        }
+        entries
+    }
+}
+
+impl Node {
+    /// The next entries to apply, up to `to`. Empty while they are being read from the disk.
+    pub(crate) fn next_to_apply(&mut self, now: Moment, to: Index, room: usize) -> Vec<Entry> {
+        let after = self.applying.handed;
+        let on_disk = self.log.before_memory().index;
+        if after >= on_disk {
+            return self.log.slice(after, to, usize::MAX, room);
+        }
+        // New entries arrive meanwhile, and must not pile up in memory either.
+        self.log.unload(to, self.config.memory_bytes);
+        if self.loading.piece.is_empty() && self.loading.asked.is_none() {
+            self.loading.asked = Some(now);
+            let to = to.min(on_disk);
+            let peer = self.config.id;
+            // Pieces grow with the entries that wait in memory, to keep up with a heavy write load.
+            let waiting = self.log.bytes().min(self.config.memory_bytes / 4);
+            let bytes = self.config.piece_bytes().max(waiting);
+            self.out.fetches.push(Fetch { peer, after, to, entries: usize::MAX, bytes });
+        }
+        self.loading.take(room)
+    }
+
+    /// Stores a piece that was read from disk, unless a snapshot was installed meanwhile.
+    pub(crate) fn loaded(&mut self, after: Index, found: Option<Fetched>) {
+        self.loading.asked = None;
+        if after != self.applying.handed {
+            return;
+        }
+        let found = found.expect("the disk holds every entry that is not applied yet");
+        for (index, entry) in (after.next().0..).map(Index).zip(&found.entries) {
+            let position = entry.position();
+            assert!(entry.index == index, "{position} was read in place of {index}");
+            assert!(self.log.term_at(index) == Some(entry.term), "{position} is not in the log");
+        }
+        self.loading.piece = found.entries.into();
+    }
+
+    /// Whether committed entries from before the start are still to be read. No automatic
+    /// checkpoint starts meanwhile, because it would pin in memory every value that these entries
+    /// replace.
+    pub(super) fn is_loading(&self) -> bool {
+        self.applying.handed < self.loading.until.min(self.commit)
+    }
+}
+
+/// Tracks the entries that were handed to the state machine.
+#[derive(Clone, Debug)]
+pub(crate) struct Applying {
+    pub(crate) handed: Index,
+    pub(crate) applied: Index,
+    pub(crate) outstanding: VecDeque<(Index, usize)>,
+    bytes: usize,
+}
+
+impl Applying {
+    /// For a state that has applied everything up to `index`, from a checkpoint or a snapshot.
+    pub(crate) fn at(index: Index) -> Self {
+        Self { handed: index, applied: index, outstanding: VecDeque::new(), bytes: 0 }
+    }
+}
+
+impl Node {
+    /// Hands out the entries that are committed and locally durable, up to `apply_bytes`.
+    pub(crate) fn apply(&mut self, now: Moment) -> Option<Apply> {
+        let to = self.commit.min(self.log.durable());
+        let room = self.config.apply_bytes.saturating_sub(self.applying.bytes);
+        if self.applying.handed >= to || room == 0 || self.awaits_state() || self.expects_state(now)
+        {
+            return None;
+        }
+        let entries = self.next_to_apply(now, to, room);
+        let last = entries.last()?.index;
+        let bytes = entries.iter().map(Entry::weight).sum();
+        self.applying.handed = last;
+        self.applying.bytes += bytes;
+        self.compaction.bytes += bytes;
+        self.applying.outstanding.push_back((last, bytes));
+        Some(Apply { entries, waiting: self.take_waiting(last) })
+    }
+
+    /// Records the applied index. This makes room for more entries and frees applied ones.
+    pub(crate) fn applied(&mut self, index: Index) {
+        assert!(index <= self.applying.handed, "applied {index} was never handed out");
+        self.applying.applied = self.applying.applied.max(index);
+        while self.applying.outstanding.front().is_some_and(|(last, _)| *last <= index) {
+            let (_, bytes) = self.applying.outstanding.pop_front().expect("just looked at");
+            self.applying.bytes -= bytes;
+        }
+        self.forget();
     }
 }

@@ -6,13 +6,10 @@
 //! ```
 //!
 //! Entries up to `base` are applied, and are read again only for a follower that lacks them.
-//! Unloaded entries exist only after a start, until they are applied (`loading.rs`).
+//! Unloaded entries exist only after a start, until they are applied (`disk.rs`).
 
-pub(super) mod applying;
 pub(super) mod compaction;
 pub(super) mod disk;
-mod lagging;
-pub(super) mod loading;
 
 use std::collections::{BTreeMap, VecDeque};
 
