@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_client::{Client, Error};
 use quorate_core::wire::client::{ErrorCode, Op, Put};
-use quorate_harness::bare::http;
+use quorate_harness::bare::{Socket, http};
 use quorate_harness::{Cluster, Setup, wait_for};
 
 const SOON: Duration = Duration::from_secs(20);
@@ -398,4 +398,28 @@ async fn a_leader_without_inodes_steps_aside_and_follows_until_its_reserve_is_us
     small.free_inodes();
     cluster.start_node(1);
     cluster.settled().await;
+}
+
+/// A write is refused for lack of space. Once space is back, a later write arrives before its retry.
+#[tokio::test]
+#[ignore = "needs root, to mount"]
+async fn a_write_that_is_out_of_space_is_never_executed_once_another_has_passed_it() {
+    let (cluster, small) =
+        one_on_a_small_disk(64 * MIB, &format!("min_free_bytes = {}\n", 8 * MIB));
+    cluster.leader().await;
+    let (mut socket, session) = Socket::in_session(cluster.endpoint(1), None).await;
+    small.fill(4 * MIB);
+    let has_alarm = async || Some(!cluster.status(1).await?.alarms.is_empty());
+    wait_for("the alarm", SOON, async || has_alarm().await.filter(|has| *has)).await;
+    assert!(socket.ask(1, put("a", 1)).await.unwrap_err().is_out_of_space());
+    // Sessions can still be resumed and opened, because readers need them.
+    for session in [Some(session), None] {
+        Socket::in_session(cluster.endpoint(1), session).await;
+    }
+
+    small.empty();
+    wait_for("its end", SOON, async || has_alarm().await.filter(|has| !has)).await;
+    socket.ask(2, put("a", 2)).await.unwrap();
+    assert!(socket.ask(1, put("a", 1)).await.is_err());
+    assert_eq!(cluster.client().await.get("a").await.unwrap().entry.unwrap().value, "vv");
 }

@@ -34,6 +34,7 @@ mod released;
 mod replaced_clusters;
 mod side_by_side;
 mod snapshots;
+mod sockets;
 mod tls;
 mod tokens;
 mod torture;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_core::wire::client::{Append, Op, Success};
+use quorate_core::wire::client::{Append, LeaseOp, Op, Success};
 use quorate_harness::bare::Socket;
 use quorate_harness::{Cluster, Setup, wait_for};
 use serde_json::Value;
@@ -211,4 +211,18 @@ async fn a_new_cluster_begins_with_a_backup_of_0_1_0() {
         let client = cluster.client().await;
         assert!(client.put("written/now", "more").await.unwrap().revision > REVISION);
     }
+}
+
+/// The missing member may come back with version 0.1.0.
+#[tokio::test]
+async fn nothing_new_is_written_while_a_member_of_unknown_version_is_down() {
+    let mut cluster = on_copies("0.1.0", "bb", "segments");
+    cluster.start_node(1);
+    cluster.start_node(2);
+    let leader = cluster.leader_of(&[1, 2]).await;
+    let (mut socket, session) = Socket::in_session(cluster.endpoint(leader), None).await;
+    assert!(session < 1 << 52, "session {session} has a random number");
+    let grant = Op::Lease(LeaseOp::Grant { lease: 0, ttl_ms: 1_000 });
+    let refusal = socket.ask(1, grant).await.unwrap_err();
+    assert!(refusal.message.contains("node 3 does not answer"), "{refusal}");
 }

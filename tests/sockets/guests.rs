@@ -2,12 +2,9 @@
 //! date. Their number is limited, because any program that reaches the peer address can pose as
 //! one.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use quorate_actors::peer::handshake::{nonce, prove};
 use quorate_actors::view::levels::{HEADER, LEVEL};
 use quorate_core::types::{ClusterId, NodeId};
-use quorate_core::wire::client::LeaseOp;
 use quorate_core::wire::peer::{
     Handshake, PROTOCOL_VERSION, PeerHello, Prover, RAFT_PATH, decode_handshake, encode_handshake,
 };
@@ -16,7 +13,6 @@ use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
-use super::support::{Node, SECRET, cluster_with_a_member_down};
 use super::*;
 
 type Guest = WebSocketStream<MaybeTlsStream<TcpStream>>;
@@ -29,24 +25,37 @@ async fn hear(guest: &mut Guest) -> Handshake {
 }
 
 /// Connects as a guest with this address. The error is the reason for a refusal.
-async fn introduce(node: &Node, from: u64, address: &str) -> Result<Guest, String> {
-    let (guest, _) = connect_async(format!("ws://{}{RAFT_PATH}", node.peer)).await.unwrap();
-    shake_hands(guest, 1, from, address).await
+async fn introduce(cluster: &Cluster, from: u64, address: &str) -> Result<Guest, String> {
+    let (guest, _) = connect_async(url(cluster, 1)).await.unwrap();
+    shake_hands(guest, hello(cluster, 1, from, address)).await
 }
 
-async fn shake_hands(mut guest: Guest, to: u64, from: u64, address: &str) -> Result<Guest, String> {
-    let hello = PeerHello {
+fn url(cluster: &Cluster, id: u64) -> String {
+    format!("ws://{}{RAFT_PATH}", cluster.addresses_of(id).0)
+}
+
+/// A number from the identity of a node's disk, if it has one.
+fn identity(cluster: &Cluster, id: u64, key: &str) -> Option<u64> {
+    let text = std::fs::read_to_string(cluster.data_dir(id).join("identity.toml")).ok()?;
+    text.parse::<toml::Table>().unwrap()[key].as_integer().map(i64::cast_unsigned)
+}
+
+fn hello(cluster: &Cluster, to: u64, from: u64, address: &str) -> PeerHello {
+    PeerHello {
         version: PROTOCOL_VERSION,
         cluster: "test".to_owned(),
-        cluster_id: ClusterId(7),
+        cluster_id: ClusterId(identity(cluster, to, "cluster_id").unwrap()),
         from: NodeId(from),
         to: NodeId(to),
-        incarnation: from,
+        incarnation: identity(cluster, from, "incarnation").unwrap_or(from),
         added: Default::default(),
         election_timeout_ms: 500,
         address: address.to_owned(),
         nonce: nonce(),
-    };
+    }
+}
+
+async fn shake_hands(mut guest: Guest, hello: PeerHello) -> Result<Guest, String> {
     let say = |message: &Handshake| Message::Binary(encode_handshake(message));
     guest.send(say(&Handshake::Hello(hello.clone()))).await.unwrap();
     let challenge = match hear(&mut guest).await {
@@ -54,7 +63,7 @@ async fn shake_hands(mut guest: Guest, to: u64, from: u64, address: &str) -> Res
         Handshake::Refused(refused) => return Err(refused.reason),
         other => panic!("{other:?}"),
     };
-    let proof = prove(Some(SECRET), Prover::Dialler, &hello, &challenge);
+    let proof = prove(None, Prover::Dialler, &hello, &challenge);
     guest.send(say(&Handshake::Proof(proof))).await.unwrap();
     assert!(matches!(hear(&mut guest).await, Handshake::Welcome));
     Ok(guest)
@@ -66,12 +75,12 @@ async fn is_dialled(listener: &TcpListener, within: Duration) -> bool {
 
 #[tokio::test]
 async fn a_guest_is_dialled_for_as_long_as_it_is_connected() {
-    let nodes = cluster(1);
-    let (_socket, _) = at_leader(&nodes).await;
+    let cluster = Cluster::start(quorate(), 1, "");
+    let (_socket, _) = at_leader(&cluster, &[1]).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let first = introduce(&nodes[0], 9, &address).await.unwrap();
-    let second = introduce(&nodes[0], 9, &address).await.unwrap();
+    let first = introduce(&cluster, 9, &address).await.unwrap();
+    let second = introduce(&cluster, 9, &address).await.unwrap();
     drop(first);
     for _ in 0..5 {
         assert!(is_dialled(&listener, Duration::from_secs(5)).await, "it has a connection left");
@@ -88,21 +97,21 @@ async fn a_guest_is_dialled_for_as_long_as_it_is_connected() {
 
 #[tokio::test]
 async fn no_more_than_sixteen_guests_are_dialled_and_none_of_an_id_that_cannot_be() {
-    let nodes = cluster(1);
-    let (_socket, _) = at_leader(&nodes).await;
+    let cluster = Cluster::start(quorate(), 1, "");
+    let (_socket, _) = at_leader(&cluster, &[1]).await;
     let mut guests = Vec::new();
     for id in 10..26 {
-        guests.push(introduce(&nodes[0], id, "127.0.0.1:9").await.unwrap());
+        guests.push(introduce(&cluster, id, "127.0.0.1:9").await.unwrap());
     }
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let one_more = introduce(&nodes[0], 26, &address).await.unwrap();
+    let one_more = introduce(&cluster, 26, &address).await.unwrap();
     assert!(!is_dialled(&listener, Duration::from_secs(1)).await, "a seventeenth is dialled");
     drop(one_more);
     drop(guests.pop());
     let mut dialled = false;
     for _ in 0..50 {
-        let _again = introduce(&nodes[0], 26, &address).await.unwrap();
+        let _again = introduce(&cluster, 26, &address).await.unwrap();
         dialled = is_dialled(&listener, Duration::from_millis(200)).await;
         if dialled {
             break;
@@ -110,7 +119,7 @@ async fn no_more_than_sixteen_guests_are_dialled_and_none_of_an_id_that_cannot_b
     }
     assert!(dialled, "there is room again");
     for id in [0, 65_536] {
-        let refused = introduce(&nodes[0], id, &address).await.unwrap_err();
+        let refused = introduce(&cluster, id, &address).await.unwrap_err();
         assert!(refused.contains("node ids must be from 1 to 65535"), "{refused}");
     }
 }
@@ -119,39 +128,28 @@ async fn no_more_than_sixteen_guests_are_dialled_and_none_of_an_id_that_cannot_b
 #[tokio::test]
 async fn sessions_are_numbered_as_the_oldest_member_reads_it() {
     const DRAWN: u64 = 1 << 52;
-    let mut nodes = cluster(3);
-    assert!(at_leader(&nodes).await.1 >= DRAWN);
-    drop(nodes.pop());
+    let mut cluster = Cluster::start(quorate(), 3, "");
+    cluster.settled().await;
+    assert!(at_leader(&cluster, &[1, 2, 3]).await.1 >= DRAWN);
+    cluster.kill(3);
     // A member that is down changes nothing, neither while the leader catches up nor afterwards.
     for _ in 0..2 {
-        assert!(at_leader(&nodes).await.1 >= DRAWN);
+        assert!(at_leader(&cluster, &[1, 2]).await.1 >= DRAWN);
     }
     // Node 3 returns without a level header, like version 0.1.0, and is then upgraded.
     for upgraded in [false, true] {
         let mut third = Vec::new();
-        for (to, node) in (1..).zip(&nodes) {
-            let url = format!("ws://{}{RAFT_PATH}", node.peer);
-            let mut request = url.into_client_request().unwrap();
+        for to in [1, 2] {
+            let mut request = url(&cluster, to).into_client_request().unwrap();
             if upgraded {
                 request.headers_mut().insert(HEADER, LEVEL.into());
             }
             let (guest, answer) = connect_async(request).await.unwrap();
             assert_eq!(answer.headers()[HEADER], LEVEL.to_string());
-            third.push(shake_hands(guest, to, 3, "127.0.0.1:9").await.unwrap());
+            third.push(shake_hands(guest, hello(&cluster, to, 3, "127.0.0.1:9")).await.unwrap());
         }
         // The node records the level only after it has sent its welcome.
-        let told = async { while (at_leader(&nodes).await.1 >= DRAWN) != upgraded {} };
+        let told = async { while (at_leader(&cluster, &[1, 2]).await.1 >= DRAWN) != upgraded {} };
         timeout(Duration::from_secs(20), told).await.expect("its level is known");
     }
-}
-
-/// The missing member may come back with version 0.1.0.
-#[tokio::test]
-async fn nothing_new_is_written_while_a_member_of_unknown_version_is_down() {
-    let nodes = cluster_with_a_member_down();
-    let (mut socket, session) = at_leader(&nodes).await;
-    assert!(session < 1 << 52, "session {session} has a random number");
-    let grant = Op::Lease(LeaseOp::Grant { lease: 0, ttl_ms: 1_000 });
-    let refusal = socket.ask(1, grant).await.unwrap_err();
-    assert!(refusal.contains("node 3 does not answer"), "{refusal}");
 }

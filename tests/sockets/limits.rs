@@ -1,13 +1,12 @@
 //! Tests of the limits on the resources that a client can make a node use.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
-use super::support::{at_leader, cluster_with};
 use super::*;
+
+/// A node waits 30 s for a client that reads nothing.
+const LONGER_THAN_ITS_PATIENCE: Duration = Duration::from_secs(90);
 
 /// A raw HTTP connection.
 struct Http(TcpStream);
@@ -38,25 +37,21 @@ impl Http {
 }
 
 /// Waits until a condition holds.
-fn soon(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what} within 10 s");
-        std::thread::yield_now();
-    }
+async fn soon(what: &str, mut holds: impl FnMut() -> bool) {
+    wait_for(what, LONGER_THAN_ITS_PATIENCE, async || holds().then_some(())).await;
 }
 
 #[tokio::test]
 async fn a_page_of_keys_ends_before_it_is_too_large() {
-    let nodes = cluster_with(1, |queues| queues.range_page.bytes = 1_000);
-    let (mut socket, _) = at_leader(&nodes).await;
+    let cluster = Cluster::start(quorate(), 1, "[limits]\nrange_page_bytes = 65_536\n");
+    let (mut socket, _) = at_leader(&cluster, &[1]).await;
     for (id, key) in [(1, "a"), (2, "b"), (3, "c")] {
-        socket.ask(id, put(key, &"v".repeat(600))).await.unwrap();
+        socket.ask(id, put(key, &"v".repeat(40_000))).await.unwrap();
     }
     let mut after = String::new();
     let mut keys = Vec::new();
     for more in [true, true, false] {
-        let answer = Http::get(&nodes[0].client, &format!("/v1/kv?limit=9{after}"));
+        let answer = Http::get(cluster.endpoint(1), &format!("/v1/kv?limit=9{after}"));
         let body = answer.split("\r\n\r\n").nth(1).unwrap();
         let page: serde_json::Value = serde_json::from_str(body).unwrap();
         assert_eq!(page["more"], more, "{page}");
@@ -69,34 +64,33 @@ async fn a_page_of_keys_ends_before_it_is_too_large() {
 
 #[tokio::test]
 async fn a_request_counts_before_its_body_is_there_and_a_list_counts_too() {
-    let nodes = cluster_with(1, |queues| queues.http_requests = 1);
-    let (_socket, _) = at_leader(&nodes).await;
-    let address = &nodes[0].client;
+    let cluster = Cluster::start(quorate(), 1, "[limits]\nhttp_requests = 1\n");
+    let (_socket, _) = at_leader(&cluster, &[1]).await;
+    let address = cluster.endpoint(1);
     let mut slow = Http::connect(address);
     slow.send("PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\no");
-    soon("a refusal", || Http::get(address, "/v1/kv").starts_with("HTTP/1.1 503"));
+    soon("a refusal", || Http::get(address, "/v1/kv").starts_with("HTTP/1.1 503")).await;
     slow.send("ne");
-    soon("a list", || Http::get(address, "/v1/kv").starts_with("HTTP/1.1 200"));
+    soon("a list", || Http::get(address, "/v1/kv").starts_with("HTTP/1.1 200")).await;
 }
 
 /// A client that reads nothing is disconnected, and its resources are freed.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_that_reads_nothing_loses_its_connection_and_its_place() {
-    let nodes = cluster_with(1, |queues| {
-        queues.connections = 1;
-        queues.client_patience = Duration::from_millis(300);
-    });
-    let (mut stuck, _) = at_leader(&nodes).await;
+    let cluster = Cluster::start(quorate(), 1, "[limits]\nconnections = 1\n");
+    let (mut stuck, _) = at_leader(&cluster, &[1]).await;
     stuck.ask(1, put("big", &"v".repeat(1 << 20))).await.unwrap();
     let gets = |ids: std::ops::Range<u64>| {
         ids.map(|id| (id, get("big", Consistency::Linearizable))).collect::<Vec<_>>()
     };
     stuck.send(&gets(2..66)).await;
-    assert!(stuck.reply(2).await.result.is_ok());
+    assert!(stuck.reply(2).await.is_ok());
     // The replies now exceed the limit, so the reading task stops after this request.
     stuck.send(&gets(66..67)).await;
     // This connects only once the stuck client's slot is free.
-    let mut other = Socket::connect(&nodes[0].client).await;
+    let connect = async || Socket::connect(cluster.endpoint(1)).await.ok();
+    let mut other = wait_for("a free place", LONGER_THAN_ITS_PATIENCE, connect).await;
     assert!(other.hello(Some(0)).await.is_ok());
     let deadline = Instant::now() + Duration::from_secs(10);
     while stuck.inner.send(Message::Ping(bytes::Bytes::new())).await.is_ok() {
@@ -107,9 +101,9 @@ async fn a_client_that_reads_nothing_loses_its_connection_and_its_place() {
 
 #[tokio::test]
 async fn connections_count_whatever_is_asked_over_them() {
-    let nodes = cluster_with(1, |queues| queues.connections = 2);
-    let (_socket, _) = at_leader(&nodes).await;
-    let address = &nodes[0].client;
+    let cluster = Cluster::start(quorate(), 1, "[limits]\nconnections = 2\n");
+    let (_socket, _) = at_leader(&cluster, &[1]).await;
+    let address = cluster.endpoint(1);
     let request = "GET /v1/kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n";
     let mut open = Vec::new();
     soon("two connections, and a third that is told so", || {
@@ -124,20 +118,22 @@ async fn connections_count_whatever_is_asked_over_them() {
             open.push(http);
         }
         refused
-    });
+    })
+    .await;
     assert!(Http::get(address, "/healthz").starts_with("HTTP/1.1 200"), "it lives");
     open.clear();
-    soon("a place again", || Http::get(address, "/v1/kv").starts_with("HTTP/1.1 200"));
+    soon("a place again", || Http::get(address, "/v1/kv").starts_with("HTTP/1.1 200")).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn two_backups_at_a_time_and_one_that_nobody_takes_ends() {
-    let nodes = cluster_with(1, |queues| queues.client_patience = Duration::from_secs(1));
-    let (mut socket, _) = at_leader(&nodes).await;
+    let cluster = Cluster::start(quorate(), 1, "");
+    let (mut socket, _) = at_leader(&cluster, &[1]).await;
     for id in 1..=24 {
         socket.ask(id, put(&id.to_string(), &"v".repeat(1 << 20))).await.unwrap();
     }
-    let address = &nodes[0].client;
+    let address = cluster.endpoint(1);
     let untaken: Vec<Http> = (0..2)
         .map(|_| {
             let mut http = Http::connect(address);
@@ -145,7 +141,7 @@ async fn two_backups_at_a_time_and_one_that_nobody_takes_ends() {
             http
         })
         .collect();
-    soon("a refusal", || Http::get(address, "/v1/backup").starts_with("HTTP/1.1 503"));
-    soon("a third", || Http::get(address, "/v1/backup").starts_with("HTTP/1.1 200"));
+    soon("a refusal", || Http::get(address, "/v1/backup").starts_with("HTTP/1.1 503")).await;
+    soon("a third", || Http::get(address, "/v1/backup").starts_with("HTTP/1.1 200")).await;
     drop(untaken);
 }

@@ -2,7 +2,7 @@
 //! recreated at the same addresses, no request uses an old session, and every running watch ends.
 //!
 //! This catches reused session ids, which would give a client another client's replies, and watches
-//! that continue at a revision of the old store. `clients/strangers.rs` reports the same claim for
+//! that continue at a revision of the old store. `world/clients/strangers.rs` reports the same claim for
 //! the store of another cluster.
 
 use std::collections::BTreeSet;
