@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use quorate_core::kv::{Builder, LargeValues, StateMachine};
 use quorate_core::store::StoreError;
 
@@ -21,34 +20,29 @@ impl SledCheckpoints {
         let mut readers = self.readers()?.into_iter();
         let mut whole = readers.next().ok_or_else(|| self.unreadable("no state".into()))?;
         for mut reader in readers {
-            for record in &mut reader {
-                let (name, value) = record.map_err(|error| self.unreadable(error))?;
-                changes.insert(name, value);
+            while let Some((name, value)) = reader.record().map_err(|it| self.unreadable(it))? {
+                changes.insert(name.to_vec(), value.map(<[u8]>::to_vec));
             }
             self.changed += reader.bytes();
         }
         let mut builder = Builder::of_checkpoint(self.values());
         let mut progress = Progress::new();
-        let mut add = |name: &Bytes, value: &Bytes| {
+        let mut add = |name: &[u8], value: Option<&[u8]>| {
+            let Some(value) = value else { return Ok(()) };
             let added = builder.add(name, value);
             progress.one_more(builder.records());
             added.map_err(|error| damaged(&self.db.path, error.to_string()))
         };
-        for record in &mut whole {
-            let (name, value) = record.map_err(|error| self.unreadable(error))?;
-            while let Some(first) = changes.first_entry()
-                && *first.key() < name
-            {
-                let (name, value) = first.remove_entry();
-                value.map_or(Ok(()), |value| add(&name, &value))?;
+        let mut changes = changes.into_iter().peekable();
+        while let Some((name, value)) = whole.record().map_err(|it| self.unreadable(it))? {
+            let mut is_overridden = false;
+            while let Some((changed, value)) = changes.next_if(|(changed, _)| **changed <= *name) {
+                is_overridden = changed == name;
+                add(&changed, value.as_deref())?;
             }
-            // A later change overrides the record.
-            let value = changes.remove(&name).unwrap_or(value);
-            value.map_or(Ok(()), |value| add(&name, &value))?;
+            add(name, value.filter(|_| !is_overridden))?;
         }
-        for (name, value) in changes {
-            value.map_or(Ok(()), |value| add(&name, &value))?;
-        }
+        changes.try_for_each(|(name, value)| add(&name, value.as_deref()))?;
         self.whole = whole.bytes();
         let state = builder.finish();
         let state = state.map_err(|error| damaged(&self.db.path, error.to_string()))?;

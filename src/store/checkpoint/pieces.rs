@@ -19,7 +19,6 @@
 
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use quorate_core::kv::Record;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -249,7 +248,10 @@ impl From<&str> for Unreadable {
     }
 }
 
-/// Reads a run. Yields each record's name and its value, or `None` for a deleted record.
+/// A record's name, and its value unless it is deleted.
+type Stored<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// Reads a run.
 pub(super) struct Reader {
     evictor: Evictor,
     run: Run,
@@ -262,7 +264,6 @@ pub(super) struct Reader {
     at: usize,
     records: u64,
     bytes: u64,
-    done: bool,
 }
 
 impl Reader {
@@ -271,18 +272,7 @@ impl Reader {
         let parts = parts.into_iter();
         let part = None;
         let buffer = vec![];
-        Self {
-            evictor,
-            run,
-            parts,
-            part,
-            piece: 0,
-            buffer,
-            at: 0,
-            records: 0,
-            bytes: 0,
-            done: false,
-        }
+        Self { evictor, run, parts, part, piece: 0, buffer, at: 0, records: 0, bytes: 0 }
     }
 
     /// A reader for a run in the single-tree layout.
@@ -331,42 +321,30 @@ impl Reader {
         self.take(N)?.try_into().map_err(|_| "a checkpoint is cut short".into())
     }
 
-    fn record(&mut self) -> Result<Option<(Bytes, Option<Bytes>)>, Unreadable> {
+    /// The next record; `None` at the end, after which it must not be called again.
+    pub(super) fn record(&mut self) -> Result<Option<Stored<'_>>, Unreadable> {
         let [kind] = self.number()?;
-        match kind {
-            END => {
-                let count = u64::from_le_bytes(self.number()?);
-                let over = self.at == self.buffer.len() && self.next_piece()?.is_none();
-                if count != self.records || !over {
-                    return Err("a checkpoint has the wrong length".into());
-                }
-                Ok(None)
+        if kind == END {
+            let count = u64::from_le_bytes(self.number()?);
+            let over = self.at == self.buffer.len() && self.next_piece()?.is_none();
+            if count != self.records || !over {
+                return Err("a checkpoint has the wrong length".into());
             }
+            return Ok(None);
+        }
+        self.records += 1;
+        match kind {
             GONE => {
                 let name = u32::from_le_bytes(self.number()?) as usize;
-                Ok(Some((Bytes::copy_from_slice(self.take(name)?), None)))
+                Ok(Some((self.take(name)?, None)))
             }
             RECORD => {
                 let name = u32::from_le_bytes(self.number()?) as usize;
                 let value = u32::from_le_bytes(self.number()?) as usize;
-                let name = Bytes::copy_from_slice(self.take(name)?);
-                Ok(Some((name, Some(Bytes::copy_from_slice(self.take(value)?)))))
+                let (name, value) = self.take(name.saturating_add(value))?.split_at(name);
+                Ok(Some((name, Some(value))))
             }
             _ => Err("a record of an unknown kind".into()),
         }
-    }
-}
-
-impl Iterator for Reader {
-    type Item = Result<(Bytes, Option<Bytes>), Unreadable>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.done {
-            return None;
-        }
-        let record = self.record();
-        self.done = !matches!(record, Ok(Some(_)));
-        self.records += 1;
-        record.transpose()
     }
 }

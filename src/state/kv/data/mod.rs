@@ -127,12 +127,21 @@ impl Data {
         self.map.get(key).map(|item| item.encode(Form::Whole))
     }
 
-    /// Adds a key that was stored or copied, without a change in the history.
+    /// Adds a key that was copied, without a change in the history.
     pub(super) fn insert(&mut self, key: &[u8], item: Item) -> Slot {
         let key = SmallBytes::copied(key);
         self.sums.add(&key, &item);
         self.leases.reattach(&key, 0, item.lease);
         self.map.insert(key, item)
+    }
+
+    /// Adds stored keys that are in order, and after all others. This empties `entries`.
+    pub(super) fn load(&mut self, entries: &mut Vec<(SmallBytes, Item)>) {
+        for (key, item) in &*entries {
+            self.sums.add(key, item);
+            self.leases.reattach(key, 0, item.lease);
+        }
+        self.map.append(entries.drain(..));
     }
 
     /// Adds a stored key to the tally without keeping it; see [`Outline`](super::Outline).
@@ -207,9 +216,11 @@ impl Data {
             }
             WriteOp::Increment { key, by } => self.increment(&key, by, index, changes),
             WriteOp::DeleteRange { keys, return_previous } => {
-                let room = reply_size::answer_bytes(value_bytes);
-                let found = self.keys_of(&keys, ranges::REMOVED, 0)?;
-                self.delete_keys(&found, return_previous, room, index, changes)
+                let room = return_previous.then(|| reply_size::answer_bytes(value_bytes));
+                let count = self.count_for_removal(&keys, ranges::REMOVED, 0)?;
+                let success = self.result_of_removal(&keys, count, room, index)?;
+                self.remove_range(&keys, changes);
+                Ok(success)
             }
             WriteOp::Transaction(transaction) => {
                 self.transact(*transaction, value_bytes, index, changes)

@@ -162,48 +162,54 @@ impl Data {
         if reverse {
             return Box::new(self.map.backwards(start, end));
         }
-        let is_before_end = move |key: &SmallBytes| end.is_none_or(|end| **key < *end);
         let found = self.from(Bound::Included(start));
-        Box::new(found.take_while(move |(key, _)| is_before_end(key)))
+        Box::new(found.take_while(move |(key, _)| is_before(key, end)))
     }
 
-    /// Removes the keys that were found in a range, as one change.
-    pub(super) fn delete_keys(
-        &mut self,
-        found: &[SmallBytes],
-        return_previous: bool,
-        room: u64,
+    /// The result of removing a range, which is not removed yet. `room` is that for its entries.
+    pub(super) fn result_of_removal(
+        &self,
+        keys: &KeyRange,
+        deleted: u64,
+        room: Option<u64>,
         index: Index,
-        changes: &mut Changes,
     ) -> OpResult {
-        let previous = if return_previous { Some(self.entries(found, room)?) } else { None };
-        let revision = self.revision;
+        let previous = room.map(|room| self.entries(keys, room)).transpose()?;
+        let revision = self.revision + u64::from(deleted > 0);
+        Ok(Success::DeleteRange { revision, index: index.0, deleted, previous })
+    }
+
+    /// Removes the keys of a range, all at the next revision.
+    pub(super) fn remove_range(&mut self, keys: &KeyRange, changes: &mut Changes) {
+        let end = keys.end();
+        let revision = self.revision + 1;
         // The leases of these keys stay, so that a rollback can undo the delete of a prefix.
         let emptied = self.leases.take_emptied();
-        for key in found {
-            // Reset the revision, so that all keys are removed at the same one.
+        let found = self.map.from(Bound::Included(keys.start()), |item| item.hash);
+        for (key, item) in found.take_while(|(key, _)| is_before(key, end.as_deref())) {
+            self.leases.reattach(key, item.lease, 0);
+            changes.removed(key, item.create_revision);
+            self.sums.remove(key, item);
+            changes.history.removed(key, revision, item, 0);
             self.revision = revision;
-            self.remove(key, changes);
         }
         self.leases.set_emptied(emptied);
-        let deleted = found.len() as u64;
-        self.revision = revision + u64::from(deleted > 0);
-        Ok(Success::DeleteRange { revision: self.revision, index: index.0, deleted, previous })
+        self.map.remove_between(keys.start(), end.as_deref());
     }
 
-    /// Collects the keys of a range for removal. Fails if they and `used` others exceed `limit`.
-    pub(super) fn keys_of(
+    /// Counts the keys of a range for removal. Fails if they and `used` others exceed `limit`.
+    pub(super) fn count_for_removal(
         &self,
         keys: &KeyRange,
         limit: usize,
         used: usize,
-    ) -> Result<Vec<SmallBytes>, Failure> {
+    ) -> Result<u64, Failure> {
         let most = limit.saturating_sub(used);
         let end = keys.end();
-        let found = self.map.keys_between(keys.start(), end.as_deref());
-        let found: Vec<SmallBytes> = found.take(most.saturating_add(1)).cloned().collect();
-        if found.len() <= most {
-            return Ok(found);
+        let found = self.map.slots_between(keys.start(), end.as_deref());
+        let count = found.take(most.saturating_add(1)).count();
+        if count <= most {
+            return Ok(count as u64);
         }
         let message = format!(
             "the range has more than {most} keys, and at most {limit} are removed at once: remove a \
@@ -212,12 +218,11 @@ impl Data {
         Err(Failure::new(ErrorCode::TooLarge, message))
     }
 
-    /// Collects the entries of `keys`. Fails if they exceed `room` bytes.
-    fn entries(&self, keys: &[SmallBytes], room: u64) -> Result<Vec<KeyValue>, Failure> {
+    /// Collects the entries of a range. Fails if they exceed `room` bytes.
+    fn entries(&self, keys: &KeyRange, room: u64) -> Result<Vec<KeyValue>, Failure> {
         let mut entries = Vec::new();
         let mut bytes = 0;
-        for key in keys {
-            let Some(item) = self.map.get(key) else { continue };
+        for (key, item) in self.between(keys.start(), keys.end().as_deref(), false) {
             let entry = item.entry(key.bytes());
             bytes += entry_bytes(&entry);
             if bytes > room {
@@ -227,4 +232,8 @@ impl Data {
         }
         Ok(entries)
     }
+}
+
+fn is_before(key: &[u8], end: Option<&[u8]>) -> bool {
+    end.is_none_or(|end| key < end)
 }

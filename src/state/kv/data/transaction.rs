@@ -7,7 +7,8 @@
 //!
 //! The operations use the same code as single writes. The transaction itself saves the old items
 //! for a rollback, so single writes pay nothing for this. Only near the quota of its prefix does a
-//! single write run in the same way, so that it can be taken back.
+//! single write run in the same way, so that it can be taken back. A large delete is mostly the last
+//! step and the only write. It then waits until nothing can fail, and needs no saved items.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +25,7 @@ use crate::kv::item::Item;
 use crate::kv::keyed::PREFETCH_MIN_KEYS;
 use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::types::Index;
-use crate::wire::client::{ErrorCode, Failure, OpResult, Success};
+use crate::wire::client::{ErrorCode, Failure, KeyRange, OpResult, Success};
 
 /// Replaces [`REMOVED`] in a transaction with [`Transaction::upfront`], because etcd's clients do
 /// not delete in parts. It must never change.
@@ -52,6 +53,10 @@ struct Run {
     is_unlimited: bool,
     /// The undo log: the key and its old item for each write, in order.
     before: Vec<(SmallBytes, Option<Item>)>,
+    /// Whether no step follows the current one.
+    is_last_step: bool,
+    /// The range that is removed once the transaction has succeeded. Nothing else was written.
+    removal: Option<KeyRange>,
     verdicts: Verdicts,
     /// The oldest revision that could be read before the transaction.
     oldest: u64,
@@ -117,6 +122,8 @@ impl Data {
             most_removed: REMOVED,
             is_unlimited: false,
             before: Vec::new(),
+            is_last_step: true,
+            removal: None,
             verdicts: Verdicts::default(),
             oldest: changes.history.oldest_everywhere(self.revision),
             aborted: None,
@@ -142,6 +149,7 @@ impl Data {
                 if run.has_written {
                     self.record_events(run.before, changes);
                 }
+                run.removal.inspect(|keys| self.remove_range(keys, changes));
                 success.set_revision(self.revision);
                 Ok(success)
             }
@@ -173,7 +181,9 @@ impl Data {
         let (name, steps) =
             if succeeded { ("success", of.success) } else { ("failure", of.failure) };
         let mut results = Vec::with_capacity(steps.len());
+        let last = run.is_last_step.then(|| steps.len().saturating_sub(1));
         for (place, step) in steps.into_iter().enumerate() {
+            run.is_last_step = last == Some(place);
             let result = self.step(step, run, changes);
             results.extend(result.map_err(|failure| {
                 let message = format!("{name}[{place}]: {}", failure.message);
@@ -241,18 +251,35 @@ impl Data {
             self.existing(key)?;
         }
         if let WriteOp::DeleteRange { keys, return_previous } = op {
-            let most = if run.is_unlimited { usize::MAX } else { run.most_removed };
-            let found = self.keys_of(&keys, most, run.before.len())?;
-            run.before.extend(found.iter().map(|key| self.undo_of(key)));
-            let room = answer_bytes(run.value_bytes);
-            let result = self.delete_keys(&found, return_previous, room, run.index, changes);
-            self.end_step(run);
-            return result;
+            return self.delete_within(keys, return_previous, run, changes);
         }
         if !run.is_unlimited {
             self.check_lease_room(&op)?;
         }
         self.write_one(op, run, changes)
+    }
+
+    fn delete_within(
+        &mut self,
+        keys: KeyRange,
+        return_previous: bool,
+        run: &mut Run,
+        changes: &mut Changes,
+    ) -> OpResult {
+        let most = if run.is_unlimited { usize::MAX } else { run.most_removed };
+        let count = self.count_for_removal(&keys, most, run.before.len())?;
+        let room = return_previous.then(|| answer_bytes(run.value_bytes));
+        let success = self.result_of_removal(&keys, count, room, run.index)?;
+        if run.is_last_step && run.before.is_empty() && !run.has_written {
+            run.removal = Some(keys);
+            return Ok(success);
+        }
+        let end = keys.end();
+        let found = self.between(keys.start(), end.as_deref(), false);
+        run.before.extend(found.map(|(key, item)| (key.clone(), Some(item.clone()))));
+        self.remove_range(&keys, changes);
+        self.end_step(run);
+        Ok(success)
     }
 
     fn write_one(&mut self, op: WriteOp, run: &mut Run, changes: &mut Changes) -> OpResult {

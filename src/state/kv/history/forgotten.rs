@@ -101,7 +101,7 @@ impl History {
     /// No key of `[start, end)` was removed after this revision, up to revision `to`.
     pub(in crate::kv) fn newest_removal(&self, start: &[u8], end: Option<&[u8]>, to: u64) -> u64 {
         // The oldest retained chunk may begin within a revision that is no longer complete.
-        let retained = self.removals(start, end).map(|(_, revision)| revision);
+        let retained = self.removals(start, end, false).map(|(_, revision)| revision);
         let incomplete = retained.filter(|revision| *revision <= to);
         incomplete.fold(self.forgotten.newest(start, end), u64::max)
     }

@@ -3,7 +3,8 @@
 //! An item names the revision that wrote it, and the change at that revision holds the item before
 //! it. So the items of a key form a chain, from the newest to the oldest. The index holds entry
 //! points into these chains: every removal, because the chain breaks there, and a sample of the
-//! other changes, so that a key that is written often needs only a few steps.
+//! other changes, so that a key that is written often needs only a few steps. Most of a large
+//! removal is indexed as a [run](super::runs).
 //!
 //! The index is in memory only, and is rebuilt when a history is loaded.
 
@@ -11,7 +12,8 @@ use std::ops::Bound;
 
 use imbl::OrdMap;
 
-use super::{History, KeyChange};
+use super::runs::Runs;
+use super::{Chunk, History, KeyChange};
 use crate::kv::allowance::Allowance;
 use crate::kv::item::Item;
 use crate::kv::keyed::small_bytes::SmallBytes;
@@ -20,8 +22,15 @@ use crate::wire::client::EventKind;
 /// One in this many overwrites is indexed, on average.
 const SAMPLE: u64 = 16;
 
+/// A run begins after one removal for each this many bytes of the history's size limit.
+const BYTES_PER_RUN_KEY: u64 = 64 << 10;
+
 /// Changes by key and revision.
 type Places = OrdMap<(SmallBytes, u64), Place>;
+
+/// A removed key, and the revision of its removal.
+type Removal<'a> = (&'a [u8], u64);
+type Removals<'a> = Box<dyn Iterator<Item = Removal<'a>> + 'a>;
 
 /// Where a change is in the history.
 #[derive(Clone, Copy, Debug)]
@@ -36,19 +45,31 @@ pub(super) struct Place {
 pub(super) struct ChangeIndex {
     removals: Places,
     samples: Places,
+    runs: Runs,
 }
 
 impl ChangeIndex {
-    pub(super) fn add(&mut self, change: &KeyChange, place: Place) {
+    /// Adds the newest change of a history whose size limit is `bound`.
+    pub(super) fn add(&mut self, change: &KeyChange, place: Place, bound: u64) {
+        if self.runs.add(change, place, (bound / BYTES_PER_RUN_KEY).clamp(1, 1_024)) {
+            return;
+        }
         if let Some(places) = self.places_for(change) {
             places.insert((change.key.clone(), change.revision), place);
         }
     }
 
-    pub(super) fn remove(&mut self, change: &KeyChange) {
-        if let Some(places) = self.places_for(change) {
-            places.remove(&(change.key.clone(), change.revision));
+    /// Removes the oldest chunk, which is at this position.
+    pub(super) fn remove(&mut self, chunk: &Chunk, position: usize) {
+        if self.runs.covers(position) {
+            return;
         }
+        for change in &chunk.changes {
+            if let Some(places) = self.places_for(change) {
+                places.remove(&(change.key.clone(), change.revision));
+            }
+        }
+        self.runs.keep_from(position + 1);
     }
 
     fn places_for(&mut self, change: &KeyChange) -> Option<&mut Places> {
@@ -57,20 +78,21 @@ impl ChangeIndex {
         }
         change.before()?.hash.is_multiple_of(SAMPLE).then_some(&mut self.samples)
     }
-
-    /// The first indexed change of `key` after `revision`.
-    fn first_after(&self, key: &[u8], revision: u64) -> Option<Place> {
-        let from = (SmallBytes::copied(key), revision + 1);
-        let first = |places: &Places| {
-            let ((found, changed), place) = places.get_next(&from)?;
-            (**found == *key).then_some((*changed, *place))
-        };
-        let both = first(&self.removals).into_iter().chain(first(&self.samples));
-        both.min_by_key(|(changed, _)| *changed).map(|(_, place)| place)
-    }
 }
 
 impl History {
+    /// The first indexed change of `key` after `revision`.
+    fn first_after(&self, key: &[u8], revision: u64) -> Option<&KeyChange> {
+        let ChangeIndex { removals, samples, runs } = &self.index;
+        let from = (SmallBytes::copied(key), revision + 1);
+        let listed = [removals, samples].into_iter().filter_map(|places| {
+            let ((found, _), place) = places.get_next(&from)?;
+            (**found == *key).then(|| self.at(*place))
+        });
+        let mut later_runs = runs.all.iter().filter(|run| run.revision > revision);
+        listed.chain(later_runs.find_map(|run| run.find(self, key))).min_by_key(|it| it.revision)
+    }
+
     /// The item that `key` had at `revision`, given its `current` one. The history must have all
     /// changes after that revision.
     pub(in crate::kv) fn item_at<'a>(
@@ -83,8 +105,8 @@ impl History {
         if current.is_some_and(|item| item.mod_revision <= revision) {
             return current;
         }
-        let mut item = match self.index.first_after(key, revision) {
-            Some(place) => self.at(place).before()?,
+        let mut item = match self.first_after(key, revision) {
+            Some(change) => change.before()?,
             None => current?,
         };
         while item.mod_revision > revision {
@@ -94,12 +116,25 @@ impl History {
         Some(item)
     }
 
-    /// The key and revision of each removal in `[start, end)`, in order of the keys.
+    /// The key and revision of each removal in `[start, end)`, in order of the keys or backwards.
     pub(in crate::kv) fn removals<'a>(
+        &'a self,
+        start: &'a [u8],
+        end: Option<&'a [u8]>,
+        reverse: bool,
+    ) -> Removals<'a> {
+        let listed = directed(self.listed_removals(start, end), reverse);
+        self.index.runs.all.iter().fold(listed, |others, run| {
+            let changes = run.range(self, start, end).map(|it| (it.key(), it.revision));
+            merged(others, directed(changes, reverse), reverse)
+        })
+    }
+
+    fn listed_removals<'a>(
         &'a self,
         start: &[u8],
         end: Option<&[u8]>,
-    ) -> impl DoubleEndedIterator<Item = (&'a [u8], u64)> + use<'a> {
+    ) -> impl DoubleEndedIterator<Item = Removal<'a>> + use<'a> {
         let first_of = |key| (SmallBytes::copied(key), 0);
         // The tree does not accept a range whose end is before its start.
         let end = end.map_or(Bound::Unbounded, |end| Bound::Excluded(first_of(end.max(start))));
@@ -116,6 +151,22 @@ impl History {
     /// How many changes are indexed.
     #[cfg(test)]
     pub(in crate::kv) fn indexed(&self) -> usize {
-        self.index.removals.len() + self.index.samples.len()
+        self.index.removals.len() + self.index.samples.len() + self.index.runs.all.len()
     }
+}
+
+fn directed<'a>(
+    removals: impl DoubleEndedIterator<Item = Removal<'a>> + 'a,
+    reverse: bool,
+) -> Removals<'a> {
+    if reverse { Box::new(removals.rev()) } else { Box::new(removals) }
+}
+
+/// Merges two lists that have the same direction.
+fn merged<'a>(one: Removals<'a>, other: Removals<'a>, reverse: bool) -> Removals<'a> {
+    let (mut one, mut other) = (one.peekable(), other.peekable());
+    Box::new(std::iter::from_fn(move || {
+        let is_first = |it: &Removal<'a>| other.peek().is_none_or(|next| (it < next) != reverse);
+        one.next_if(is_first).or_else(|| other.next())
+    }))
 }

@@ -49,6 +49,7 @@ mod index;
 mod losses;
 mod opening;
 pub(super) mod retention;
+mod runs;
 pub(super) mod stored;
 pub(super) mod times;
 
@@ -80,8 +81,8 @@ pub(super) struct Chunk {
 
 impl Chunk {
     /// Appends and indexes a change. `position` is that of this chunk, as in [`Place`].
-    fn push(&mut self, change: KeyChange, position: usize, index: &mut ChangeIndex) {
-        index.add(&change, Place { chunk: position, change: self.changes.len() });
+    fn push(&mut self, change: KeyChange, position: usize, index: &mut ChangeIndex, bound: u64) {
+        index.add(&change, Place { chunk: position, change: self.changes.len() }, bound);
         self.weight += change.weight();
         self.last_revision = change.revision;
         self.changes.push(change);
@@ -339,7 +340,7 @@ impl History {
             let chunk = Arc::make_mut(chunk);
             change.stamp =
                 time.zip(self.author.as_ref()).and_then(|(time, by)| chunk.place_of(time, by));
-            chunk.push(change, position, &mut self.index);
+            chunk.push(change, position, &mut self.index, self.bound);
         }
         self.shorten();
     }
@@ -380,8 +381,8 @@ impl History {
     /// evicted is dropped over several calls, so that none of them takes long.
     pub(crate) fn trim(&mut self) {
         let count = self.evicted.min(DROPPED_AT_ONCE + self.evicted / DROPPED_AT_ONCE);
-        for chunk in self.chunks.drain(..count) {
-            chunk.changes.iter().for_each(|change| self.index.remove(change));
+        for (position, chunk) in (self.dropped..).zip(self.chunks.drain(..count)) {
+            self.index.remove(&chunk, position);
         }
         self.evicted -= count;
         self.dropped += count;

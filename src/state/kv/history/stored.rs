@@ -202,7 +202,7 @@ impl History {
             if change.is_lost() {
                 self.lost.fetch_max(revision, Ordering::Relaxed);
             }
-            chunk.push(change, self.chunks.len(), &mut self.index);
+            chunk.push(change, self.chunks.len(), &mut self.index, self.bound);
         }
         self.weight += chunk.weight;
         self.chunks.push_back(Arc::new(chunk));

@@ -10,7 +10,7 @@
 //!   "user/2051" → shares "user/2"  ("051", slot 9) ("066", slot 0) ...
 //! ```
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -72,6 +72,22 @@ impl KeyOrder {
         }
     }
 
+    /// Adds slots whose keys are in order, and after all others.
+    pub(in crate::kv) fn append(&mut self, slots: Range<Slot>, keys: &impl Keys) {
+        self.len += slots.len();
+        let (bound, last) = self.blocks.get_max().expect("there is a first block");
+        let mut bound = Some(bound.clone());
+        let all: Vec<Slot> = last.slots().iter().copied().chain(slots).collect();
+        let mut rest = &all[..];
+        for blocks in (1..=all.len().div_ceil(MOST - LEAST)).rev() {
+            let (slots, later) = rest.split_at(rest.len() / blocks);
+            let first = || slots.first().map(|first| SmallBytes::copied(keys.key(*first)));
+            let bound = bound.take().or_else(first).expect("no block is empty");
+            self.store(bound, slots, slots.len(), keys);
+            rest = later;
+        }
+    }
+
     /// Removes a key that is still in its slot.
     pub(in crate::kv) fn remove(&mut self, key: &[u8], keys: &impl Keys) {
         self.len -= 1;
@@ -81,6 +97,32 @@ impl KeyOrder {
             let bound = bound.clone();
             self.merge(&bound, keys);
         }
+    }
+
+    /// Removes the keys in `[start, end)`, which are still in their slots. Returns those slots.
+    pub(in crate::kv) fn remove_range(
+        &mut self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        keys: &impl Keys,
+    ) -> Vec<Slot> {
+        let removed: Vec<Slot> = self.range(Bound::Included(start), end, keys).collect();
+        let Some(last) = removed.last().map(|last| keys.key(*last)) else { return removed };
+        let (lowest, first_block) = self.block_of(start);
+        let (highest, last_block) = self.block_of(last);
+        let before = first_block.slots().iter().take_while(|slot| keys.key(**slot) < start);
+        let after = last_block.slots().iter().skip_while(|slot| keys.key(**slot) <= last);
+        let kept: Vec<Slot> = before.chain(after).copied().collect();
+        let bounds = self.blocks.range::<_, SmallBytes>(lowest..=highest).skip(1);
+        let bounds: Vec<SmallBytes> = bounds.map(|(bound, _)| bound.clone()).collect();
+        let lowest = lowest.clone();
+        bounds.iter().for_each(|bound| drop(self.blocks.remove(bound)));
+        self.store_evenly(lowest.clone(), &kept, keys);
+        if kept.len() < LEAST {
+            self.merge(&lowest, keys);
+        }
+        self.len -= removed.len();
+        removed
     }
 
     /// Iterates over the slots from `start` to just before `end`, or to the last key.
@@ -130,8 +172,13 @@ impl KeyOrder {
         let slots = [first.slots(), second.slots()].concat();
         let upper = upper.clone();
         self.blocks.remove(&upper);
+        self.store_evenly(lower, &slots, keys);
+    }
+
+    /// Stores the slots as the block at `bound`, or as two blocks if they would nearly fill it.
+    fn store_evenly(&mut self, bound: SmallBytes, slots: &[Slot], keys: &impl Keys) {
         let count = if slots.len() <= MOST - LEAST { slots.len() } else { slots.len() / 2 };
-        self.store(lower, &slots, count, keys);
+        self.store(bound, slots, count, keys);
     }
 
     /// Stores the first `count` slots as the block at `bound`, and any others as the next block.
@@ -296,6 +343,30 @@ mod tests {
                 }
             }
             prop_assert_eq!((order.len(), order.blocks.len()), (0, 1));
+        }
+
+        #[test]
+        fn ranges_are_appended_and_removed_as_in_a_map(
+            keys in prop::collection::btree_set(key(), 1..2_000),
+            ranges in prop::collection::vec((key(), prop::option::weighted(0.9, key())), 1..12),
+        ) {
+            let keys: Vec<_> = keys.into_iter().collect();
+            let mut order = KeyOrder::default();
+            let mut model: Model<'_> = keys.iter().map(|key| &key[..]).zip(0..).collect();
+            let count = Slot::try_from(keys.len()).unwrap();
+            [0..count / 40, count / 40..count / 2].into_iter().for_each(|it| order.append(it, &keys));
+            (count / 2..count).for_each(|slot| order.insert(slot, &keys));
+            for (start, end) in ranges {
+                let before = (order.clone(), model.clone());
+                let is_within = |key: &[u8]| *key >= *start && end.as_ref().is_none_or(|end| *key < **end);
+                let within = model.iter().filter(|(key, _)| is_within(key));
+                let slots: Vec<Slot> = within.map(|(_, slot)| *slot).collect();
+                model.retain(|key, _| !is_within(key));
+                prop_assert_eq!(order.remove_range(&start, end.as_deref(), &keys), slots);
+                check(&order, &model, [&start, &keys[0]], &keys);
+                check(&before.0, &before.1, [&keys[0], &start], &keys);
+                prop_assert!(keys.iter().all(|key| order.get(key, &keys) == model.get(&key[..]).copied()));
+            }
         }
     }
 }

@@ -19,7 +19,7 @@ pub(super) mod small_bytes;
 
 use std::hash::{BuildHasher, RandomState};
 use std::hint::black_box;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use hashbrown::HashTable;
 
@@ -117,9 +117,7 @@ impl<V: Clone> Keyed<V> {
     /// Inserts a key that does not exist yet, and returns its slot.
     pub(super) fn insert(&mut self, key: SmallBytes, value: V) -> Slot {
         let next = self.slots.len();
-        let free = self.index().free.pop();
-        let slot = free.or_else(|| Slot::try_from(next).ok());
-        let slot = slot.expect("memory runs out before 2^32 keys");
+        let slot = self.index().free.pop().unwrap_or_else(|| slot_at(next));
         if let Some(index) = &mut self.index {
             index.insert(&key, slot, &self.slots);
         }
@@ -128,12 +126,39 @@ impl<V: Clone> Keyed<V> {
         slot
     }
 
+    /// Adds keys that are in order, and after all others. It searches for none of them.
+    pub(super) fn append(&mut self, entries: impl Iterator<Item = (SmallBytes, V)>) {
+        self.index();
+        let first = slot_at(self.slots.len());
+        self.slots.extend(entries);
+        let added = first..slot_at(self.slots.len());
+        self.order.append(added.clone(), &self.slots);
+        if let Some(index) = &mut self.index {
+            index.insert_all(added, &self.slots);
+        }
+    }
+
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<(SmallBytes, V)> {
         self.index();
         let index = self.index.as_mut()?;
         let slot = index.remove(key, &self.slots)?;
         self.order.remove(key, &self.slots);
         self.slots.set(place(slot), None)
+    }
+
+    /// Removes the keys in `[start, end)`, without a look-up for each in the order.
+    pub(super) fn remove_between(&mut self, start: &[u8], end: Option<&[u8]>) {
+        let mut removed = self.order.remove_range(start, end, &self.slots);
+        removed.sort_unstable();
+        // Indexing the few keys that stay is quicker than removing the many that go.
+        if removed.len() > self.order.len().max(self.slots.len() / 16) {
+            self.index = None;
+        }
+        if let Some(index) = &mut self.index {
+            removed.iter().for_each(|slot| _ = index.remove(self.slots.key(*slot), &self.slots));
+        }
+        self.slots.clear(&removed);
+        self.index();
     }
 
     /// Iterates over all keys and values in order.
@@ -216,11 +241,15 @@ fn place(slot: Slot) -> usize {
     slot as usize
 }
 
+fn slot_at(place: usize) -> Slot {
+    Slot::try_from(place).expect("memory runs out before 2^32 keys")
+}
+
 impl HashIndex {
     fn of<V: Clone>(slots: &Slots<(SmallBytes, V)>) -> Self {
         let shards = (0..SHARDS).map(|_| HashTable::new()).collect();
         let mut index = Self { hasher: RandomState::new(), shards, free: Vec::new() };
-        index.reserve(slots.len());
+        index.reserve(slots.iter().flatten().count());
         for (slot, there) in (0..).zip(slots.iter()) {
             match there {
                 Some((key, _)) => index.insert(key, slot, slots),
@@ -260,7 +289,21 @@ impl HashIndex {
     }
 
     fn insert<V: Clone>(&mut self, key: &[u8], slot: Slot, slots: &Slots<(SmallBytes, V)>) {
-        let (hash, shard) = self.hash(key);
+        self.insert_hashed(self.hash(key), slot, slots);
+    }
+
+    /// Hashes all keys first, so that the processor can wait for many places in the tables at once.
+    fn insert_all<V: Clone>(&mut self, added: Range<Slot>, slots: &Slots<(SmallBytes, V)>) {
+        let hashes: Vec<_> = added.clone().map(|slot| self.hash(slots.key(slot))).collect();
+        added.zip(hashes).for_each(|(slot, hash)| self.insert_hashed(hash, slot, slots));
+    }
+
+    fn insert_hashed<V: Clone>(
+        &mut self,
+        (hash, shard): (u64, usize),
+        slot: Slot,
+        slots: &Slots<(SmallBytes, V)>,
+    ) {
         let Self { hasher, shards, .. } = self;
         let again = |slot: &Slot| match slots.get(place(*slot)) {
             Some((key, _)) => hasher.hash_one(&key[..]),
@@ -328,7 +371,7 @@ mod tests {
     proptest! {
         #[test]
         fn behaves_as_a_map_and_so_do_its_points_in_time(
-            ops in prop::collection::vec((0..4u8, 0..40u64), 0..300),
+            ops in prop::collection::vec((0..5u8, 0..40u64), 0..300),
         ) {
             let mut keyed = Keyed::default();
             let mut model = Model::new();
@@ -341,6 +384,12 @@ mod tests {
                 match (what, model.contains_key(&key)) {
                     (0, _) => {
                         prop_assert_eq!(keyed.remove(&key).map(|(_, it)| it), model.remove(&key));
+                    }
+                    (4, _) if step % 8 == 0 => {
+                        let end = model.keys().nth(step % 30).cloned();
+                        keyed.remove_between(&key, end.as_deref());
+                        model.retain(|it, _| *it < key || end.as_ref().is_some_and(|end| it >= end));
+                        prop_assert!(model.iter().all(|(key, value)| keyed.get(key) == Some(value)));
                     }
                     (1, _) => before = (keyed.clone(), model.clone()),
                     (_, true) => {

@@ -78,6 +78,38 @@ impl<T: Clone> Slots<T> {
         }
         old
     }
+
+    /// Fills new slots at the end, with one check for sharing on each page.
+    pub(in crate::kv) fn extend(&mut self, mut values: impl Iterator<Item = T>) {
+        while let Some(first) = values.next() {
+            let place = self.len;
+            self.set(place, Some(first));
+            let group = self.groups.last_mut().map(Arc::make_mut);
+            let page = group.and_then(|group| group.get_mut(place / PAGE % GROUP)?.as_mut());
+            let rest = page.into_iter().flat_map(Arc::make_mut).skip(place % PAGE + 1);
+            for (slot, value) in rest.zip(&mut values) {
+                *slot = Some(value);
+                self.len += 1;
+            }
+        }
+    }
+
+    /// Clears the filled slots in this sorted list. A page that becomes empty is not copied first.
+    pub(in crate::kv) fn clear(&mut self, slots: &[Slot]) {
+        for slots in slots.chunk_by(|one, next| *one as usize / PAGE == *next as usize / PAGE) {
+            let first = slots.first().map_or(0, |first| *first as usize);
+            let group = self.groups.get_mut(first / PAGE / GROUP).map(Arc::make_mut);
+            let Some(page) = group.and_then(|it| it.get_mut(first / PAGE % GROUP)) else {
+                continue;
+            };
+            let is_whole = |page: &mut Arc<Page<T>>| {
+                slots.len() == PAGE || slots.len() == page.iter().flatten().count()
+            };
+            if page.take_if(is_whole).is_none() {
+                slots.iter().for_each(|slot| drop(self.set(*slot as usize, None)));
+            }
+        }
+    }
 }
 
 #[cfg(test)]

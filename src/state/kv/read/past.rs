@@ -129,9 +129,7 @@ impl<'a> Past<'a> {
         if self.is_current() {
             return Box::new(current);
         }
-        let removals = self.history.removals(start, end);
-        let removals: Boxed<'a, _> =
-            if reverse { Box::new(removals.rev()) } else { Box::new(removals) };
+        let removals = self.history.removals(start, end, reverse);
         Box::new(merged(current, allowance.limit(removals), self.revision, reverse))
     }
 

@@ -9,6 +9,7 @@ use crate::kv::changes::Changes;
 use crate::kv::data::Data;
 use crate::kv::history::History;
 use crate::kv::item::Item;
+use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::kv::quotas::Quotas;
 use crate::kv::record::{
     self, FORMAT, Header, HeaderExtension, LeaseRecord, Name, RecordError, SessionRecord,
@@ -19,11 +20,16 @@ use crate::kv::value::files::ValueStore;
 use crate::kv::value::stored::Loader;
 use crate::types::Position;
 
+/// How many keys are added to the map at once.
+const BATCH: usize = 1_024;
+
 /// Builds a state from its records.
 #[derive(Debug, Default)]
 pub struct Builder {
     header: Option<Header>,
     data: Data,
+    /// The latest keys, which are not in `data` yet.
+    batch: Vec<(SmallBytes, Item)>,
     sessions: Sessions,
     history: History,
     /// The name of the last added record. The buffer is reused.
@@ -114,6 +120,9 @@ impl Builder {
             return Err(RecordError("records out of order".to_owned()));
         }
         let parsed = Name::parse(name).ok_or_else(|| RecordError("an unknown name".to_owned()))?;
+        if !matches!(parsed, Name::Key(_)) && !self.batch.is_empty() {
+            self.data.load(&mut self.batch);
+        }
         match parsed {
             Name::Header => self.begin(record::decode(value)?)?,
             _ if self.header.is_none() => {
@@ -142,7 +151,10 @@ impl Builder {
         if self.skips_keys {
             self.data.tally_only(key, &item);
         } else {
-            self.data.insert(key, item);
+            self.batch.push((SmallBytes::copied(key), item));
+        }
+        if self.batch.len() == BATCH {
+            self.data.load(&mut self.batch);
         }
         self.keys += 1;
         Ok(())
@@ -185,6 +197,7 @@ impl Builder {
     /// If records are missing, or the state hash does not match the header.
     pub fn finish(mut self) -> Result<StateMachine, RecordError> {
         self.loader.flush()?;
+        self.data.load(&mut self.batch);
         let header = self.header.ok_or_else(|| RecordError("there is no header".to_owned()))?;
         let Header { applied, membership, keys, sessions, replies, hash, later, .. } = header;
         let HeaderExtension { store, leases, history, access, awaits_revision, copy, .. } = later;

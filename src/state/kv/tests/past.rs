@@ -202,6 +202,34 @@ fn an_old_revision_takes_few_steps_however_much_changed_since() {
 }
 
 #[test]
+fn large_deletes_take_little_of_the_index_and_can_be_read_back_from_any_key() {
+    let mut replica = keeping(2 << 20);
+    let key = |number: u64| format!("k/{number:04}");
+    let mut states = vec![];
+    for (start, end) in [(100, 1_500), (0, 700), (650, 2_000)] {
+        (start..end).for_each(|number| drop(replica.write(put(&key(number), "v")).unwrap()));
+        states.push((replica.revision(), start..end));
+        let keys = KeyRange::between(key(start), key(end));
+        replica.write(WriteOp::DeleteRange { keys, return_previous: false }).unwrap();
+    }
+    assert!(replica.state.history().indexed() < 100);
+    for state in [&replica.state, &sent_as_snapshot(&replica.state)] {
+        for ((revision, numbers), from) in states.iter().cycle().zip((0..2_000).step_by(37)) {
+            let (revision, reverse) = (*revision, from % 2 == 0);
+            let keys = KeyRange::between(key(from), key(from + 600));
+            let selection = Selection::of(Range { revision, reverse, ..Range::of(keys) });
+            let found = entries(state.select(&selection, None).map(whole));
+            let mut expected: Vec<_> =
+                (from..from + 600).filter(|it| numbers.contains(it)).map(key).collect();
+            if reverse {
+                expected.reverse();
+            }
+            assert_eq!(found.into_iter().map(|entry| entry.key).collect::<Vec<_>>(), expected);
+        }
+    }
+}
+
+#[test]
 fn only_the_first_page_of_a_large_range_counts_all_keys() {
     let mut replica = keeping(64 << 20);
     for number in 0..12_000 {
