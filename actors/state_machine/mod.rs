@@ -120,8 +120,9 @@ impl Handler<Apply> for StateMachineActor {
         let mut answers = Answers::default();
         let (replaced, copy) = self.apply(&entries, waiting, &mut answers);
         self.metrics.applied_entries.inc_by(entries.len() as u64);
-        self.metrics.apply_seconds.observe(self.view.clock.now().since(started).as_secs_f64());
-        let applied = replica::Applied::of(&self.view.state.read(), clock_ms);
+        let took = self.view.clock.now().since(started);
+        self.metrics.apply_seconds.observe(took.as_secs_f64());
+        let applied = replica::Applied::of(&self.view.state.read(), clock_ms, took);
         self.above.applied.do_send(Applied(applied));
         self.publish(answers, ctx);
         drop(copy);

@@ -60,7 +60,7 @@ pub const KEYS: &[Key] = &[
     key(
         "raft.snapshot_entries",
         int(100_000, 1_000, u64::MAX, "entries"),
-        "A node writes a checkpoint and trims its log after this many new entries or after raft.snapshot_bytes, whichever comes first. After a slow checkpoint, the node waits nineteen times its duration before the next, unless three to five times this many entries build up. Lower values shorten restarts but cost more disk work. Higher values let a follower be away longer without needing a snapshot.",
+        "A node writes a checkpoint and trims its log after this many new entries or after raft.snapshot_bytes, whichever comes first. Costly entries count by the time that they take to apply, and an idle node writes a checkpoint sooner. After a slow checkpoint, the node waits nineteen times its duration before the next, unless three to five times this many entries build up. Lower values shorten restarts but cost more disk work. Higher values let a follower be away longer without needing a snapshot.",
     ),
     key(
         "raft.snapshot_bytes",

@@ -98,14 +98,16 @@ pub struct Applied {
     pub timed: Timed,
     /// Whether the entries advanced the cluster's clock.
     pub moved_clock: bool,
+    /// How long it took to apply them.
+    pub took: Duration,
 }
 
 impl Applied {
     /// The report after some entries, before which the cluster's clock was at `clock_ms`.
     #[must_use]
-    pub fn of(state: &StateMachine, clock_ms: u64) -> Self {
+    pub fn of(state: &StateMachine, clock_ms: u64, took: Duration) -> Self {
         let moved_clock = state.summary().clock_ms != clock_ms;
-        Self { position: state.position(), timed: state.timed(), moved_clock }
+        Self { position: state.position(), timed: state.timed(), moved_clock, took }
     }
 }
 

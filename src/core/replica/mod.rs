@@ -11,7 +11,7 @@
 //! | `consensus.rs`, `tickets.rs` | Raft with the requests that wait in it, and their order |
 //! | `admission.rs` | which commands a leader proposes, holds or refuses |
 //! | `entries.rs`, `advances.rs` | a leader's own entries: founding, limits and time; the clock |
-//! | `conditions.rs` | how a node reacts to its disk and its links |
+//! | `conditions.rs`, `replay.rs` | how a node reacts to its disk and its links; when a start would take too long |
 //! | `reads.rs`, `shared.rs`, `refusals.rs` | the state's side; what is published; error messages |
 
 use std::sync::Arc;
@@ -31,6 +31,7 @@ mod entries;
 mod host;
 mod reads;
 pub mod refusals;
+mod replay;
 mod shared;
 #[cfg(test)]
 mod tests;
@@ -45,6 +46,7 @@ pub use effects::{Applied, Apply, Effects, Input, Lookup, Operation, Outcome, Pr
 use entries::OwnEntries;
 pub use host::{Host, Observation};
 pub use reads::{Asked, Reads, look_up, recall};
+use replay::Replay;
 pub use shared::{Mark, Shared};
 use tickets::Waiting;
 
@@ -62,6 +64,8 @@ pub struct Config {
     pub clock_interval: Duration,
     /// The most bytes of writes that are held until they are looked up.
     pub held_bytes: usize,
+    /// Raft's limit on the entries between checkpoints. That on their time follows from it.
+    pub snapshot_entries: u64,
     /// Tickets are numbered from the one after this.
     pub tickets_after: u64,
 }
@@ -74,6 +78,7 @@ pub struct Replica<H: Host> {
     advances: Advances<H>,
     entries: OwnEntries,
     reported: Reported,
+    replay: Replay,
     /// Whether new requests are refused.
     is_stopping: bool,
     /// Requests that wait for the next checkpoint.
@@ -91,6 +96,7 @@ impl<H: Host> Replica<H> {
             admission: Admission::new(config.held_bytes),
             advances: Advances::new(config.clock_interval),
             reported: Reported::default(),
+            replay: Replay::new(config.snapshot_entries),
             is_stopping: false,
             await_checkpoint: Vec::new(),
             out: Effects::default(),
@@ -115,7 +121,7 @@ impl<H: Host> Replica<H> {
     /// Until when the node needs no tick, unless an input comes first.
     pub fn rests_until(&self, now: Moment) -> Option<Moment> {
         let is_idle = !self.advances.has_renewals() && self.admission.doubts.is_empty();
-        self.raft.node.rests_until(now).filter(|_| is_idle)
+        self.raft.node.rests_until(now).filter(|_| is_idle && !self.replay.is_pending())
     }
 
     /// Takes one input.
@@ -157,11 +163,14 @@ impl<H: Host> Replica<H> {
             }
             Input::Applied(applied) => {
                 self.advances.applied(now, applied);
+                self.replay.applied(now, applied);
                 self.raft.step(raft::Input::Applied { index: applied.position.index });
             }
             Input::Installed { position, timed, rest } => {
                 // The snapshot's clock already includes time that this node has not counted.
-                self.advances.applied(now, Applied { position, timed, moved_clock: true });
+                let took = Duration::ZERO;
+                self.advances.applied(now, Applied { position, timed, moved_clock: true, took });
+                self.replay.restart();
                 self.report(raft::Input::Installed { position, rest });
             }
             Input::Raft(input) => self.report(input),
@@ -182,6 +191,12 @@ impl<H: Host> Replica<H> {
             self.advances.settled();
             self.admission.advance_settled(ticket, is_committed)
         });
+        if let Some(last) = out.apply.as_ref().and_then(|apply| apply.entries.last()) {
+            self.replay.handed = last.index;
+        }
+        if out.capture {
+            self.replay.restart();
+        }
         out
     }
 
@@ -194,6 +209,11 @@ impl<H: Host> Replica<H> {
         self.entries.propose_retention(&mut self.raft);
         self.entries.propose_reply_limit(&mut self.raft);
         self.admission.follow_role(&self.raft);
+        if let Some(percent) = self.raft.node.checkpoint_due_at(self.raft.now)
+            && self.replay.take_due(self.raft.now, percent)
+        {
+            self.raft.step(raft::Input::Checkpoint);
+        }
         self.raft.step(raft::Input::Tick);
         self.raft.tickets.forget_connections();
         self.raft.shared.follow_members();

@@ -55,6 +55,8 @@ struct Solo {
     state: StateMachine,
     answers: Vec<(u64, Outcome)>,
     now: Moment,
+    apply_time: Duration,
+    captures: usize,
 }
 
 const NOW: Moment = Moment(10_000_000);
@@ -87,6 +89,7 @@ impl Solo {
             retains: true,
             clock_interval: DEFAULT_CLOCK_INTERVAL,
             held_bytes: 1_000,
+            snapshot_entries: 100_000,
             tickets_after: 0,
         };
         let replica = Replica::new(node, config, Arc::clone(&shared), Plain);
@@ -96,6 +99,8 @@ impl Solo {
             state: StateMachine::new(),
             answers: Vec::new(),
             now: Moment(0),
+            apply_time: Duration::ZERO,
+            captures: 0,
         };
         solo.tick(200);
         assert!(solo.state.store().is_known(), "it leads, and has named its store");
@@ -108,6 +113,7 @@ impl Solo {
             inputs.drain(..).for_each(|input| self.replica.step(self.now, input));
             let effects = self.replica.drain(self.now);
             self.answers.extend(effects.answers);
+            self.captures += usize::from(effects.capture);
             let synced = effects.persists.iter().map(|it| raft::Input::Persisted { seq: it.seq });
             inputs.extend(synced.map(Input::Raft));
             if let Some(apply) = effects.apply {
@@ -119,7 +125,7 @@ impl Solo {
                     self.answers.extend(waiter.zip(result).map(answer));
                 }
                 self.shared.set_mark(Mark::of(&self.state, Floor::default()));
-                inputs.push(Input::Applied(Applied::of(&self.state, 0)));
+                inputs.push(Input::Applied(Applied::of(&self.state, 0, self.apply_time)));
             }
             inputs.extend(effects.look_up.map(|it| Input::LookedUp(look_up(&self.state, &it))));
         }
@@ -191,6 +197,23 @@ fn a_checkpoint_is_answered_when_it_is_durable_and_refused_without_a_directory()
     solo.shared.set_directory_lost(true);
     solo.run(Input::Operate(Operation::Checkpoint, 2));
     assert_eq!(solo.codes(), [None, Some(ErrorCode::Unsupported)]);
+}
+
+#[test]
+fn a_checkpoint_is_due_by_the_time_of_the_entries_and_sooner_when_the_node_is_idle() {
+    let captures = |puts, idle_ticks| {
+        let mut solo = Solo::leader(&[], false);
+        for _ in 0..puts {
+            solo.apply_time = Duration::from_millis(50);
+            solo.put();
+            solo.apply_time = Duration::ZERO;
+            solo.tick(5);
+        }
+        solo.tick(idle_ticks);
+        solo.captures
+    };
+    assert_eq!([captures(1, 1_000), captures(3, 50), captures(3, 110)], [0, 0, 1]);
+    assert_eq!([captures(35, 0), captures(45, 0)], [0, 1]);
 }
 
 #[test]

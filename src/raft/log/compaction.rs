@@ -115,6 +115,14 @@ impl Node {
         self.compaction.capturing
     }
 
+    /// The percentage of a threshold at which a checkpoint is due now; `None` while none may begin.
+    #[must_use]
+    pub fn checkpoint_due_at(&self, now: Moment) -> Option<u64> {
+        let Compaction { capturing, rests_until, rest_ends_at, .. } = self.compaction;
+        let percent = if now < rests_until { rest_ends_at } else { 100 };
+        (!capturing && !self.is_loading()).then_some(percent)
+    }
+
     /// Schedules a checkpoint for the next drain, or for when the current checkpoint is done.
     pub(crate) fn checkpoint_asked(&mut self) {
         self.compaction.asked = true;
@@ -122,10 +130,9 @@ impl Node {
 
     /// Whether to make a checkpoint after the entries of this drain are applied.
     pub(crate) fn capture(&mut self, now: Moment) -> bool {
-        let Compaction { capturing, asked, rests_until, rest_ends_at, .. } = self.compaction;
+        let Compaction { capturing, asked, .. } = self.compaction;
         let due =
-            self.reached_checkpoint_threshold(if now < rests_until { rest_ends_at } else { 100 });
-        let due = due && !self.is_loading();
+            self.checkpoint_due_at(now).is_some_and(|at| self.reached_checkpoint_threshold(at));
         if capturing || self.awaits_state() || !(due || asked) {
             return false;
         }

@@ -1,6 +1,8 @@
 //! Carries out a replica's effects in the required order, as the actors' threads do. It can crash
 //! the node between any two steps.
 
+use std::time::Duration;
+
 use quorate_core::raft::{self, Persist, Refusal, RoleKind};
 use quorate_core::replica::{Applied, Apply, Effects, Outcome, Proposal, look_up, recall};
 use quorate_core::store::LogStore;
@@ -361,7 +363,9 @@ impl Cluster {
             self.server().answer_write(id, &reply, outcome);
         }
         let Some(process) = &self.machine(id).process else { return };
-        let applied = Applied::of(&process.state, clock_ms);
+        // With gateways, every batch counts as costly, so that checkpoints are also due by time.
+        let took = Duration::from_millis(if process.mailbox.is_some() { 20 } else { 0 });
+        let applied = Applied::of(&process.state, clock_ms, took);
         self.server().answer_relayed(id);
         self.server().answer_reads(id);
         self.server().publish(id);

@@ -359,6 +359,7 @@ impl Machine {
             retains: plan.storage.is_some(),
             clock_interval: Duration::from_millis(plan.knobs.clock_interval_ms),
             held_bytes: plan.knobs.uncommitted_bytes,
+            snapshot_entries: plan.upkeep.snapshot_entries,
             // Keeps tickets unique across restarts.
             tickets_after: self.epoch << 40,
         };
