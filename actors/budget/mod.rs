@@ -21,6 +21,8 @@ const STRANGERS: usize = 64;
 const RENEWALS: usize = 4_096;
 /// The most large ranges that are read at a time, and the most transactions that hold some.
 const LARGE_READS: usize = 8;
+/// The most keys that a write counts as visiting. A connection may have two such writes in progress.
+pub(crate) const LONG_WRITE_KEYS: usize = 1 << 16;
 /// Requests up to this size need no turn; the limit on calls bounds their total.
 pub const SMALL_REQUEST_BYTES: usize = 64 << 10;
 
@@ -41,6 +43,8 @@ pub struct Budgets {
     pub(crate) lists: Budget,
     /// The threads that read large ranges.
     pub(crate) readers: Budget,
+    /// The keys that long writes visit in the state machine, until they are answered.
+    pub(crate) long_writes: Budget,
     /// The bytes of large responses of etcd's API, until they are sent.
     pub responses: Budget,
     /// The bytes of events that are encoded once for many streams. Nobody waits for it.
@@ -73,6 +77,7 @@ impl Budgets {
                 "runtime.memory_bytes",
             ),
             readers: of(LARGE_READS, "limits.http_requests"),
+            long_writes: of(4 * LONG_WRITE_KEYS, "limits.http_requests"),
             responses: of(bytes, "limits.arriving_bytes"),
             // Its one owner gets half.
             shared_events: of(bytes / 2, "limits.arriving_bytes"),

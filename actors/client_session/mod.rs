@@ -7,7 +7,7 @@
 //! A request passes through `socket`, `handlers` and `requests` (`greeting` for `hello`). Its answer
 //! returns to `handlers`, and leaves through `output` and `socket`, as do watch events.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use quorate_core::wire::client::{Decoded, Failure, Malformed, OpResult, Relay, R
 use tokio::sync::mpsc;
 
 use crate::access::caller::Caller;
+use crate::budget::LONG_WRITE_KEYS;
 use crate::gateway::{Batch, Client, Gateway, Watches};
 use crate::messages::reply::{Connection, Reply};
 use crate::messages::{Drain, WatchEnd};
@@ -68,6 +69,8 @@ pub struct ClientSessionActor {
     timers: Timers,
     /// The ids of the unanswered range reads.
     ranges: BTreeSet<u64>,
+    /// The unanswered long writes by their ids, with the keys that each visits.
+    long_writes: BTreeMap<u64, usize>,
     output: Output,
     draining: bool,
     /// Present once the client has asked for a watch.
@@ -116,6 +119,7 @@ impl ClientSessionActor {
             unanswered: 0,
             timers: Timers::new(&gateway.metrics.requests, meter),
             ranges: BTreeSet::new(),
+            long_writes: BTreeMap::new(),
             output: Output::new(outgoing, Arc::clone(&gateway)),
             draining: false,
             watches: None,
@@ -140,6 +144,7 @@ impl ClientSessionActor {
         self.unanswered >= window
             || self.output.answers.len() as u64 >= window
             || self.ranges.len() >= RANGES
+            || self.long_writes.values().sum::<usize>() >= 2 * LONG_WRITE_KEYS
             || (self.output.is_held_back() && self.output.answers.len() >= RANGES)
             || self.output.unsent() >= self.gateway.settings.queues.reply_bytes
             || (is_in_tunnel && self.gateway.tunnel_load.is_full())
@@ -232,6 +237,7 @@ impl ClientSessionActor {
     fn answer(&mut self, id: u64, result: OpResult, ctx: &mut Context<Self>) {
         count(&self.gateway.metrics, &mut self.timers, id, &result);
         self.ranges.remove(&id);
+        self.long_writes.remove(&id);
         self.output.answers.push_back((id, result));
         self.drain_soon(ctx);
     }

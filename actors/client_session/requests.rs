@@ -92,6 +92,9 @@ impl ClientSessionActor {
             | Op::DeleteRange(_)
             | Op::Transaction(_) => {
                 let Some(op) = WriteOp::from_op(&op) else { return };
+                if let keys @ 1.. = self.client.work_of(&op) {
+                    *self.long_writes.entry(id).or_default() += keys;
+                }
                 if batch.write(numbered(op), WriteId { session, id, acked }, self.reply(id, ctx)) {
                     self.kept_alive = batch.now();
                 }

@@ -32,6 +32,7 @@ impl Client {
             // If the batch refuses the write too, it looks for the first reply in this node's state.
             Box::pin(self.apply_earlier_attempts(id)).await?;
         }
+        let _turn = self.take_work(&op).await?;
         self.send(|batch, reply| _ = batch.write(op, id, reply)).await.result
     }
 

@@ -4,11 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use quorate_core::gateway::Way;
+use quorate_core::kv::WriteOp;
 use quorate_core::wire::client::Failure;
 use tokio::sync::Notify;
 
 use super::Client;
-use crate::budget::{Budget, Owner, Turn};
+use crate::budget::{Budget, LONG_WRITE_KEYS, Owner, Turn};
 
 /// How long a request by HTTP waits for a turn. A call by gRPC waits until its own deadline.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -65,6 +66,23 @@ impl Client {
     /// Waits until the client may send a request of this many bytes, unless it may already.
     pub async fn take_large_request(&self, bytes: usize) -> Result<(), Failure> {
         self.keep(&self.turns.large_request, &self.gateway.budgets.requests, bytes).await
+    }
+
+    /// How many keys a write would visit in the state machine; 0 if it is brief.
+    pub(crate) fn work_of(&self, op: &WriteOp) -> usize {
+        if !op.has_ranges() {
+            return 0;
+        }
+        let keys = self.gateway.view.state.read().work_of(op, LONG_WRITE_KEYS as u64);
+        usize::try_from(keys).unwrap_or(LONG_WRITE_KEYS)
+    }
+
+    /// Waits until the client may send a write, if it is a long one.
+    pub(super) async fn take_work(&self, op: &WriteOp) -> Result<Option<Turn>, Failure> {
+        match self.work_of(op) {
+            0 => Ok(None),
+            keys => Box::pin(self.take(&self.gateway.budgets.long_writes, keys)).await.map(Some),
+        }
     }
 
     /// Waits until the client may hold several ranges in memory, unless it may already.

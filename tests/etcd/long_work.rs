@@ -3,14 +3,20 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorate_core::wire::client::{KeyRange, Op, Put, Range, Transaction};
 use quorate_etcd::messages::{
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse,
+    Compare, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse,
+    RequestOp, TxnRequest, TxnResponse,
 };
-use quorate_harness::grpc::{RANGE, all_keys};
+use quorate_harness::grpc::{RANGE, all_keys, entry};
 use quorate_harness::heavy::{self, Reader};
 use quorate_harness::{Cluster, wait_for};
 
 use crate::etcd::{Grpc, start};
+
+const COSTLY_CALLS: i64 = 200;
 
 /// The term and the address of the leader.
 async fn leader(cluster: &Cluster) -> (u64, String) {
@@ -83,4 +89,38 @@ async fn thousands_of_watchers_get_all_events_in_order_and_depose_no_leader() {
         }
         assert_eq!(leader(&cluster).await, before);
     }
+}
+
+/// Starts many calls that each write once, and counts those that a later put has to wait for.
+async fn ahead_of_a_put(other: &Grpc, call: impl AsyncFn()) -> i64 {
+    let (_, before) = count(other).await;
+    let mut calls: FuturesUnordered<_> = (0..COSTLY_CALLS).map(|_| call()).collect();
+    calls.next().await;
+    let (put, _) = tokio::join!(other.put("modest", 1), calls.count());
+    put.unwrap().header.unwrap().revision - before - 1
+}
+
+#[tokio::test]
+async fn a_put_does_not_wait_for_all_costly_transactions_of_another_connection() {
+    let cluster = start(1, "");
+    let [greedy, other] =
+        [Grpc::at(cluster.endpoint(1)).await, Grpc::at(cluster.endpoint(1)).await];
+    let native = cluster.client().await;
+    heavy::fill(&greedy, 8_000, 0).await;
+
+    let all = Compare { key: "k/".into(), range_end: "k0".into(), result: 1, ..Compare::default() };
+    let put = RequestOp { request_put: Some(entry("greedy", 1)), ..RequestOp::default() };
+    let txn = TxnRequest { compare: vec![all; 9], success: vec![put.clone()], failure: vec![put] };
+    let by_grpc = async || {
+        greedy.start("/etcdserverpb.KV/Txn", &txn).only::<TxnResponse>().await.unwrap();
+    };
+    let mut success =
+        vec![Op::Range(Range { count_only: true, ..Range::of(KeyRange::prefix("k/")) }); 40];
+    success.push(Op::Put(Put { key: "greedy".into(), ..Put::default() }));
+    let txn = Op::Transaction(Transaction { compare: vec![], success, failure: vec![] });
+    let natively =
+        async || drop(native.call(txn.clone(), Some(Duration::from_secs(120))).await.unwrap());
+
+    let ahead = [ahead_of_a_put(&other, by_grpc).await, ahead_of_a_put(&other, natively).await];
+    assert!(ahead.iter().all(|ahead| *ahead < COSTLY_CALLS * 3 / 4), "{ahead:?}");
 }

@@ -27,6 +27,10 @@ impl Allowance {
         })
     }
 
+    pub(super) fn left(&self) -> u64 {
+        self.0.get()
+    }
+
     /// Whether no step is left. What was read may then be incomplete, and must be discarded.
     pub(super) fn is_spent(&self) -> bool {
         self.0.get() == 0

@@ -1,15 +1,47 @@
-//! Foresees whether a command takes long, so that a node can serve reads from a copy meanwhile. The
-//! answer changes no result, so replicas and versions need not agree on it.
+//! Foresees how long a command takes, so that a node can serve reads from a copy meanwhile, and share
+//! its time among clients. The answer changes no result, so replicas and versions need not agree on it.
 
 use super::Data;
 use crate::kv::allowance::Allowance;
 use crate::kv::command::Command;
 use crate::kv::command::write::{Step, WriteOp};
 use crate::kv::copy::{CopyOp, CopyStep};
+use crate::kv::state::StateMachine;
 use crate::wire::client::KeyRange;
 
 /// A command that may visit this many keys takes long: about a millisecond.
 const BRIEF_KEYS: u64 = 1_024;
+
+impl StateMachine {
+    /// How many keys `op` may visit if it is executed now, up to `most`. A brief write counts as 0.
+    #[must_use]
+    pub fn work_of(&self, op: &WriteOp, most: u64) -> u64 {
+        let allowance = Allowance::of(most);
+        self.data.visit(op, &allowance);
+        Some(most - allowance.left()).filter(|keys| *keys >= BRIEF_KEYS).unwrap_or(0)
+    }
+}
+
+impl WriteOp {
+    /// Whether a client's write may visit keys that it does not name. This needs no state.
+    #[must_use]
+    pub fn has_ranges(&self) -> bool {
+        let Self::Transaction(transaction) = self else {
+            return matches!(self, Self::DeleteRange { .. } | Self::SetQuota { .. });
+        };
+        let has_ranges = |step: &Step| match step {
+            Step::Write(op) => op.has_ranges(),
+            Step::Scan(scan) | Step::WholeScan(scan) => !is_one_key(&scan.keys),
+            Step::Get(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => false,
+        };
+        transaction.upfront.iter().flatten().any(|compare| !is_one_key(&compare.keys))
+            || transaction.success.iter().chain(&transaction.failure).any(has_ranges)
+    }
+}
+
+fn is_one_key(keys: &KeyRange) -> bool {
+    matches!(keys, KeyRange::Between { start, end } if end.strip_suffix(&[0]) == Some(&start[..]))
+}
 
 impl Data {
     /// Whether `command` may take long if it is executed now, at `clock_ms` of the cluster's clock.
@@ -66,6 +98,9 @@ impl Data {
     }
 
     fn visit_range(&self, keys: &KeyRange, allowance: &Allowance) {
+        if is_one_key(keys) {
+            return allowance.spend(1);
+        }
         allowance.limit(self.map.slots_between(keys.start(), keys.end().as_deref())).for_each(drop);
     }
 }
