@@ -81,6 +81,8 @@ impl<'a> Responses<'a> {
                 None => self.room().await?,
             }
             backlog.progress.made();
+            // The thread looks at its other sockets after each piece, so no small call waits long.
+            tokio::task::yield_now().await;
             piece = message.piece().await.unwrap_or_default();
         }
         self.is_mid_message = false;
