@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{Admin, Op, Success};
+use quorate_core::wire::client::{Admin, Op};
 use quorate_harness::Cluster;
 
 use crate::load::{Shape, Writers, client, fill};
@@ -25,8 +25,8 @@ fn endpoints(cluster: &Cluster) -> Vec<String> {
 pub(crate) async fn run(writes: u64) {
     let mut cluster = Cluster::start_one_of(quorate(), 4, "");
     for id in [2, 3] {
-        join(&mut cluster, id).await;
-        await_vote(&cluster, id).await;
+        cluster.join(id).await;
+        cluster.await_vote(id).await;
     }
     let leader = cluster.leader_of(&[1, 2, 3]).await;
     let writers = Writers::start(&endpoints(&cluster), load(64)).await;
@@ -44,7 +44,7 @@ pub(crate) async fn run(writes: u64) {
     watch(&cluster, &writers, follower, &format!("a follower away for {writes} writes")).await;
     let again = writers.rate(Duration::from_secs(10)).await;
     println!("writes/s with three nodes again {again:.0}");
-    join(&mut cluster, 4).await;
+    cluster.join(4).await;
     watch(&cluster, &writers, 4, "a new node").await;
     println!("writes/s with four nodes {:.0}", writers.rate(Duration::from_secs(10)).await);
     println!("{} writes failed; {:?}", writers.finish().await.len(), cluster.settled().await);
@@ -81,8 +81,8 @@ pub(crate) async fn absences(count: u64, outstanding: u64) {
 pub(crate) async fn newcomers(count: u64, outstanding: u64) {
     let mut cluster = Cluster::start_one_of(quorate(), 3 + count, "");
     for id in [2, 3] {
-        join(&mut cluster, id).await;
-        await_vote(&cluster, id).await;
+        cluster.join(id).await;
+        cluster.await_vote(id).await;
     }
     let writers = Writers::start(&endpoints(&cluster), load(outstanding)).await;
     writers.rate(Duration::from_secs(10)).await;
@@ -91,11 +91,11 @@ pub(crate) async fn newcomers(count: u64, outstanding: u64) {
     let mut fourth = vec![];
     for id in 4..4 + count {
         let three = steady(&writers).await;
-        join(&mut cluster, id).await;
+        cluster.join(id).await;
         let counted = writers.count();
         watch(&cluster, &writers, id, "a new node").await;
         let meanwhile = counted.rate();
-        await_vote(&cluster, id).await;
+        cluster.await_vote(id).await;
         let four = steady(&writers).await;
         leave(&mut cluster, id).await;
         let again = steady(&writers).await;
@@ -118,8 +118,8 @@ pub(crate) async fn newcomers(count: u64, outstanding: u64) {
 pub(crate) async fn replacements(count: u64, outstanding: u64) {
     let mut cluster = Cluster::start_one_of(quorate(), 3, "");
     for id in [2, 3] {
-        join(&mut cluster, id).await;
-        await_vote(&cluster, id).await;
+        cluster.join(id).await;
+        cluster.await_vote(id).await;
     }
     let leader = cluster.leader_of(&[1, 2, 3]).await;
     let follower = (2..=3).find(|id| *id != leader).expect("there are others");
@@ -131,11 +131,11 @@ pub(crate) async fn replacements(count: u64, outstanding: u64) {
         leave(&mut cluster, follower).await;
         let disk = cluster.dir.path().join(format!("n{follower}"));
         std::fs::remove_dir_all(disk).expect("its disk is lost");
-        join(&mut cluster, follower).await;
+        cluster.join(follower).await;
         let counted = writers.count();
         watch(&cluster, &writers, follower, "a new node").await;
         let meanwhile = counted.rate();
-        await_vote(&cluster, follower).await;
+        cluster.await_vote(follower).await;
         let after = steady(&writers).await;
         dents.push(dent(before, meanwhile, after));
         before = after;
@@ -167,8 +167,8 @@ fn median(mut all: Vec<f64>) -> f64 {
 pub(crate) async fn large(megabytes: u64) {
     let mut cluster = Cluster::start_one_of(quorate(), 4, "");
     for id in [2, 3] {
-        join(&mut cluster, id).await;
-        await_vote(&cluster, id).await;
+        cluster.join(id).await;
+        cluster.await_vote(id).await;
     }
     let endpoints = endpoints(&cluster);
     let keys = megabytes * 1_000;
@@ -178,7 +178,7 @@ pub(crate) async fn large(megabytes: u64) {
     let shape = Shape { clients: 4, outstanding: 64, keys, value_bytes, pause };
     let writers = Writers::start(&endpoints, shape).await;
     println!("writes/s with three nodes {:.0}", writers.rate(Duration::from_secs(10)).await);
-    join(&mut cluster, 4).await;
+    cluster.join(4).await;
     watch(&cluster, &writers, 4, "a new node").await;
     println!("writes/s with four nodes {:.0}", writers.rate(Duration::from_secs(10)).await);
     let log = std::fs::read_to_string(cluster.log_of(4)).expect("its log");
@@ -194,33 +194,6 @@ async fn leave(cluster: &mut Cluster, id: u64) {
     let remove = Admin::RemoveMember { id: NodeId(id), force: false };
     client.call(Op::Admin(remove), None).await.expect("it leaves");
     cluster.kill(id);
-}
-
-async fn join(cluster: &mut Cluster, id: u64) {
-    let (peer, address) = cluster.addresses_of(id);
-    let add = Admin::AddMember { id: NodeId(id), peer, client: address, standby: false };
-    let client = client(&[cluster.endpoint(1).to_owned()]).await;
-    let mut added = client.call(Op::Admin(add.clone()), None).await;
-    while added.is_err_and(|error| !error.to_string().contains("already")) {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        added = client.call(Op::Admin(add.clone()), None).await;
-    }
-    cluster.start_node(id);
-}
-
-/// Waits until a node is a voter, so that the next kill does not remove the only other voter.
-async fn await_vote(cluster: &Cluster, id: u64) {
-    let client = client(&[cluster.endpoint(1).to_owned()]).await;
-    loop {
-        let members = match client.call(Op::Members, None).await {
-            Ok(Success::Members(members)) => members,
-            other => panic!("{other:?}"),
-        };
-        if members.iter().any(|member| member.id == NodeId(id) && member.role == "voter") {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }
 
 /// Prints the rate every half second, until the node lags by at most one heartbeat's entries.

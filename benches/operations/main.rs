@@ -27,15 +27,17 @@
 //! $ cargo bench --features jemalloc --bench operations -- overwrites 2000 10 # MB, minutes
 //! $ cargo bench --features jemalloc --bench operations -- footprint 2000 10  # MB, rounds of overwrites
 //! $ cargo bench --features jemalloc --bench operations -- greedy 256 1000000 # MiB of memory, longest value
+//! $ cargo bench --features jemalloc --bench operations -- costs        # instructions; `costs record` keeps them
 //! ```
 //!
-//! It prints measurements and sets no thresholds, because timings depend on the machine.
+//! Only `costs` has thresholds, because timings depend on the machine.
 
 #![expect(clippy::print_stdout, reason = "it prints what it measures")]
 
 mod bench;
 mod catch_up;
 mod checkpoints;
+mod costs;
 mod failover;
 mod growth;
 mod hindered;
@@ -68,6 +70,7 @@ async fn main() {
     match words.first().map(String::as_str) {
         Some("kills") => failover::run(number(60), failover::End::Kill).await,
         Some("stops") => failover::run(number(30), failover::End::Stop).await,
+        Some("costs") => costs::run(words.get(1).is_some_and(|word| word == "record")).await,
         Some("growth") => growth::run(number(20)).await,
         Some("pause") => large::pause(number(500)).await,
         Some("checkpoints") => checkpoints::run(number(1_000_000)),
@@ -90,7 +93,7 @@ async fn main() {
         Some("greedy") => memory::greedy(number(256), word(2).unwrap_or(1_000_000)).await,
         _ => println!(
             "kills|stops|growth|pause|checkpoints|catchup|absences|replacements|newcomers|newcomer|boot|keys|values|nodes|sessions|\
-             slow|picture|saturated|stalls|overwrites|footprint|greedy [NUMBER [OUTSTANDING]]"
+             slow|picture|saturated|stalls|overwrites|footprint|greedy|costs [NUMBER [OUTSTANDING]]"
         ),
     }
 }

@@ -13,6 +13,23 @@ const BASELINE: &str = "baseline";
 
 /// Measures both builds in turn, and prints a table of the medians.
 pub(crate) async fn compare(rounds: u64, seconds: u64) -> io::Result<()> {
+    let all = measure(&LOADS, rounds, seconds).await?;
+    println!("| load | in flight | {MEASURED} | {BASELINE} | ratio | nodes' CPU time |");
+    println!("|---|---|---|---|---|---|");
+    all.iter().for_each(print_row);
+    Ok(())
+}
+
+/// The rates of the measured build and of the baseline.
+pub(crate) fn rates(runs: &Runs) -> [f64; 2] {
+    [MEASURED, BASELINE].map(|build| runs.of(build).unwrap_or_default().per_second)
+}
+
+pub(crate) async fn measure(
+    loads: &[Load],
+    rounds: u64,
+    seconds: u64,
+) -> io::Result<Vec<(Load, Runs)>> {
     let baseline = std::env::var_os("BENCH_BASELINE").map(PathBuf::from);
     let baseline = baseline.ok_or_else(|| io::Error::other("set BENCH_BASELINE to a binary"))?;
     print_version(&baseline);
@@ -23,7 +40,7 @@ pub(crate) async fn compare(rounds: u64, seconds: u64) -> io::Result<()> {
         json_of(Store::Quorate.load(&servers, LOADS[2], 1, true));
         running.push((name, servers));
     }
-    let mut all = LOADS.map(|load| (load, Runs::default()));
+    let mut all: Vec<_> = loads.iter().map(|load| (*load, Runs::default())).collect();
     for _ in 0..rounds {
         for (load, runs) in &mut all {
             for (name, servers) in &running {
@@ -34,10 +51,7 @@ pub(crate) async fn compare(rounds: u64, seconds: u64) -> io::Result<()> {
         // A cluster may still write a checkpoint while the next is measured, so swap their order.
         running.reverse();
     }
-    println!("| load | in flight | {MEASURED} | {BASELINE} | ratio | nodes' CPU time |");
-    println!("|---|---|---|---|---|---|");
-    all.iter().for_each(print_row);
-    Ok(())
+    Ok(all)
 }
 
 fn print_row((load, runs): &(Load, Runs)) {

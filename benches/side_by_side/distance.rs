@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use crate::servers::Servers;
-use crate::stores::{Store, start_etcd, wire_load};
+use crate::stores::{EtcdCluster, Store, wire_load};
 use crate::table::{LOADS, Load, median};
 use crate::{json_of, quorate};
 
@@ -20,7 +20,7 @@ pub(crate) async fn compare(rounds: u64, seconds: u64) -> io::Result<()> {
     for ms in ROUND_TRIPS_MS {
         let round_trip = Duration::from_millis(ms);
         let ours = Servers::distant_quorate(&quorate(), round_trip).await?;
-        let theirs = start_etcd(Some(round_trip))?;
+        let theirs = Servers::etcd(EtcdCluster::of(3, Some(round_trip))?);
         for (store, mut servers) in [(Store::Quorate, ours), (Store::Etcd, theirs)] {
             // These puts wait for the first election, and write the keys that are read.
             json_of(Store::Etcd.load(&servers, LOADS[3], 3, true));

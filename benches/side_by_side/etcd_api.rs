@@ -4,9 +4,10 @@ use std::io;
 use std::process::Command;
 use std::time::Duration;
 
+use crate::aims::Plan;
 use crate::servers::Servers;
-use crate::stores::{Store, wire_load};
-use crate::table::{LOADS, Load, Runs, ratio};
+use crate::stores::{BOTH, Store, wire_load};
+use crate::table::{LOADS, Load, Runs, Sample, ratio};
 use crate::threads::{self, Costs};
 use crate::wire::{PAGE_ENTRIES, Watchers, fill_list};
 use crate::{json_of, sample_of};
@@ -16,7 +17,8 @@ const PAGES: Load = Load { operation: "page", outstanding: 8, connections: 8, fl
 /// The size of each value in a page.
 const PAGE_VALUE_BYTES: usize = 1_024;
 /// One put at a time to 1,000 watchers on a prefix. Each delivered event is one operation.
-const EVENTS: Load = Load { operation: "event", outstanding: 1_000, connections: 100, floor: 0.0 };
+pub(crate) const EVENTS: Load =
+    Load { operation: "event", outstanding: 1_000, connections: 100, floor: 0.0 };
 
 #[derive(Clone, Copy)]
 enum Client {
@@ -93,26 +95,39 @@ impl Row {
 /// Measures both stores, and prints a table of the medians and one of the threads of Quorate's
 /// leader.
 pub(crate) async fn compare(rounds: u64, seconds: u64) -> io::Result<()> {
-    Store::Etcd.require()?;
-    let mut running = vec![];
-    for store in [Store::Quorate, Store::Etcd] {
-        let servers = start(store).await?;
-        fill_list(&servers.endpoints[0], PAGE_ENTRIES.into(), PAGE_VALUE_BYTES).await?;
-        running.push((store, servers));
-    }
     let mut rows = vec![];
     for client in [Client::Go, Client::Grpc, Client::Json] {
         rows.extend(client.loads().map(|load| Row::new(client, load)));
     }
     rows.extend([PAGES, EVENTS].map(|load| Row::new(Client::Grpc, load)));
+    measure(&mut rows, rounds, seconds).await?;
+    print_tables(&rows);
+    Ok(())
+}
+
+/// The medians of Quorate and etcd for each of these loads, by gRPC.
+pub(crate) async fn by_grpc(loads: &[Load], plan: Plan) -> io::Result<Vec<[Sample; 2]>> {
+    let mut rows: Vec<Row> = loads.iter().map(|load| Row::new(Client::Grpc, *load)).collect();
+    measure(&mut rows, plan.rounds, plan.seconds).await?;
+    let medians = |row: &Row| BOTH.map(|store| row.runs.of(store.name()).unwrap_or_default());
+    Ok(rows.iter().map(medians).collect())
+}
+
+async fn measure(rows: &mut [Row], rounds: u64, seconds: u64) -> io::Result<()> {
+    Store::Etcd.require()?;
+    let mut running = vec![];
+    for store in BOTH {
+        let servers = start(store).await?;
+        fill_list(&servers.endpoints[0], PAGE_ENTRIES.into(), PAGE_VALUE_BYTES).await?;
+        running.push((store, servers));
+    }
     for _ in 0..rounds {
-        for row in &mut rows {
+        for row in &mut *rows {
             for (store, servers) in &mut running {
                 row.measure(*store, servers, seconds).await?;
             }
         }
     }
-    print_tables(&rows);
     Ok(())
 }
 

@@ -10,6 +10,8 @@
 //! $ cargo bench --features jemalloc --bench side_by_side -- lists 3 5 1000     # puts beside lists of 1,000 MB
 //! $ cargo bench --features jemalloc --bench side_by_side -- baseline 3 2       # two builds of Quorate
 //! $ cargo bench --features jemalloc --bench side_by_side -- memory
+//! $ cargo bench --features jemalloc --bench side_by_side -- aims delete 50     # one row or all; % of the data
+//! $ cargo bench --features jemalloc --bench side_by_side -- large 3 4000 330   # nodes, MB, seconds; also large-etcd
 //! ```
 //!
 //! In each round, all stores run and are loaded one at a time. etcd's load comes from a program
@@ -24,11 +26,14 @@
 
 #![expect(clippy::print_stdout, reason = "it prints what it measures")]
 
+mod aims;
 mod baseline;
 mod delay;
 mod distance;
 mod etcd_api;
+mod large;
 mod lists;
+mod objects;
 mod servers;
 mod stores;
 mod table;
@@ -78,6 +83,13 @@ async fn main() -> io::Result<()> {
         Some("distance") => distance::compare(number(1), number(2)).await,
         Some("lists") => lists::compare(number(1), number(2), given(3).unwrap_or(1_000)).await,
         Some("baseline") => baseline::compare(number(1), number(2)).await,
+        Some("aims") => aims::run(&words[1..]).await,
+        Some(mode @ ("large" | "large-etcd")) => {
+            let store = if mode == "large" { Store::Quorate } else { Store::Etcd };
+            let [nodes, megabytes, seconds] =
+                [(1, 3), (2, 4_000), (3, 330)].map(|(place, usual)| given(place).unwrap_or(usual));
+            large::run(store, nodes, megabytes, seconds).await
+        }
         Some("memory") => compare_memory().await,
         _ => compare_all(&words, number(0), number(1)).await,
     }

@@ -6,10 +6,11 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use quorate_harness::{Cluster, Setup};
+use quorate_harness::{Cluster, Setup, bytes_below};
 use tempfile::TempDir;
 
 use crate::delay::relay_to;
+use crate::stores::EtcdCluster;
 use crate::wire::Gateway;
 
 /// The processes of one store.
@@ -17,13 +18,14 @@ pub(crate) struct Servers {
     /// The addresses that receive the load.
     pub(crate) endpoints: Vec<String>,
     /// The address of each process, in the order of `pids`.
-    addresses: Vec<String>,
+    pub(crate) addresses: Vec<String>,
     pids: Vec<u32>,
-    _processes: Processes,
+    processes: Processes,
 }
 
 enum Processes {
-    Quorate { _cluster: Box<Cluster> },
+    Quorate(Box<Cluster>),
+    Etcd(Vec<Option<Ended>>, EtcdCluster),
     Others { _children: Vec<Ended>, _directory: TempDir },
 }
 
@@ -77,13 +79,82 @@ impl Servers {
         Ok(Self::of_cluster(cluster).await)
     }
 
-    async fn of_cluster(cluster: Cluster) -> Self {
-        cluster.leader().await;
-        let pid = |id: u64| u32::try_from(cluster.pid(id).as_raw_nonzero().get()).unwrap_or(0);
-        let pids = cluster.ids().into_iter().map(pid).collect();
-        let endpoints = cluster.endpoints();
-        let processes = Processes::Quorate { _cluster: Box::new(cluster) };
-        Self { addresses: endpoints.clone(), endpoints, pids, _processes: processes }
+    /// Wraps the nodes of a cluster that are started, which must be the first ones.
+    pub(crate) async fn of_cluster(cluster: Cluster) -> Self {
+        let ids: Vec<u64> =
+            cluster.ids().into_iter().filter(|id| cluster.is_started(*id)).collect();
+        cluster.leader_of(&ids).await;
+        let pids = ids.iter().map(|id| pid_of(&cluster, *id)).collect();
+        let endpoints: Vec<_> = ids.iter().map(|id| cluster.endpoint(*id).to_owned()).collect();
+        let processes = Processes::Quorate(Box::new(cluster));
+        Self { addresses: endpoints.clone(), endpoints, pids, processes }
+    }
+
+    pub(crate) fn etcd(cluster: EtcdCluster) -> Self {
+        let endpoints = cluster.clients.clone();
+        let children: Vec<Ended> = (0..endpoints.len()).map(|n| cluster.start(n)).collect();
+        endpoints.iter().for_each(|address| await_port(address));
+        let pids = children.iter().map(|child| child.0.id()).collect();
+        let processes = Processes::Etcd(children.into_iter().map(Some).collect(), cluster);
+        Self { addresses: endpoints.clone(), endpoints, pids, processes }
+    }
+
+    /// Quorate's cluster; `None` for another store.
+    pub(crate) fn cluster(&mut self) -> Option<&mut Cluster> {
+        if let Processes::Quorate(cluster) = &mut self.processes { Some(cluster) } else { None }
+    }
+
+    /// Kills the node at this position.
+    pub(crate) fn kill(&mut self, n: usize) {
+        match &mut self.processes {
+            Processes::Quorate(cluster) => cluster.kill(n as u64 + 1),
+            Processes::Etcd(children, _) => children[n] = None,
+            Processes::Others { .. } => unreachable!("only Quorate and etcd are restarted"),
+        }
+    }
+
+    /// Starts a node that was killed, and returns its process ID.
+    pub(crate) fn start_again(&mut self, n: usize) -> u32 {
+        self.pids[n] = match &mut self.processes {
+            Processes::Quorate(cluster) => {
+                cluster.start_node(n as u64 + 1);
+                pid_of(cluster, n as u64 + 1)
+            }
+            Processes::Etcd(children, cluster) => children[n].insert(cluster.start(n)).0.id(),
+            Processes::Others { .. } => unreachable!("only Quorate and etcd are restarted"),
+        };
+        self.pids[n]
+    }
+
+    /// The size of the first node's data directory.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        match &self.processes {
+            Processes::Quorate(cluster) => cluster.disk_bytes(1),
+            Processes::Etcd(_, cluster) => bytes_below(&cluster.data_dir(0)),
+            Processes::Others { .. } => unreachable!("only Quorate's and etcd's are measured"),
+        }
+    }
+
+    /// The most memory that a node has had since the last call, in MiB; see proc_pid_clear_refs(5).
+    pub(crate) fn take_peak_mib(&self) -> f64 {
+        let peak = |pid: &u32| {
+            let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
+            std::fs::write(format!("/proc/{pid}/clear_refs"), "5").expect("the peak can be reset");
+            let peak = status.lines().find_map(|it| it.strip_prefix("VmHWM:")?.strip_suffix("kB"));
+            peak.and_then(|kib| kib.trim().parse::<f64>().ok()).expect("Linux reports it") / 1_024.0
+        };
+        self.pids.iter().map(peak).fold(0.0, f64::max)
+    }
+
+    /// Waits until the nodes have used less than a tenth of a core for two seconds.
+    pub(crate) async fn await_idle(&self) {
+        loop {
+            let before = self.used().cpu_seconds;
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            if self.used().cpu_seconds - before < 0.2 {
+                return;
+            }
+        }
     }
 
     /// Wraps another store's processes, after waiting until they all listen.
@@ -91,7 +162,7 @@ impl Servers {
         endpoints.iter().for_each(|address| await_port(address));
         let pids = children.iter().map(|child| child.0.id()).collect();
         let processes = Processes::Others { _children: children, _directory: directory };
-        Self { addresses: endpoints.clone(), endpoints, pids, _processes: processes }
+        Self { addresses: endpoints.clone(), endpoints, pids, processes }
     }
 
     /// Directs the load to the node that leads now, and returns its process ID. The store must
@@ -116,6 +187,10 @@ impl Servers {
             memory_mib: each.iter().map(|(_, memory)| *memory).fold(0.0, f64::max),
         }
     }
+}
+
+fn pid_of(cluster: &Cluster, id: u64) -> u32 {
+    cluster.pid(id).as_raw_nonzero().get().cast_unsigned()
 }
 
 /// Seconds of processor time and MiB of memory of a process.

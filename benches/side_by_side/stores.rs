@@ -18,6 +18,9 @@ use crate::{KEYS, quorate};
 /// The jar from Debian's `libzookeeper-java`. Its manifest lists its dependencies.
 const ZOOKEEPER: &str = "/usr/share/java/zookeeper.jar";
 
+/// The stores that serve etcd's API.
+pub(crate) const BOTH: [Store; 2] = [Store::Quorate, Store::Etcd];
+
 /// A store. Each write is on the disks of a majority before it is answered (Redis: on its own).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Store {
@@ -78,7 +81,7 @@ impl Store {
     pub(crate) async fn start(self) -> io::Result<Servers> {
         match self {
             Self::Quorate => Ok(Servers::quorate(&quorate(), "").await),
-            Self::Etcd => start_etcd(None),
+            Self::Etcd => Ok(Servers::etcd(EtcdCluster::of(3, None)?)),
             Self::ZooKeeper => zookeeper().await,
             Self::Nats => nats().await,
             Self::Valkey => redis("valkey-server", 3),
@@ -169,31 +172,45 @@ fn port(address: &str) -> &str {
     address.rsplit(':').next().unwrap_or_default()
 }
 
-/// Starts etcd, with this round trip between its nodes if one is given.
-pub(crate) fn start_etcd(round_trip: Option<Duration>) -> io::Result<Servers> {
-    let (addresses, directory) = places(2)?;
-    let [clients, peers] = &addresses[..] else { unreachable!("two kinds") };
-    let advertise =
-        |peer: &String| round_trip.map_or(Ok(peer.clone()), |time| relay_to(peer, time));
-    let advertised = peers.iter().map(advertise).collect::<io::Result<Vec<_>>>()?;
-    let all: Vec<String> =
-        (0..).zip(&advertised).map(|(n, peer)| format!("n{n}=http://{peer}")).collect();
-    let start = |n: usize| {
-        let client = format!("http://{}", clients[n]);
-        let peer = format!("http://{}", peers[n]);
-        let name = format!("n{n}");
+/// The command lines of an etcd cluster.
+pub(crate) struct EtcdCluster {
+    pub(crate) clients: Vec<String>,
+    peers: Vec<String>,
+    advertised: Vec<String>,
+    directory: TempDir,
+    /// Flags that all nodes get.
+    pub(crate) more: Vec<String>,
+}
+
+impl EtcdCluster {
+    /// Up to three nodes, with this round trip between them if one is given.
+    pub(crate) fn of(nodes: usize, round_trip: Option<Duration>) -> io::Result<Self> {
+        let (addresses, directory) = places(2)?;
+        let [clients, peers] = [0, 1].map(|kind| addresses[kind][..nodes].to_vec());
+        let advertise =
+            |peer: &String| round_trip.map_or(Ok(peer.clone()), |time| relay_to(peer, time));
+        let advertised = peers.iter().map(advertise).collect::<io::Result<_>>()?;
+        Ok(Self { clients, peers, advertised, directory, more: vec![] })
+    }
+
+    pub(crate) fn data_dir(&self, n: usize) -> PathBuf {
+        self.directory.path().join(format!("n{n}"))
+    }
+
+    pub(crate) fn start(&self, n: usize) -> Ended {
+        let all = (0..).zip(&self.advertised).map(|(n, peer)| format!("n{n}=http://{peer}"));
+        let client = format!("http://{}", self.clients[n]);
         spawn(
             Command::new(crate::etcd())
-                .args(["--name", &name, "--initial-cluster-state", "new", "--data-dir"])
-                .arg(directory.path().join(&name))
-                .args(["--initial-cluster", &all.join(",")])
+                .args(["--name", &format!("n{n}"), "--initial-cluster-state", "new", "--data-dir"])
+                .arg(self.data_dir(n))
+                .args(["--initial-cluster", &all.collect::<Vec<_>>().join(",")])
                 .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-                .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls"])
-                .arg(format!("http://{}", advertised[n])),
+                .args(["--listen-peer-urls", &format!("http://{}", self.peers[n])])
+                .args(["--initial-advertise-peer-urls", &format!("http://{}", self.advertised[n])])
+                .args(&self.more),
         )
-    };
-    let children: Vec<Ended> = (0..3).map(start).collect();
-    Ok(Servers::of(clients.clone(), children, directory))
+    }
 }
 
 async fn zookeeper() -> io::Result<Servers> {

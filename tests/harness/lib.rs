@@ -57,6 +57,7 @@ pub mod workload;
 
 pub use cli::{Finished, run, run_with_input, split};
 pub use cluster::{Cluster, Setup};
+pub use memory::bytes_below;
 pub use quorate_proxy as proxy;
 pub use running::Running;
 pub use wait::{free_addresses, wait_for, wait_until};

@@ -29,8 +29,9 @@ impl Cluster {
     }
 }
 
-/// Files may vanish meanwhile.
-fn bytes_below(path: &Path) -> u64 {
+/// The size of all files in a directory and below it. Files may vanish meanwhile.
+#[must_use]
+pub fn bytes_below(path: &Path) -> u64 {
     let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
     let sizes = entries.map(|entry| match entry.metadata() {
         Ok(found) if found.is_dir() => bytes_below(&entry.path()),

@@ -90,7 +90,7 @@ fn value() -> Vec<u8> {
     incompressible(256)
 }
 
-fn incompressible(bytes: usize) -> Vec<u8> {
+pub(crate) fn incompressible(bytes: usize) -> Vec<u8> {
     let mut chance = Random::new(7);
     (0..bytes).map(|_| u8::try_from(chance.below(256)).unwrap_or(0)).collect()
 }

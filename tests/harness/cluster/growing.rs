@@ -2,9 +2,17 @@
 
 use std::net::TcpStream;
 use std::path::Path;
+use std::time::Duration;
+
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::{Admin, Op, Success};
 
 use super::{Cluster, Setup};
 use crate::wait::{free_addresses, wait_until};
+use crate::wait_for;
+
+/// A node that joins a large store needs minutes.
+const JOIN_TIME: Duration = Duration::from_secs(600);
 
 impl Cluster {
     /// Starts the first of `size` nodes as a single-node cluster. The others are configured to join
@@ -28,6 +36,31 @@ impl Cluster {
         let text = text.replacen("[cluster]\n", &join, 1);
         std::fs::write(&cluster.config, text).expect("the configuration can be written");
         cluster
+    }
+
+    /// Adds a node of [`Self::start_one_of`] to the members, and starts it.
+    pub async fn join(&mut self, id: u64) {
+        let (peer, address) = self.addresses_of(id);
+        let add = Admin::AddMember { id: NodeId(id), peer, client: address, standby: false };
+        let client = self.client().await;
+        let added = async || match client.call(Op::Admin(add.clone()), None).await {
+            Ok(_) => Some(()),
+            Err(error) => error.to_string().contains("already").then_some(()),
+        };
+        wait_for("a new member", JOIN_TIME, added).await;
+        self.start_node(id);
+    }
+
+    /// Waits until a node that has joined is a voter.
+    pub async fn await_vote(&self, id: u64) {
+        let client = self.client().await;
+        let votes = async || {
+            let Ok(Success::Members(all)) = client.call(Op::Members, None).await else {
+                return None;
+            };
+            all.iter().any(|it| it.id == NodeId(id) && it.role == "voter").then_some(())
+        };
+        wait_for("a new voter", JOIN_TIME, votes).await;
     }
 
     /// Gives every node new addresses in the configuration. Only for a stopped cluster without
