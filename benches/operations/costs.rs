@@ -107,7 +107,7 @@ async fn perform(work: Work, address: &str) {
             Work::NativeGets => drop(client.get("k/0").await.expect("a get")),
             Work::GrpcPuts(_) => heavy::fan_out(&node, &mut watches, 1, 1).await,
             Work::GrpcGets => {
-                drop(node.start(RANGE, &get).only::<RangeResponse>().await.expect("a get"))
+                drop(node.start(RANGE, &get).only::<RangeResponse>().await.expect("a get"));
             }
         }
     }

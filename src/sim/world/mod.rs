@@ -177,7 +177,7 @@ impl World {
             Event::CatchUp { node, epoch } => cluster.server().catch_up(node, epoch),
             Event::Stored { node, epoch } => cluster.stored(node, epoch),
             Event::Resend { node, epoch, peer, number } => {
-                cluster.resend(node, epoch, peer, number)
+                cluster.resend(node, epoch, peer, number);
             }
             Event::Parcel(parcel) => cluster.parcel(&parcel),
             Event::Hop(lane, hop) => cluster.server().hop(lane, *hop),

@@ -145,10 +145,10 @@ impl Clients {
                 WatcherAction::Disconnect => self.hang_up(cluster, id),
                 WatcherAction::Send(frame) => self.send_up(cluster, id, frame),
                 WatcherAction::Began { token, revision } => {
-                    self.began(cluster, id, token, revision)
+                    self.began(cluster, id, token, revision);
                 }
                 WatcherAction::Told { token, events } => {
-                    self.on_watch_events(cluster, id, token, &events)
+                    self.on_watch_events(cluster, id, token, &events);
                 }
                 WatcherAction::Ended { token, failure } => self.ended(cluster, id, token, &failure),
             }

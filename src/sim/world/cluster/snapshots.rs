@@ -8,6 +8,8 @@ use quorate_core::raft::{Follower, Input, ProgressState};
 use quorate_core::types::{Index, NodeId, Position};
 
 use super::Cluster;
+use super::process::Process;
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::world::queue::{Event, Parcel, Piece};
 
@@ -206,9 +208,26 @@ impl Cluster {
         let state = process.incoming.take()?.builder.finish();
         let state = state.expect("a snapshot that came in whole is whole");
         assert!(state.position() == position, "the snapshot is not the announced one");
-        let membership = state.membership().cloned().unwrap_or_default();
-        process.received = Some(state);
-        self.feed(id, Input::SnapshotReceived { position, membership });
+        self.receive_snapshot(id, state);
         None
+    }
+
+    fn receive_snapshot(&mut self, id: NodeId, state: StateMachine) {
+        let Some(process) = &mut self.machine_mut(id).process else { return };
+        let (position, membership) = (state.position(), state.membership().cloned());
+        process.received = Some(state);
+        let membership = membership.unwrap_or_default();
+        self.feed(id, Input::SnapshotReceived { position, membership });
+    }
+
+    /// In some runs with gateways, a state that the node has had arrives as a snapshot, as if its
+    /// transfer had been held up. Real transfers are seldom overtaken by the log.
+    pub(crate) fn deliver_late_snapshot(&mut self, id: NodeId, state: StateMachine) {
+        let is_idle = |it: &Process| it.mailbox.is_some() && it.received.is_none() && !it.installs;
+        if self.machine(id).process.as_ref().is_some_and(is_idle)
+            && Chance::stream(self.plan.seed, "late snapshots", 0, 0).percent(10)
+        {
+            self.receive_snapshot(id, state);
+        }
     }
 }

@@ -140,6 +140,7 @@ impl Cluster {
         if !self.ends_at(id, Point::Captured) {
             let rest = self.rest();
             self.feed(id, Input::Captured { position, rest, state_bytes });
+            self.deliver_late_snapshot(id, state);
         }
     }
 

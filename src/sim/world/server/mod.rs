@@ -237,10 +237,10 @@ impl Server<'_> {
                 process.mailbox.as_mut().expect("it has a gateway").answers.push(answer);
             }
             Reply::Change if index > Index(0) => {
-                self.cluster.observer.sometimes(Sometimes::ChangeDone)
+                self.cluster.observer.sometimes(Sometimes::ChangeDone);
             }
             Reply::Change if is_unknown => {
-                self.cluster.observer.sometimes(Sometimes::ChangeEndedUnknown)
+                self.cluster.observer.sometimes(Sometimes::ChangeEndedUnknown);
             }
             Reply::Change | Reply::Nobody => {}
         }
