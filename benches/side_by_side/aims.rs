@@ -7,22 +7,14 @@ use quorate_harness::grpc::Grpc;
 use quorate_harness::heavy::{self, Reader};
 
 use crate::etcd_api::{self, EVENTS};
-use crate::servers::used;
+use crate::process::used;
 use crate::stores::{BOTH, Store};
-use crate::table::{LOADS, LONG, LONG_SECONDS, Runs, ratio};
+use crate::table::{LOADS, LONG, LONG_SECONDS, Plan, Runs, ratio};
 use crate::{baseline, large, lists, loaded, measure_round};
 
 /// The names by which rows are chosen.
 const ROWS: [&str; 8] =
     ["list", "delete", "start", "memory", "events", "grpc", "one-get", "native"];
-
-/// How long a rate is measured, and the size of the data in percent of the usual.
-#[derive(Clone, Copy)]
-pub(crate) struct Plan {
-    pub(crate) rounds: u64,
-    pub(crate) seconds: u64,
-    percent: u64,
-}
 
 /// Measures the rows that `words` name, or all. A number among them scales the data.
 pub(crate) async fn run(words: &[String]) -> io::Result<()> {

@@ -3,8 +3,9 @@
 use std::io;
 use std::time::Duration;
 
+use crate::etcd_cluster::EtcdCluster;
 use crate::servers::Servers;
-use crate::stores::{EtcdCluster, Store, wire_load};
+use crate::stores::{Store, wire_load};
 use crate::table::{LOADS, Load, median};
 use crate::{json_of, quorate};
 

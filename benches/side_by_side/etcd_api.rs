@@ -4,10 +4,9 @@ use std::io;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::aims::Plan;
 use crate::servers::Servers;
 use crate::stores::{BOTH, Store, wire_load};
-use crate::table::{LOADS, Load, Runs, Sample, ratio};
+use crate::table::{LOADS, Load, Plan, Runs, Sample, ratio};
 use crate::threads::{self, Costs};
 use crate::wire::{PAGE_ENTRIES, Watchers, fill_list};
 use crate::{json_of, sample_of};

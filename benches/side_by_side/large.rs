@@ -9,10 +9,11 @@ use quorate_etcd::messages::{RangeRequest, RangeResponse, SnapshotRequest, Snaps
 use quorate_harness::grpc::{Grpc, RANGE};
 use quorate_harness::{Cluster, wait_for};
 
+use crate::etcd_cluster::EtcdCluster;
 use crate::objects::Objects;
 use crate::quorate;
 use crate::servers::Servers;
-use crate::stores::{EtcdCluster, Store};
+use crate::stores::Store;
 use crate::wire::Gateway;
 
 const PATIENCE: Duration = Duration::from_secs(1_800);

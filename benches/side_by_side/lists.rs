@@ -2,10 +2,9 @@
 
 use std::io;
 
-use crate::aims::Plan;
 use crate::servers::Servers;
 use crate::stores::{Store, wire_load};
-use crate::table::{LOADS, Load, Runs, Sample, ratio};
+use crate::table::{LOADS, Load, Plan, Runs, Sample, ratio};
 use crate::wire::fill_list;
 use crate::{json_of, sample};
 

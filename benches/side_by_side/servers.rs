@@ -3,14 +3,14 @@
 use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use quorate_harness::{Cluster, Setup, bytes_below};
 use tempfile::TempDir;
 
 use crate::delay::relay_to;
-use crate::stores::EtcdCluster;
+use crate::etcd_cluster::EtcdCluster;
+use crate::process::{Ended, used};
 use crate::wire::Gateway;
 
 /// The processes of one store.
@@ -29,27 +29,12 @@ enum Processes {
     Others { _children: Vec<Ended>, _directory: TempDir },
 }
 
-/// A process that is ended when this is dropped.
-pub(crate) struct Ended(Child);
-
-impl Drop for Ended {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
 /// The resources that a store's processes have used.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Used {
     pub(crate) cpu_seconds: f64,
     /// The memory of the largest process.
     pub(crate) memory_mib: f64,
-}
-
-pub(crate) fn spawn(command: &mut Command) -> Ended {
-    let quiet = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    Ended(quiet.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")))
 }
 
 fn await_port(address: &str) {
@@ -191,15 +176,4 @@ impl Servers {
 
 fn pid_of(cluster: &Cluster, id: u64) -> u32 {
     cluster.pid(id).as_raw_nonzero().get().cast_unsigned()
-}
-
-/// Seconds of processor time and MiB of memory of a process.
-pub(crate) fn used(pid: u32) -> (f64, f64) {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).expect("it runs");
-    let rest = stat.rsplit_once(')').map(|(_, rest)| rest).unwrap_or_default();
-    let field = |place: usize| -> f64 {
-        rest.split_whitespace().nth(place).and_then(|field| field.parse().ok()).unwrap_or(0.0)
-    };
-    // Linux reports time in ticks of 10 ms and memory in pages of 4 KiB.
-    ((field(11) + field(12)) / 100.0, field(21) * 4_096.0 / f64::from(1 << 20))
 }

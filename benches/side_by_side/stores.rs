@@ -4,13 +4,10 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
-use quorate_harness::free_addresses;
-use tempfile::{TempDir, tempdir};
-
-use crate::delay::relay_to;
-use crate::servers::{Ended, Servers, spawn};
+use crate::etcd_cluster::EtcdCluster;
+use crate::process::{places, spawn};
+use crate::servers::Servers;
 use crate::table::Load;
 use crate::wire::{Nats, ZooKeeper, fill};
 use crate::{KEYS, quorate};
@@ -162,55 +159,8 @@ fn etcd_load_is_built() -> bool {
     built.is_ok_and(|status| status.success())
 }
 
-/// Three free addresses of each kind, client addresses first, and a shared directory.
-fn places(kinds: u64) -> io::Result<(Vec<Vec<String>>, TempDir)> {
-    let addresses = free_addresses(3 * kinds);
-    Ok((addresses.chunks(3).map(<[String]>::to_vec).collect(), tempdir()?))
-}
-
 fn port(address: &str) -> &str {
     address.rsplit(':').next().unwrap_or_default()
-}
-
-/// The command lines of an etcd cluster.
-pub(crate) struct EtcdCluster {
-    pub(crate) clients: Vec<String>,
-    peers: Vec<String>,
-    advertised: Vec<String>,
-    directory: TempDir,
-    /// Flags that all nodes get.
-    pub(crate) more: Vec<String>,
-}
-
-impl EtcdCluster {
-    /// Up to three nodes, with this round trip between them if one is given.
-    pub(crate) fn of(nodes: usize, round_trip: Option<Duration>) -> io::Result<Self> {
-        let (addresses, directory) = places(2)?;
-        let [clients, peers] = [0, 1].map(|kind| addresses[kind][..nodes].to_vec());
-        let advertise =
-            |peer: &String| round_trip.map_or(Ok(peer.clone()), |time| relay_to(peer, time));
-        let advertised = peers.iter().map(advertise).collect::<io::Result<_>>()?;
-        Ok(Self { clients, peers, advertised, directory, more: vec![] })
-    }
-
-    pub(crate) fn data_dir(&self, n: usize) -> PathBuf {
-        self.directory.path().join(format!("n{n}"))
-    }
-
-    pub(crate) fn start(&self, n: usize) -> Ended {
-        let all = (0..).zip(&self.advertised).map(|(n, peer)| format!("n{n}=http://{peer}"));
-        let client = format!("http://{}", self.clients[n]);
-        spawn(
-            Command::new(crate::etcd())
-                .args(["--name", &format!("n{n}"), "--initial-cluster-state", "new", "--data-dir"])
-                .arg(self.data_dir(n))
-                .args(["--initial-cluster", &all.collect::<Vec<_>>().join(",")])
-                .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-                .args(["--listen-peer-urls", &format!("http://{}", self.peers[n])])
-                .args(["--initial-advertise-peer-urls", &format!("http://{}", self.advertised[n])])
-                .args(&self.more),
-        )
-    }
 }
 
 async fn zookeeper() -> io::Result<Servers> {

@@ -27,7 +27,7 @@ pub(crate) use resp::{Redis, Valkey};
 pub(crate) use zookeeper::ZooKeeper;
 
 use crate::KEYS;
-use crate::servers::used;
+use crate::process::used;
 use crate::table::quantile;
 
 /// An operation on a key.

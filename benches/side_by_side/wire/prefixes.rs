@@ -15,7 +15,7 @@ use quorate_harness::grpc::{Call, Grpc, PUT, RANGE, Status, WATCH, framed};
 use serde_json::Value;
 
 use super::{incompressible, refused, result};
-use crate::servers::used;
+use crate::process::used;
 use crate::table::Load;
 
 /// How many entries a page has.
