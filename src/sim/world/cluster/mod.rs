@@ -137,6 +137,12 @@ impl Cluster {
         self.machines.get(&id).expect("only nodes that are there are named")
     }
 
+    /// In a quarter of the runs with gateways, snapshots and the events of watches come late.
+    pub(crate) fn is_late(&self, id: NodeId) -> bool {
+        self.machine(id).process.as_ref().is_some_and(|process| process.mailbox.is_some())
+            && Chance::stream(self.plan.seed, "late snapshots", 0, 0).percent(25)
+    }
+
     /// What a running node has published.
     pub(crate) fn shared(&self, id: NodeId) -> Option<&Shared> {
         self.machine(id).process.as_ref().map(|process| &*process.shared)

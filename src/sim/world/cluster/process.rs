@@ -96,6 +96,8 @@ pub(crate) struct Mailbox {
     /// The answers to reads, by their tags.
     pub(crate) reads: Vec<(u64, Outcome)>,
     pub(crate) notices: Vec<Vec<(u64, Notice)>>,
+    /// Whether events were left for the gateway's next step.
+    pub(crate) has_unsent_events: bool,
 }
 
 impl Mailbox {
@@ -107,6 +109,7 @@ impl Mailbox {
             answers: Vec::new(),
             reads: Vec::new(),
             notices: Vec::new(),
+            has_unsent_events: false,
         }
     }
 

@@ -9,7 +9,6 @@ use quorate_core::types::{Index, NodeId, Position};
 
 use super::Cluster;
 use super::process::Process;
-use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::world::queue::{Event, Parcel, Piece};
 
@@ -220,13 +219,11 @@ impl Cluster {
         self.feed(id, Input::SnapshotReceived { position, membership });
     }
 
-    /// In some runs with gateways, a state that the node has had arrives as a snapshot, as if its
-    /// transfer had been held up. Real transfers are seldom overtaken by the log.
+    /// A state that the node has had arrives as a snapshot, as if its transfer had been held up.
+    /// Real transfers are seldom overtaken by the log.
     pub(crate) fn deliver_late_snapshot(&mut self, id: NodeId, state: StateMachine) {
-        let is_idle = |it: &Process| it.mailbox.is_some() && it.received.is_none() && !it.installs;
-        if self.machine(id).process.as_ref().is_some_and(is_idle)
-            && Chance::stream(self.plan.seed, "late snapshots", 0, 0).percent(10)
-        {
+        let is_idle = |it: &Process| it.received.is_none() && !it.installs;
+        if self.is_late(id) && self.machine(id).process.as_ref().is_some_and(is_idle) {
             self.receive_snapshot(id, state);
         }
     }

@@ -50,8 +50,11 @@ impl Server<'_> {
         process.state.trim_history();
         let has_work = process.publisher.has_work();
         self.give(node, notices);
-        if has_work {
-            self.catch_up_later(node);
+        let is_late = self.cluster.is_late(node);
+        match self.cluster.mailbox(node).filter(|_| is_late) {
+            Some(mailbox) => mailbox.has_unsent_events = has_work,
+            None if has_work => self.catch_up_later(node),
+            None => {}
         }
     }
 

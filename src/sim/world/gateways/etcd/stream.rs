@@ -39,8 +39,11 @@ impl Stream {
         let Process { publisher, state, status, mailbox, shared, .. } = process;
         self.inbox.extend(mailbox.iter_mut().flat_map(|mailbox| mailbox.notices.drain(..)));
         let mut op = self.stream.own_request();
+        // A watch that begins while events are unsent must not get them.
+        let is_racing =
+            mailbox.as_mut().is_some_and(|it| std::mem::take(&mut it.has_unsent_events));
         if now < CALLS_END && status.added.is_some() && shared.admits_watches() {
-            if self.stream.is_ready() && scene.chance.percent(3) {
+            if self.stream.is_ready() && scene.chance.percent(if is_racing { 100 } else { 3 }) {
                 op = self.stream.request(self.watcher.request(seen, scene), |_| Ok(()));
             }
             if !scene.faults.are_mild() && scene.chance.below(200) == 0 {
