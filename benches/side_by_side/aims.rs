@@ -9,8 +9,8 @@ use quorate_harness::heavy::{self, Reader};
 use crate::etcd_api::{self, EVENTS};
 use crate::process::used;
 use crate::stores::{BOTH, Store};
-use crate::table::{LOADS, LONG, LONG_SECONDS, Plan, Runs, ratio};
-use crate::{baseline, large, lists, loaded, measure_round};
+use crate::table::{LOADS, LONG, LONG_SECONDS, Runs, ratio};
+use crate::{Plan, baseline, large, lists, loaded, measure_round};
 
 /// The names by which rows are chosen.
 const ROWS: [&str; 8] =

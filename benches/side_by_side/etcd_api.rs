@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use crate::servers::Servers;
 use crate::stores::{BOTH, Store, wire_load};
-use crate::table::{LOADS, Load, Plan, Runs, Sample, ratio};
+use crate::table::{LOADS, Load, Runs, Sample, ratio};
 use crate::threads::{self, Costs};
 use crate::wire::{PAGE_ENTRIES, Watchers, fill_list};
-use crate::{json_of, sample_of};
+use crate::{Plan, json_of, sample_of};
 
 /// Reads of a page of 500 entries.
 const PAGES: Load = Load { operation: "page", outstanding: 8, connections: 8, floor: 0.0 };

@@ -4,9 +4,9 @@ use std::io;
 
 use crate::servers::Servers;
 use crate::stores::{Store, wire_load};
-use crate::table::{LOADS, Load, Plan, Runs, Sample, ratio};
+use crate::table::{LOADS, Load, Runs, Sample, ratio};
 use crate::wire::fill_list;
-use crate::{json_of, sample};
+use crate::{Plan, json_of, sample};
 
 /// The size of each listed value.
 const VALUE_BYTES: usize = 10_000;

@@ -58,6 +58,14 @@ const KEYS: u64 = 10_000;
 /// The warm-up for ZooKeeper, which is slow until the JVM has compiled its hot code.
 const HEAT_SECONDS: u64 = 8;
 
+/// How long a rate is measured, and the size of the data in percent of the usual.
+#[derive(Clone, Copy)]
+struct Plan {
+    rounds: u64,
+    seconds: u64,
+    percent: u64,
+}
+
 fn quorate() -> PathBuf {
     std::env::var_os("BENCH_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into()).into()
 }

@@ -48,14 +48,6 @@ const MEMORY: [(&str, f64); 2] = [("Quorate", 1.0), (SHORT_HISTORY, 0.25)];
 /// The target put rate, as a fraction of that of a single Redis that syncs each write.
 pub(crate) const REDIS: f64 = 0.7;
 
-/// How long a rate is measured, and the size of the data in percent of the usual.
-#[derive(Clone, Copy)]
-pub(crate) struct Plan {
-    pub(crate) rounds: u64,
-    pub(crate) seconds: u64,
-    pub(crate) percent: u64,
-}
-
 /// One run of a load on one of the stores.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Sample {
