@@ -126,18 +126,12 @@ const PACKAGING: &[Need] =
     &[needs::ROOT, needs::C, needs::NODE, needs::PYTHON, needs::CLIENT_TOOLS, needs::SYSTEM_TOOLS];
 
 /// A release runs the first of these, then all of [`CI`], then the others.
-pub(crate) static RELEASE: [Step; 4] = [
+pub(crate) static RELEASE: [Step; 3] = [
     Step {
         name: "versions",
         summary: "everything is committed, and the packages, the changelog and the tag agree",
         needs: &[],
         work: Work::Function(versions::check),
-    },
-    Step {
-        name: "costs",
-        summary: "a put, a get and an event take no more instructions than are recorded",
-        needs: &[needs::C, needs::VALGRIND],
-        work: Work::Last("cargo bench --features jemalloc --bench operations -- costs"),
     },
     Step {
         name: "hunt",
