@@ -29,7 +29,7 @@ pub(crate) async fn start(store: Store, nodes: u64, quota: Option<u64>) -> io::R
         await_read(&servers.addresses[0], PATIENCE).await;
         return Ok(servers);
     }
-    let more = quota.map(|bytes| format!("[storage]\nquota_bytes = {bytes}\n")).unwrap_or_default();
+    let more = quota.map(|bytes| format!("quota_bytes = {bytes}\n")).unwrap_or_default();
     if nodes == 1 {
         return Ok(Servers::of_cluster(Cluster::start(&quorate(), 1, &more)).await);
     }
