@@ -11,17 +11,20 @@ use std::time::{Duration, Instant};
 
 use actix::prelude::*;
 use bytes::{Bytes, BytesMut};
+use quorate_core::excerpt::{self, Found};
 use quorate_core::raft;
 use quorate_core::store::{LogStore, StoreError};
-use quorate_core::types::NodeId;
+use quorate_core::types::{Index, NodeId};
 use quorate_core::wire::peer::encode_message;
 
 use crate::messages::{
-    Drain, Fetch, Fetched, Flush, Peers, Persist, Persisted, Reclaim, Transmit, Trim, Vouch,
+    Drain, Fetch, Fetched, Flush, Peers, Persist, Persisted, ReadLog, Reclaim, Transmit, Trim,
+    Vouch,
 };
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::logging::trace;
+use crate::settings::Settings;
 use crate::view::View;
 
 /// The actor that owns the log on disk.
@@ -34,6 +37,11 @@ pub(crate) struct LogStoreActor {
     metrics: Metrics,
     batch: usize,
     slow_sync: Duration,
+    /// The log keeps entries for an archive until it has this size.
+    catch_up_bytes: u64,
+    /// Raft needs no entries up to `needless`, and those up to `trimmed` are gone.
+    needless: Index,
+    trimmed: Index,
     /// How many writes await the next sync. `seq` numbers the latest, and `then` holds the messages
     /// to send after the sync.
     staged: usize,
@@ -72,8 +80,7 @@ impl LogStoreActor {
         above: Above,
         view: Arc<View>,
         metrics: Metrics,
-        batch: usize,
-        slow_sync: Duration,
+        settings: &Settings,
     ) -> Self {
         view.space.log_bytes.store(store.bytes(), Ordering::Relaxed);
         let Above { raft, fetched, peers } = above;
@@ -84,8 +91,11 @@ impl LogStoreActor {
             peers,
             view,
             metrics,
-            batch,
-            slow_sync,
+            batch: settings.queues.batch,
+            slow_sync: settings.slow_sync,
+            catch_up_bytes: settings.raft.catch_up_bytes,
+            needless: Index(0),
+            trimmed: Index(0),
             staged: 0,
             seq: 0,
             then: Vec::new(),
@@ -134,6 +144,24 @@ impl LogStoreActor {
         }
     }
 
+    /// Trims the needless entries, except those that an archive lacks while there is room for them.
+    fn trim(&mut self, ctx: &mut Context<Self>) {
+        // A missing file would end the node, whose memory may be the last copy. A later trim catches up.
+        if self.needless <= self.trimmed || self.view.shared.is_directory_lost() {
+            return;
+        }
+        let bytes = self.store.bytes();
+        let through = match bytes <= self.catch_up_bytes && self.view.space.has_plenty(bytes) {
+            true => self.view.findings.lock().archives.may_trim(self.needless, self.trimmed),
+            false => self.needless,
+        };
+        if through > self.trimmed {
+            self.trimmed = through;
+            self.store.trim(through).unwrap_or_else(|error| fail(&error));
+            self.begin_to_reclaim(ctx);
+        }
+    }
+
     fn begin_to_reclaim(&mut self, ctx: &mut Context<Self>) {
         if !std::mem::replace(&mut self.reclaims, true) {
             ctx.notify(Reclaim);
@@ -172,6 +200,7 @@ impl Actor for LogStoreActor {
         // When space is short, free the trimmed segments that were kept for reuse. They stay if only
         // inodes are short, because the log then needs no new files.
         ctx.run_interval(POLL_INTERVAL, |actor, ctx| {
+            actor.trim(ctx);
             if actor.view.space.lacks_bytes(actor.store.bytes()) {
                 actor.begin_to_reclaim(ctx);
             }
@@ -222,12 +251,8 @@ impl Handler<Peers> for LogStoreActor {
 impl Handler<Trim> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, Trim(through): Trim, ctx: &mut Self::Context) {
-        // A missing file would end the node, whose memory may be the last copy. A later trim catches up.
-        if self.view.shared.is_directory_lost() {
-            return;
-        }
-        self.store.trim(through).unwrap_or_else(|error| fail(&error));
-        self.begin_to_reclaim(ctx);
+        self.needless = through;
+        self.trim(ctx);
     }
 }
 
@@ -245,6 +270,14 @@ impl Handler<Fetch> for LogStoreActor {
             None
         });
         self.fetched.do_send(Fetched { peer, after, found });
+    }
+}
+
+impl Handler<ReadLog> for LogStoreActor {
+    type Result = Result<Found, StoreError>;
+    fn handle(&mut self, read: ReadLog, ctx: &mut Self::Context) -> Self::Result {
+        self.sync(ctx);
+        excerpt::read(&mut *self.store, read.after, read.applied)
     }
 }
 

@@ -1,10 +1,11 @@
 //! The thread on which a node checks, every second, that it could restart now. It also reloads the
-//! certificates and secrets, saves the timeline, and answers `quorate auth recover`.
+//! certificates and secrets, saves the timeline and the archives' progress, and answers `quorate auth recover`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use quorate_core::health::Archives;
 use quorate_core::store::TokenRequest;
 use quorate_core::types::{Member, Membership, NodeId};
 
@@ -18,6 +19,8 @@ mod recovery;
 mod values;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// How often the progress of known archives is saved.
+const ARCHIVES_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A node's files, examined with the code of its start. Every call may block.
 pub trait Inspector: Send {
@@ -41,6 +44,12 @@ pub trait Inspector: Send {
 
     /// Saves records. Returns whether the next call should get all, as after a failure.
     fn save_timeline(&self, records: Unsaved) -> bool;
+
+    /// Reads what the node knew of archives in its earlier runs.
+    fn load_archives(&self) -> Archives;
+
+    /// Saves that. Returns whether it is saved.
+    fn save_archives(&self, archives: &Archives) -> bool;
 }
 
 /// The result of [`Inspector::reload`].
@@ -63,14 +72,19 @@ struct Checkup {
     logged: BTreeMap<String, String>,
     /// Whether the timeline's file must be written anew.
     wants_all_records: bool,
+    /// The archives in the node's file, and when it was written.
+    saved: (Archives, Instant),
 }
 
 /// Starts the thread.
 pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Arc<Gateway>) {
     dialler.view.events.timeline.add_earlier(inspector.load_timeline());
     let logged = BTreeMap::new();
+    let archives = inspector.load_archives().resumed(timeline::unix_ms());
+    dialler.view.findings.lock().archives = archives.clone();
+    let saved = (archives, Instant::now());
     let mut checkup =
-        Checkup { inspector, dialler, had_fault: false, logged, wants_all_records: true };
+        Checkup { inspector, dialler, had_fault: false, logged, wants_all_records: true, saved };
     tasks::spawn_thread("checkup", move || {
         let mut values = values::Values::default();
         loop {
@@ -85,7 +99,7 @@ pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Ar
                 let node = gateway.view.node();
                 gateway.view.events.timeline.add(timeline::NODE, &format!("n{node} is stopping."));
             }
-            checkup.save_timeline();
+            checkup.save(!goes_on);
             if !goes_on {
                 return;
             }
@@ -119,7 +133,7 @@ impl Checkup {
     }
 
     /// The log needs the last of the space more, and a lost directory may be another one by now.
-    fn save_timeline(&mut self) {
+    fn save(&mut self, is_last_time: bool) {
         let view = &self.dialler.view;
         let is_short = view.with_signs(|it| it.lacks_bytes || it.inode_shortage.is_some());
         if is_short || view.shared.is_directory_lost() {
@@ -127,6 +141,13 @@ impl Checkup {
         }
         let records = view.events.timeline.take_unsaved(self.wants_all_records);
         self.wants_all_records = self.inspector.save_timeline(records);
+        let archives = view.findings.lock().archives.clone();
+        let (saved, at) = &self.saved;
+        let is_due =
+            is_last_time || at.elapsed() > ARCHIVES_INTERVAL || archives.ids() != saved.ids();
+        if is_due && archives != *saved && self.inspector.save_archives(&archives) {
+            self.saved = (archives, Instant::now());
+        }
     }
 
     fn log_alarms(&mut self) {

@@ -7,6 +7,7 @@ use quorate_core::kv::ReadOp;
 use quorate_core::types::{Index, Position};
 use quorate_core::wire::forward::Request;
 
+use crate::log_store::LogStoreActor;
 use crate::messages::reply::Reply;
 use crate::messages::{Command, Committed, Proposal, Propose, Query, Question, Renew};
 use crate::raft::RaftActor;
@@ -17,6 +18,7 @@ use crate::view::View;
 #[derive(Clone)]
 pub(crate) struct Local {
     pub(crate) raft: Addr<RaftActor>,
+    pub(crate) log_store: Addr<LogStoreActor>,
     pub(crate) state_machine: Addr<StateMachineActor>,
     pub(crate) view: Arc<View>,
 }

@@ -1,19 +1,16 @@
 //! The calls that a [`Client`] makes one at a time.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::gateway::{RenewalCheck, Way, WriteRoute, is_lack_of_space_or_level};
-use quorate_core::kv::{Command, ReadOp, StateMachine, WriteOp};
+use quorate_core::kv::{Command, ReadOp, WriteOp};
 use quorate_core::wire::client::{
-    Admin, ErrorCode, Failure, KeyRange, LeaseOp, Op, OpResult, Range, Status, Success,
+    Admin, ErrorCode, Failure, LeaseOp, Op, OpResult, Status, Success,
 };
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use super::client::{Client, WriteId};
-use super::{BACKUPS, Batch, status_of};
-use crate::access::caller::Caller;
+use super::{Batch, status_of};
 use crate::messages::reply::{Outcome, Reply};
 
 /// After this time without an answer, an HTTP request's outcome is reported as unknown.
@@ -123,30 +120,6 @@ impl Client {
         self.caller()?;
         let command = Command::CloseSession { session };
         self.send(|batch, reply| batch.session(command, reply)).await.result
-    }
-
-    /// The state with every acknowledged write, and a slot to hold while it is downloaded.
-    /// If `is_stale`, it is this node's state as it is, which needs no quorum.
-    pub async fn backup(
-        &self,
-        is_stale: bool,
-    ) -> Result<(StateMachine, OwnedSemaphorePermit), Failure> {
-        let needed = [Op::Range(Range::of(KeyRange::all())), Op::Admin(Admin::Snapshot)];
-        let check = |caller: &Caller| needed.iter().try_for_each(|op| caller.may(op));
-        if !is_stale && self.permit(check).await.is_ok() {
-            self.catch_up().await?;
-        }
-        let allowed = self.caller().and_then(|caller| check(&caller));
-        self.audit("backup", allowed.as_ref().copied());
-        allowed?;
-        let slot = Arc::clone(&self.gateway.backups).try_acquire_owned().map_err(|_| {
-            let text =
-                format!("{BACKUPS} backups are being taken from this node: retry after a pause");
-            Failure::new(ErrorCode::Overloaded, text)
-        })?;
-        let state = self.gateway.current_state().await?;
-        state.require_keys()?;
-        Ok((state, slot))
     }
 
     /// Waits until this node has applied all that the cluster has committed.

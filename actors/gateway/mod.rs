@@ -38,6 +38,7 @@ use crate::messages::reply::{ClientThread, Outcome, Reply};
 use crate::messages::{CountWaiting, Dispatch, Holdings, ListHoldings, Load, Question, Submit};
 use crate::metrics::Metrics;
 use crate::peer::dial::Dialler;
+use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
 use crate::settings::Settings;
 use crate::tunnel::TunnelActor;
@@ -45,6 +46,7 @@ use crate::view::View;
 use crate::view::levels::session_number;
 use quorate_core::replica::refusals::leaving;
 
+mod backups;
 mod batch;
 mod calls;
 mod client;
@@ -87,6 +89,8 @@ pub struct Gateway {
     /// What waits in the tunnel.
     pub(crate) tunnel_load: Load,
     backups: Arc<Semaphore>,
+    /// The callers that the audit log has lately named as readers of the log.
+    log_readers: Arc<Mutex<Repeated>>,
     last_number: Arc<AtomicU64>,
     own: ThreadActors,
     all: Arc<Mutex<Vec<ThreadActors>>>,
@@ -129,6 +133,7 @@ impl Gateway {
             has_space_alarm: Arc::default(),
             tunnel_load: Load::default(),
             backups: Arc::new(Semaphore::new(BACKUPS)),
+            log_readers: Arc::default(),
             last_number: Arc::default(),
             all: Arc::new(Mutex::new(vec![own.clone()])),
             own,

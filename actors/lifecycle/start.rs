@@ -105,7 +105,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     tasks::run(context, RaftActor::new(node, below, metrics.clone(), Arc::clone(&pace)));
     start_clock(raft.clone(), clock, pace);
     let tunnel = Context::<TunnelActor>::new();
-    let local = Local { raft: raft.clone(), state_machine, view };
+    let local = Local { raft: raft.clone(), log_store: log_store.clone(), state_machine, view };
     let tunnels = TunnelActor::new(tunnel.address(), local.clone(), dialler.clone());
     let gateway = Arc::new(Gateway::new(local, tunnel.address(), &dialler, metrics));
     tasks::run(tunnel, tunnels);
@@ -157,7 +157,7 @@ impl Incarnations for GatedIncarnations {
 
 fn start_log(
     store: Box<dyn LogStore>,
-    settings: &Settings,
+    settings: &Arc<Settings>,
     raft: &Addr<RaftActor>,
     view: &Arc<View>,
     metrics: &Metrics,
@@ -169,10 +169,9 @@ fn start_log(
     };
     let view = Arc::clone(view);
     let metrics = metrics.clone();
-    let batch = settings.queues.batch;
-    let slow = settings.slow_sync;
+    let settings = Arc::clone(settings);
     OwnThread::named("log")
-        .start(move || LogStoreActor::new(store, above, view, metrics, batch, slow))
+        .start(move || LogStoreActor::new(store, above, view, metrics, &settings))
 }
 
 /// The recovered state and its checkpoint store.

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use actix::{Message, Recipient};
 use bytes::Bytes;
+use quorate_core::excerpt::Found;
 use quorate_core::kv::{Changes, LargeValues, StateMachine, Timed};
 use quorate_core::raft;
+use quorate_core::store::StoreError;
 use quorate_core::types::{Index, Membership, NodeId, Position};
 use quorate_core::wire::peer::SnapshotMessage;
 use tokio::sync::oneshot;
@@ -83,6 +85,16 @@ pub struct Captured {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Fetch(pub raft::Fetch);
+
+/// Read committed entries from disk, for an archive.
+#[derive(Message)]
+#[rtype(result = "Result<Found, StoreError>")]
+pub struct ReadLog {
+    /// The index just before the requested entries.
+    pub after: Index,
+    /// The last entry that this node has applied.
+    pub applied: Position,
+}
 
 /// The result of a [`Fetch`].
 #[derive(Message)]

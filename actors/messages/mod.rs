@@ -16,6 +16,7 @@
 //! | [`Connected`], [`Disconnected`] | peer → raft |
 //! | [`Persist`], [`Fetch`] | raft → log store |
 //! | [`Persisted`], [`Fetched`] | log store → raft |
+//! | [`ReadLog`] | gateway → log store |
 //! | [`Transmit`] | raft, log store → peer |
 //! | [`LinkUp`], [`LinkDown`] | dialling task → peer |
 //! | [`Apply`], [`Query`] | raft → state machine (reads that must wait: dispatch) |

@@ -83,6 +83,10 @@ impl Scrape<'_> {
             help,
             self.view.transfers.backed_up.load(Ordering::Relaxed),
         );
+        let archives = self.status.archives.iter();
+        let lags = archives.map(|it| (format!("{:x}", it.id), it.lag_ms as f64 / 1_000.0));
+        let help = "How long ago an archive last had every write";
+        self.each("archive_lag_seconds", help, "archive", lags);
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let next = self.view.access.get().and_then(|(access, _)| {
             access.tokens().map(|(_, known)| known.token.ends_at).filter(|end| *end > now).min()

@@ -44,6 +44,7 @@ impl View {
         let log_bytes = self.space.log_bytes.load(Ordering::Relaxed);
         ask(&Signs {
             now,
+            unix_ms: super::timeline::unix_ms(),
             raft: &raft,
             lacks_bytes: self.space.lacks_bytes(log_bytes),
             inode_shortage: self.space.inode_shortage(log_bytes),

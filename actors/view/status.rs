@@ -64,7 +64,9 @@ impl View {
         let since = |alarm: &String| (alarm.clone(), self.events.timeline.alarm_since(alarm));
         let alarms_since = alarms.iter().map(since).collect();
         let never_met = self.findings.lock().never_met.clone();
+        let archives = self.findings.lock().archives.rows(super::timeline::unix_ms());
         client::Status {
+            archives,
             cluster: self.cluster().to_owned(),
             cluster_id: self.cluster_id().0,
             store: self.store().0,

@@ -217,11 +217,20 @@ groups:
           summary: 'The clocks of the members of {{ $labels.job }} differ by over a second'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateclocksdiffer'
 
+      - alert: QuorateArchiveLags
+        expr: max by (job) (quorate_alarm_active{alarm="archive_lags"}) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The archive of {{ $labels.job }} lacks recent writes'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratearchivelags'
+
       # A node forgets its last backup when it restarts. A new cluster has a day to get its first.
       - alert: QuorateNoBackup
         expr: |
           time() - max by (job) (max_over_time(quorate_last_backup_timestamp_seconds[26h])) > 26 * 3600
             and on (job) quorate_last_backup_timestamp_seconds offset 26h
+            unless on (job) quorate_archive_lag_seconds < 26 * 3600
         labels: {severity: warning}
         annotations:
           summary: 'No backup of {{ $labels.job }} was taken for 26 hours'

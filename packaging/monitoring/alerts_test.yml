@@ -854,6 +854,32 @@ tests:
         exp_samples:
           - {labels: '{severity="warning"}', value: 1}
 
+  - name: 'QuorateArchiveLags: the follower stops'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="archive_lags"}
+        values: 0 0 1x9
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateArchiveLags",alertstate="firing"})
+        eval_time: 3m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateArchiveLags",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}
+
+  - name: 'QuorateNoBackup: an archive that keeps up is a backup'
+    interval: 5m
+    input_series:
+      - series: quorate_last_backup_timestamp_seconds{job="quorate",instance="a"}
+        values: 0x400
+      - series: quorate_archive_lag_seconds{job="quorate",instance="a",archive="1"}
+        values: 3x400
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateNoBackup",alertstate="firing"})
+        eval_time: 30h
+        exp_samples: []
+
   - name: 'QuorateNoBackup: one backup, and then a restart'
     interval: 5m
     input_series:

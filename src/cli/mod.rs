@@ -14,7 +14,7 @@ pub mod shared;
 
 use clap::CommandFactory;
 
-use args::{Cli, Command, Common, ConfigCommand, MigrateArgs, help};
+use args::{BackupCommand, Cli, Command, Common, ConfigCommand, MigrateArgs, help};
 use cluster::{
     certs, configuration, events, launch, members, node, playground, status, tokens, top,
 };
@@ -40,6 +40,7 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
         Command::Node(_)
             | Command::Cluster
             | Command::Playground(_)
+            | Command::Backup { command: BackupCommand::Follow(_) }
             | Command::Lock(_)
             | Command::Elect(_)
             | Command::Migrate(MigrateArgs { finish: true, .. })

@@ -19,6 +19,9 @@ use crate::runtime;
 const TEXT_BYTES: u64 = 16 << 10;
 const BUFFER_BYTES: usize = 128 << 10;
 
+/// The bytes of a backup, as they arrive.
+pub type Download = Box<dyn Read + Send>;
+
 /// How to ask nodes for a backup.
 pub struct Request {
     /// The TLS settings.
@@ -66,9 +69,18 @@ impl Request {
     ///
     /// # Errors
     /// If the node refuses, or does not answer.
-    pub fn send(&self, address: &str) -> Result<impl Read + use<>, NotSent> {
+    pub fn send(&self, address: &str) -> Result<Download, NotSent> {
+        let is_stale = self.consistency == Consistency::Stale;
+        self.send_query(address, if is_stale { "?consistency=stale" } else { "" })
+    }
+
+    /// Like [`send`](Self::send), with this query in place of the consistency.
+    ///
+    /// # Errors
+    /// If the node refuses, or does not answer.
+    pub fn send_query(&self, address: &str, query: &str) -> Result<Download, NotSent> {
         let patience = self.patience;
-        let text = self.text(address)?;
+        let text = self.text(address, query)?;
         let mut stream = within(patience, tls::dial(address, 0, &self.security))?;
         within(patience, async {
             stream.write_all(text.as_bytes()).await?;
@@ -76,14 +88,12 @@ impl Request {
         })?;
         let from = BufReader::with_capacity(BUFFER_BYTES, Blocking { stream, patience });
         match Body::of_answer(from)? {
-            (200, body) => Ok(body),
+            (200, body) => Ok(Box::new(body)),
             (status, body) => Err(NotSent::Refused(status, reason_in(body))),
         }
     }
 
-    fn text(&self, address: &str) -> io::Result<String> {
-        let is_stale = self.consistency == Consistency::Stale;
-        let query = if is_stale { "?consistency=stale" } else { "" };
+    fn text(&self, address: &str, query: &str) -> io::Result<String> {
         let mut lines = vec![format!("GET /v1/backup{query} HTTP/1.1"), format!("Host: {address}")];
         lines.extend(self.token.iter().map(|token| format!("Authorization: Bearer {token}")));
         if lines.iter().any(|line| line.contains(char::is_control)) {

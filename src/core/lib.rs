@@ -33,6 +33,7 @@ pub use quorate_raft as raft;
 pub use quorate_state::{kv, watch};
 
 pub mod capacity;
+pub mod excerpt;
 pub mod floor;
 pub mod forward;
 pub mod founding;

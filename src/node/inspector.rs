@@ -6,6 +6,7 @@ use quorate_actors::checkup::{Inspector, Reloaded};
 use quorate_actors::settings::Settings;
 use quorate_actors::view::timeline::{Record, Unsaved};
 use quorate_config::{Config, Node};
+use quorate_core::health::Archives;
 use quorate_core::store::TokenRequest;
 use quorate_core::types::Membership;
 use quorate_store::data_dir::{DataDir, Wanted};
@@ -37,6 +38,21 @@ impl Inspector for Files {
     fn save_timeline(&self, records: Unsaved) -> bool {
         let saved = timeline_file::save(&self.node.data_dir, &records);
         saved.inspect_err(|error| log::debug!("events: not saved: {error}")).unwrap_or(true)
+    }
+
+    /// The file is never synced, and may be damaged: no data depends on it.
+    fn load_archives(&self) -> Archives {
+        let bytes = std::fs::read(self.node.data_dir.join("archives")).unwrap_or_default();
+        serde_json::from_slice(&bytes).unwrap_or_default()
+    }
+
+    fn save_archives(&self, archives: &Archives) -> bool {
+        let new = self.node.data_dir.join("archives.new");
+        let save = || {
+            std::fs::write(&new, serde_json::to_vec(archives)?)?;
+            std::fs::rename(&new, self.node.data_dir.join("archives"))
+        };
+        save().inspect_err(|error| log::debug!("archives: not saved: {error}")).is_ok()
     }
 
     fn directory(&self) -> Result<(), String> {

@@ -94,6 +94,11 @@ pub(crate) const AUDIT_TOOLS: Need = Need {
     probe: "cd target/audit/conda-meta; ls cargo-deny-0.19.0-* actionlint-1.7.12-*",
     remedy: Remedy::Run(".ci/conda audit cargo-deny=0.19.0 actionlint=1.7.12"),
 };
+pub(crate) const ARCHIVE_TOOLS: Need = Need {
+    name: "MinIO and age, in target/",
+    probe: "cd target/archive/conda-meta; ls minio-server-2025.01.20.* age-1.3.1-*",
+    remedy: Remedy::Run(".ci/conda archive minio-server=2025.01.20 age=1.3.1"),
+};
 pub(crate) const KUBERNETES: Need = Need {
     name: "Kubernetes and Helm, in target/",
     probe: "cd target/kubernetes/conda-meta; ls kubernetes-server-1.34.3-* kubernetes-helm-4.2.0-*",

@@ -56,9 +56,12 @@ pub(crate) static CI: [Step; 11] = [
             needs::PROMTOOL,
             needs::ETCD,
             needs::SYSTEM_TOOLS,
+            needs::MICROMAMBA,
+            needs::ARCHIVE_TOOLS,
         ],
         work: Work::Line(
-            "tests/released/build; PATH=$PWD/target/clients/bin:$PATH cargo nextest run --run-ignored only",
+            "tests/released/build; PATH=$PWD/target/clients/bin:$PATH:$PWD/target/archive/bin \
+             cargo nextest run --run-ignored only",
         ),
     },
     Step {

@@ -2,6 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+mod archive;
+mod encrypted;
+mod s3;
 mod streaming;
 
 use std::collections::BTreeMap;

@@ -128,6 +128,12 @@ impl Space {
         self.judge(self.free_bytes(log_bytes))
     }
 
+    /// Whether the log could double before writes are refused.
+    pub(crate) fn has_plenty(&self, log_bytes: u64) -> bool {
+        let spare = self.free_bytes(log_bytes).saturating_sub(self.enough());
+        !self.is_low(log_bytes) && spare > log_bytes
+    }
+
     /// Stores a measurement, and clears the alarm if there is enough space.
     fn found(&self, free: u64, log_bytes: u64) {
         self.measured_log_bytes.store(log_bytes, Ordering::Relaxed);

@@ -75,9 +75,16 @@ pub struct ExportArgs {
     #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true)]
     #[arg(conflicts_with = "revision")]
     pub at: Option<PastTime>,
-    /// Read the keys from this backup or snapshot of etcd. No cluster is needed
-    #[arg(long, value_name = "BACKUP", conflicts_with_all = ["revision", "at"])]
+    /// Read the keys from this backup, archive or snapshot of etcd. No cluster is needed
+    #[arg(long, value_name = "BACKUP")]
     pub from: Option<std::path::PathBuf>,
+    /// Read the archive at this revision or time, as --revision and --at do [default: its newest moment]
+    #[arg(long, value_name = "WHEN", value_parser = super::rollback::then, allow_hyphen_values = true)]
+    #[arg(requires = "from", conflicts_with_all = ["revision", "at"])]
+    pub to: Option<super::Then>,
+    /// The private key of an encrypted backup
+    #[command(flatten)]
+    pub identity: super::Identity,
     /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,

@@ -96,6 +96,7 @@ impl Common {
     }
 }
 
+mod backup;
 mod bench;
 mod bulk;
 mod events;
@@ -117,15 +118,15 @@ mod tokens;
 mod top;
 pub mod values;
 
+pub use backup::{
+    BackupCommand, BackupFormat, Encrypt, FollowArgs, Identity, RecoverArgs, RestoreArgs,
+};
 pub use bench::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, FsyncArgs, word};
 pub use bulk::{CellArgs, ExportArgs, ImportArgs, VerifyArgs};
 pub use events::EventsArgs;
 pub use keys::{AppendArgs, CasArgs, DelArgs, Freshness, GetArgs, IncrArgs, PutArgs, WatchArgs};
 pub use migrate::MigrateArgs;
-pub use operator::{
-    AddArgs, BackupCommand, BackupFormat, LeaderCommand, MemberCommand, RecoverArgs, ReplaceArgs,
-    RestoreArgs,
-};
+pub use operator::{AddArgs, LeaderCommand, MemberCommand, ReplaceArgs};
 pub use playground::{Chaos, MAX_NODES, PlaygroundArgs};
 pub use quota::QuotaCommand;
 #[cfg(test)]
@@ -230,7 +231,7 @@ pub enum Command {
     },
     /// Write a checkpoint on every node now
     Snapshot,
-    /// Save, verify or inspect a backup
+    /// Save a backup or follow into an archive, and inspect either
     Backup {
         /// The subcommand
         #[command(subcommand)]

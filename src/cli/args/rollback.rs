@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::Escapes;
-use super::past_time::{PastTime, past_time};
+use super::past_time::{PastTime, past_time, shown};
+use super::{Escapes, Identity};
 
 /// The arguments of `rollback`.
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("source").required(true))]
-#[command(group = clap::ArgGroup::new("plan").conflicts_with_all(["prefix", "pattern", "missing_only"]))]
+#[command(group = clap::ArgGroup::new("source").required(true).multiple(true))]
+#[command(group = clap::ArgGroup::new("plan").conflicts_with_all(["prefix", "pattern", "missing_only", "to", "from"]))]
 pub struct RollbackArgs {
     /// Undo the changes to keys with this prefix. It may be repeated
     #[arg(long, required_unless_present_any = ["pattern", "plan"])]
@@ -22,7 +22,7 @@ pub struct RollbackArgs {
     /// Go back to this revision, or to this time: 14:02, -10m or a full date
     #[arg(long, group = "source", value_name = "WHEN", value_parser = then, allow_hyphen_values = true)]
     pub to: Option<Then>,
-    /// Go back to this backup or snapshot of etcd
+    /// Go back to this backup or snapshot of etcd, or to this archive at the moment of --to
     #[arg(long, group = "source", value_name = "BACKUP")]
     pub from: Option<PathBuf>,
     /// Finish the rollback that has saved this plan
@@ -43,6 +43,9 @@ pub struct RollbackArgs {
     /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,
+    /// The private key of an encrypted backup
+    #[command(flatten)]
+    pub identity: Identity,
     /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
@@ -57,7 +60,16 @@ pub enum Then {
     Time(PastTime),
 }
 
-fn then(word: &str) -> Result<Then, String> {
+impl std::fmt::Display for Then {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Revision(revision) => write!(f, "revision {revision}"),
+            Self::Time(time) => f.write_str(&shown(&time.local)),
+        }
+    }
+}
+
+pub(super) fn then(word: &str) -> Result<Then, String> {
     match word.parse() {
         Ok(0) => Err("revisions begin at 1".to_owned()),
         Ok(revision) => Ok(Then::Revision(revision)),

@@ -1,5 +1,6 @@
 //! The commands that examine, back up, move and repair a store.
 
+pub(crate) mod archive;
 pub mod backup;
 pub mod bench;
 pub mod doctor;

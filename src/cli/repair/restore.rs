@@ -1,4 +1,4 @@
-//! `restore`: creates the data directories of a new cluster from a backup, or from one of etcd's files.
+//! `restore`: creates the data directories of a new cluster from a backup, an archive, or one of etcd's files.
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -13,6 +13,7 @@ use quorate_node::founding::lock_if_unused;
 use quorate_node::settings::{cluster_id, membership, quota_bytes};
 
 use crate::cli::args::{Common, RestoreArgs};
+use crate::cli::repair::backup::Source;
 use crate::cli::repair::backup::etcd::Snapshot;
 use crate::cli::repair::backup::verified::Verified;
 use crate::cli::shared::config_file::load;
@@ -40,7 +41,8 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let first_dir = nodes.first().map_or(Path::new("."), |node| &node.data_dir);
     let asked = if args.planned_move { Some(0) } else { args.revision_jump };
     let history_bytes = if asked == Some(0) { config.storage.history_bytes } else { 0 };
-    let (backup, state) = Verified::read(common, &args.file, first_dir, history_bytes)?;
+    let source = Source::new(&args.file, &args.identity, args.to.clone());
+    let (backup, state) = Verified::read(common, &source, first_dir, history_bytes)?;
     let jump = jump(asked, state.summary().revision)?;
     if let Some(snapshot) = backup.of_etcd() {
         check_etcds(common, args, &config, snapshot, &state)?;

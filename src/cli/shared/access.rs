@@ -164,8 +164,7 @@ pub(crate) fn of_files(ca: PathBuf, own: Option<Pair>, or_clear: bool) -> Result
 pub(crate) fn http_tls() -> TlsConfig {
     let builder = TlsConfig::builder();
     let Security::Tls { keyring, .. } = security() else { return builder.build() };
-    // ureq uses the process's default crypto provider (`ureq:tls/rustls.rs`).
-    let _ = (*tls::provider()).clone().install_default();
+    install_crypto();
     let files = keyring.files();
     let roots = certificates(&files.ca);
     let own = files.own.as_ref().and_then(|pair| {
@@ -175,7 +174,13 @@ pub(crate) fn http_tls() -> TlsConfig {
     builder.root_certs(RootCerts::new_with_certs(&roots)).client_cert(own).build()
 }
 
-fn certificates(file: &Path) -> Vec<ureq::tls::Certificate<'static>> {
+/// ureq uses the process's default crypto provider (`ureq:tls/rustls.rs`).
+pub(crate) fn install_crypto() {
+    let _ = (*tls::provider()).clone().install_default();
+}
+
+/// The certificates in a file; none if it cannot be read.
+pub(crate) fn certificates(file: &Path) -> Vec<ureq::tls::Certificate<'static>> {
     let pem = pem::read(file, Content::Certificates).unwrap_or_default().into_bytes();
     let certificate = |item| match item {
         Ok(PemItem::Certificate(certificate)) => Some(certificate),

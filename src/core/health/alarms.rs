@@ -11,9 +11,9 @@ use crate::raft;
 use crate::space::way_out;
 use crate::types::{Moment, NodeId};
 use crate::wire::client::{
-    CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER, DIRECTORY_LOST, DISK_HANGS,
-    DUPLICATE_MEMBER, LACKS_STATE, LOW_MEMORY, LOW_SPACE, NOT_MEMBERS, QUOTA_REACHED, SLOW_DISK,
-    Status, VALUES_DAMAGED,
+    ARCHIVE_LAGS, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER,
+    DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE, LOW_MEMORY, LOW_SPACE, NOT_MEMBERS,
+    QUOTA_REACHED, SLOW_DISK, Status, VALUES_DAMAGED,
 };
 
 /// `quorate migrate` reports every second, by its own clock.
@@ -24,6 +24,8 @@ const SILENT_SECONDS: u64 = 10;
 pub struct Signs<'a> {
     /// The node's clock.
     pub now: Moment,
+    /// Its time of day, in milliseconds since 1970.
+    pub unix_ms: u64,
     /// Its part in Raft.
     pub raft: &'a raft::Status,
     /// What its checks have found.
@@ -58,7 +60,7 @@ impl Alarm {
     }
 }
 
-const TABLE: [Alarm; 14] = [
+const TABLE: [Alarm; 15] = [
     Alarm {
         is_raised: |it| it.lacks_bytes,
         explain: low_space,
@@ -159,6 +161,7 @@ const TABLE: [Alarm; 14] = [
         },
         ..Alarm::named(DUPLICATE_MEMBER)
     },
+    Alarm { cause: |it| it.findings.archives.cause(it.unix_ms), ..Alarm::named(ARCHIVE_LAGS) },
 ];
 
 impl Signs<'_> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Offset;
+use super::{Archives, Offset};
 use crate::raft::Trouble;
 use crate::types::{Moment, NodeId};
 
@@ -36,6 +36,8 @@ pub struct Findings {
     pub unreachable: BTreeMap<NodeId, String>,
     /// The clocks of the peers that answer pings with their time.
     pub clocks: BTreeMap<NodeId, Offset>,
+    /// What the followers of archives have reported.
+    pub archives: Archives,
     /// The latest slow syncs in a row, and their time.
     slow_run: (u32, Duration),
     /// The last sync that showed a slow disk.

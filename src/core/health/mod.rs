@@ -16,6 +16,7 @@ use crate::wire::client::{
 };
 
 mod alarms;
+mod archives;
 mod clocks;
 mod distance;
 mod findings;
@@ -28,6 +29,7 @@ mod words;
 
 pub use crate::raft::longest_lag;
 pub use alarms::{Signs, alarms, disables_node, explained};
+pub use archives::{ArchiveReport, Archives};
 pub use clocks::{Offset, Offsets, TOLERANCE_MS, differing_clocks, widest_difference};
 pub use distance::too_far;
 pub use findings::Findings;

@@ -1,23 +1,22 @@
-//! The HTTP interface on the client address: its routes, and status, metrics and backups.
+//! The HTTP interface on the client address: its routes, and the status.
 //!
 //! Each handler gets a client of the gateway from `Web::client`, and makes its calls through that.
 
 use std::sync::Arc;
 
 use actix_http::RequestHead;
-use actix_web::http::header::CONTENT_TYPE;
 use actix_web::{HttpRequest, HttpResponse, Resource, Route, Scope, web};
 use bytes::Bytes;
 use quorate_actors::gateway::Gateway;
 use quorate_core::gateway::check_size;
-use quorate_core::kv::backup::Writer;
 use quorate_core::types::StoreId;
-use quorate_core::wire::client::{Consistency, Failure, SESSION_PATH};
+use quorate_core::wire::client::{Failure, SESSION_PATH};
 
 use crate::accept::Connections;
 use crate::ui::Collector;
 
 mod answers;
+mod backups;
 mod body;
 mod clients;
 mod conditions;
@@ -82,7 +81,8 @@ pub(crate) fn node_status() -> Resource {
 /// websocket upgrades.
 pub(crate) fn others(keys: bool, page: bool, session: Route) -> Scope {
     let sessions = at(SESSION_PATH, "GET, HEAD, POST, OPTIONS").route(session).post(sessions::open);
-    let scope = web::scope("").service(sessions).service(at("/v1/backup", READ).get(backup));
+    let scope = web::scope("").service(sessions);
+    let scope = backups::routes().into_iter().fold(scope, Scope::service);
     let scope = scope.service(at("/v1/session/{id}", "DELETE, OPTIONS").delete(sessions::close));
     let pages = if page { ui::routes() } else { vec![] };
     let scope = pages.into_iter().fold(scope, Scope::service);
@@ -127,29 +127,4 @@ async fn status(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         Ok(HttpResponse::Ok().json(web.client(request.head()).await?.status().await?))
     };
     respond(&request, web.gateway.metrics.measure("status", answer).await)
-}
-
-/// A download holds its slots and its copy of the state until the last byte is sent. If the client
-/// stops reading, the connection times out and frees them.
-async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
-    let answer = async {
-        let consistency = params::Params::of(request.head(), &["consistency"])?.consistency()?;
-        body::no_body(body.into_inner()).await?;
-        let client = web.client(request.head()).await?;
-        let (state, slot) = client.backup(consistency == Consistency::Stale).await?;
-        let view = &web.gateway.view;
-        let revision = state.revision();
-        let pieces = Writer::new(state, view.cluster(), view.cluster_id(), view.version());
-        let end = std::iter::from_fn(move || {
-            let _held = &slot;
-            client.gateway.view.note_backup(revision);
-            None
-        });
-        let pieces = pieces.chain(end).map(Ok::<_, actix_web::Error>);
-        Ok(HttpResponse::Ok()
-            .insert_header((CONTENT_TYPE, "application/octet-stream"))
-            .insert_header(("Content-Disposition", "attachment; filename=\"quorate.backup\""))
-            .streaming(futures_util::stream::iter(pieces)))
-    };
-    respond(&request, web.gateway.metrics.measure("backup", answer).await)
 }

@@ -152,6 +152,7 @@ fn node(state: &NodeState) -> Value {
         "snapshot": status.snapshot_index,
         "version": status.version,
         "backup": report.backup_ms,
+        "archives": status.archives.iter().map(|it| json!([it.name, it.lag_ms / 1_000])).collect::<Value>(),
         "certificate": report.certificate_ends,
         "alarms": status.alarms,
     })

@@ -8,7 +8,7 @@ use comfy_table::{CellAlignment, Table, presets::NOTHING};
 use quorate_core::capacity::in_words;
 use quorate_core::health::{Health, Verdict, alarms};
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{ErrorCode, Op, PeerStatus, Status, Success};
+use quorate_core::wire::client::{ArchiveStatus, ErrorCode, Op, PeerStatus, Status, Success};
 use serde_json::{Value, json};
 
 use crate::cli::args::Common;
@@ -291,7 +291,22 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
     // Scripts read the lines above by position, so new lines go last.
     print_line(Level::of(survey).line())?;
     let placement = placement::round_trips(survey).into_iter().chain(placement::priorities(survey));
-    placement.chain(stopping::lines(survey)).chain(space(survey)).try_for_each(print_line)
+    let last = stopping::lines(survey).into_iter().chain(space(survey)).chain(archives(survey));
+    placement.chain(last).try_for_each(print_line)
+}
+
+/// The lag of each archive, by the node with the newest report of it.
+fn archives(survey: &Survey) -> Vec<String> {
+    let mut all: Vec<_> = survey.reports().flat_map(|status| &status.archives).collect();
+    all.sort_by_key(|archive| (archive.id, archive.lag_ms));
+    all.dedup_by_key(|archive| archive.id);
+    let line = |it: &ArchiveStatus| match it.revision {
+        0 => format!("archive  {} has no base yet", it.name),
+        revision => {
+            format!("archive  {} has revision {revision}, {} s behind", it.name, it.lag_ms / 1_000)
+        }
+    };
+    all.into_iter().map(line).collect()
 }
 
 /// The quota, and how far back the history reaches. Older nodes report neither.

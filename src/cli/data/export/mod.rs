@@ -3,9 +3,9 @@
 use quorate_client::{Client, KeyRange, Range};
 use serde_json::{Map, Value};
 
-use crate::cli::args::{Common, ExportArgs};
+use crate::cli::args::{Common, ExportArgs, Then};
 use crate::cli::data::range::warn_if_torn;
-use crate::cli::repair::backup::saved;
+use crate::cli::repair::backup::{Source, saved};
 use crate::cli::shared::connect::{key, run, short};
 use crate::cli::shared::output::{Failed, exit, insert_bytes, is_read, print_line};
 use crate::cli::shared::times;
@@ -19,7 +19,9 @@ mod http;
 pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
     let prefix = key(args.prefix.text(), &args.escapes)?;
     if let Some(file) = &args.from {
-        return saved::each_entry(common, file, &prefix, |it| print_entry(&it.key, &it.value))
+        let to = args.revision.map(Then::Revision).or(args.at.clone().map(Then::Time));
+        let source = Source::new(file, &args.identity, to.or(args.to.clone()));
+        return saved::each_entry(common, &source, &prefix, |it| print_entry(&it.key, &it.value))
             .map(drop);
     }
     let revision = times::revision(common, args.revision, args.at.as_ref())?;

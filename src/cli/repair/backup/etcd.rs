@@ -27,21 +27,21 @@ pub(crate) enum Input {
 }
 
 impl Input {
-    /// `all` reads `file` from its start. If that is a pipe, it is copied to the file system of `dir`.
+    /// Without a `file` that can be read again, `all` is copied to the file system of `dir`.
     pub(super) fn of(
         path: &Path,
-        file: &File,
+        file: Option<File>,
         mut all: impl Read,
         dir: &Path,
     ) -> Result<Self, Failed> {
         let failed = |error| Failed::file(&path.to_string_lossy(), &error);
-        let found = file.metadata().map_err(failed)?;
-        if !found.is_file() {
+        let Some(file) = file else {
             let mut spool = Spool::new(dir);
             return io::copy(&mut all, &mut spool).map(|_| Self::Spool(spool)).map_err(failed);
-        }
+        };
+        let bytes = file.metadata().map_err(failed)?.len();
         // A running etcd holds this lock (`bbolt:bolt_unix.go`), and changes the file while it is read.
-        if flock(file, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK)
+        if flock(&file, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK)
         {
             let text = format!(
                 "{} belongs to a running etcd: stop it, or use `etcdctl snapshot save` or `quorate \
@@ -50,7 +50,7 @@ impl Input {
             );
             return Err(Failed::new(exit::IN_USE, "in_use", text));
         }
-        Ok(Self::File(file.try_clone().map_err(failed)?, found.len()))
+        Ok(Self::File(file, bytes))
     }
 }
 

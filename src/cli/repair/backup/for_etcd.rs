@@ -9,6 +9,7 @@ use quorate_etcd::file::keeps_logins;
 use quorate_etcd::messages::{Empty, SnapshotResponse};
 use tokio::time::timeout;
 
+use super::encryption::Recipients;
 use super::etcd::{Input, Snapshot};
 use super::spool::Spool;
 use super::{begin, finish, name};
@@ -22,15 +23,15 @@ use crate::cli::shared::output::{Failed, warn};
 /// A node sorts its keys before it sends the first byte.
 const SILENCE: Duration = Duration::from_secs(60);
 
-pub(super) fn save(common: &Common, path: &Path) -> Result<(), Failed> {
+pub(super) fn save(common: &Common, path: &Path, recipients: &Recipients) -> Result<(), Failed> {
     let mut out = begin(path)?;
     let failed = |error| Failed::file(&name(path), &error);
-    let input = match out.emptied().map_err(failed)? {
+    let input = match out.emptied().map_err(failed)?.filter(|_| recipients.is_empty()) {
         Some(file) => {
             run(download(common, path, file))?;
             Input::File(file.try_clone().map_err(failed)?, file.metadata().map_err(failed)?.len())
         }
-        // Bytes in a pipe cannot be taken back.
+        // Bytes in a pipe cannot be taken back, and encrypted ones cannot be verified.
         None => {
             let mut spool = Spool::new(&std::env::temp_dir());
             run(download(common, path, &mut spool))?;
@@ -38,7 +39,7 @@ pub(super) fn save(common: &Common, path: &Path) -> Result<(), Failed> {
         }
     };
     let (snapshot, outline) = Snapshot::read(common, path, input, 0)?;
-    unspool(snapshot.file.source(), &mut out).map_err(failed)?;
+    unspool(snapshot.file.source(), &mut out, recipients).map_err(failed)?;
     for text in left_out(outline.access()) {
         warn(common.json(), &text);
     }
@@ -62,9 +63,11 @@ async fn download(common: &Common, path: &Path, to: &mut impl Write) -> Result<(
     Ok(())
 }
 
-fn unspool(input: &Input, out: &mut OutFile) -> io::Result<()> {
+fn unspool(input: &Input, out: &mut OutFile, recipients: &Recipients) -> io::Result<()> {
     let Input::Spool(spool) = input else { return Ok(()) };
-    io::copy(&mut spool.read()?, out).map(drop)
+    let mut out = recipients.encrypt(out)?;
+    io::copy(&mut spool.read()?, &mut out)?;
+    out.finish().map(drop)
 }
 
 fn quoted(names: &[&String]) -> String {

@@ -1,37 +1,39 @@
 //! `backup`: saves the state of a running cluster to a file that `restore` can read.
 
+pub(crate) mod encryption;
 pub(crate) mod etcd;
 mod for_etcd;
+mod input;
 pub(crate) mod saved;
 pub(crate) mod spool;
 pub(crate) mod verified;
 
 use std::borrow::Cow;
 use std::fmt::Display;
-use std::fs::File;
-use std::io::{self, BufReader, BufWriter, IntoInnerError, Read, Write};
-use std::os::fd::AsFd;
+use std::io::{self, BufWriter, IntoInnerError, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use quorate_client::Consistency;
 use quorate_client::download::{self, NotCopied, NotSent, Request, exact_reader};
-use quorate_core::kv::backup::{Head, MAGIC, Reader, Writer};
+use quorate_core::kv::backup::{Head, Reader, Writer};
 use quorate_core::kv::{Outline, StateMachine};
-use quorate_etcd::file::is_etcds;
 use serde_json::json;
 
+use self::encryption::Recipients;
 use self::etcd::{Input, Snapshot};
+pub(crate) use self::input::Source;
+use self::input::{Opened, damaged, not_read};
 use self::spool::Spool;
 use crate::cli::args::{BackupCommand, BackupFormat, Common};
 use crate::cli::cluster::status::{Survey, admitted};
+use crate::cli::repair::archive;
 use crate::cli::shared::access;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::refusal::{of_status, plain, refused};
 use crate::cli::shared::out_file::OutFile;
 use crate::cli::shared::output::{Failed, exit, print_line};
-use crate::cli::shared::records::start::packer;
 use crate::cli::shared::say::say;
 
 /// Runs `quorate backup`.
@@ -40,34 +42,45 @@ use crate::cli::shared::say::say;
 /// If no node answers, or the file cannot be read or written, or is damaged (76).
 pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
     match command {
-        BackupCommand::Save { file, format: BackupFormat::Quorate, stale } => {
-            save(common, file, *stale)
+        BackupCommand::Save { file, format, stale, encrypt } => {
+            let recipients = Recipients::of(&encrypt.encrypt_to)?;
+            match format {
+                BackupFormat::Quorate => save(common, file, *stale, &recipients),
+                BackupFormat::Etcd => for_etcd::save(common, file, &recipients),
+            }
         }
-        BackupCommand::Save { file, format: BackupFormat::Etcd, .. } => {
-            for_etcd::save(common, file)
+        BackupCommand::Follow(args) => archive::follow::follow(common, args),
+        BackupCommand::Forget => archive::follow::reports::forget(common),
+        BackupCommand::Verify { file, identity } => {
+            inspect(common, &Source::new(file, identity, None), true)
         }
-        BackupCommand::Verify { file } => inspect(common, file, true),
-        BackupCommand::Show { file } => inspect(common, file, false),
+        BackupCommand::Show { file, identity } => {
+            inspect(common, &Source::new(file, identity, None), false)
+        }
     }
 }
 
-fn inspect(common: &Common, path: &Path, verifies: bool) -> Result<(), Failed> {
-    let file = open(path)?;
+fn inspect(common: &Common, source: &Source<'_>, verifies: bool) -> Result<(), Failed> {
+    let path = source.path;
+    if archive::is_archive(path) {
+        return archive::inspect::inspect(common, source, verifies);
+    }
+    let Opened { from, file, is_etcds } = input::open(source)?;
     let mut verdict = "whole: every checksum and the state's hash are right";
-    let head = match recognized(path, &file)? {
+    let head = match is_etcds {
         // etcd's files have no head, so only reading them shows what they hold.
-        (true, from) => {
-            let input = Input::of(path, &file, from, &std::env::temp_dir())?;
+        true => {
+            let input = Input::of(path, file, from, &std::env::temp_dir())?;
             let (snapshot, outline) = Snapshot::read(common, path, input, 0)?;
             if !snapshot.file.has_checksum {
                 verdict = "its structure is whole, but it has no checksum that would show a damaged value";
             }
             snapshot.head(&outline)
         }
-        (false, from) if verifies => {
+        false if verifies => {
             copy_verified(common, from, io::sink()).map_err(|error| not_read(path, error))?.0
         }
-        (false, from) => Reader::new(exact_reader(from)).map_err(|what| damaged(path, &what))?.head,
+        false => Reader::new(exact_reader(from)).map_err(|what| damaged(path, &what))?.head,
     };
     print_summary(common, &head, if verifies { verdict } else { "" }, false)
 }
@@ -114,60 +127,6 @@ fn bar(common: &Common, records: u64) -> ProgressBar {
     bar
 }
 
-/// Whether a CR precedes every LF at the start of a file, which is unlikely in binary data.
-fn was_copied_as_text(file: &Path) -> bool {
-    // A pipe cannot be read again.
-    let read = || crate::cli::shared::connect::read_bounded(File::open(file)?, 1 << 20);
-    let Some(Ok(bytes)) = file.is_file().then(read) else { return false };
-    let mut line_ends = bytes.windows(2).filter(|pair| pair[1] == b'\n').peekable();
-    let is_backup = bytes.starts_with(MAGIC) || is_etcds(&bytes);
-    is_backup && line_ends.peek().is_some() && line_ends.all(|pair| pair[0] == b'\r')
-}
-
-fn damaged(file: &Path, what: &str) -> Failed {
-    let hint = if was_copied_as_text(file) {
-        ". Its line ends were changed on the way: copy it in binary mode"
-    } else if what.contains("checksum") || what.contains("damaged") {
-        ". If it was copied in text mode, which changes line ends, copy it in binary mode"
-    } else {
-        ""
-    };
-    let file =
-        if file == Path::new("-") { "standard input".into() } else { file.to_string_lossy() };
-    let text = format!("damaged backup: {file}: {what}{hint}");
-    Failed::new(exit::DAMAGED, "damaged", text)
-}
-
-/// Opens a backup; `-` is standard input.
-fn open(file: &Path) -> Result<File, Failed> {
-    let opened = if file == Path::new("-") {
-        io::stdin().as_fd().try_clone_to_owned().map(File::from)
-    } else {
-        File::open(file)
-    };
-    opened.map_err(|error| Failed::file(&file.to_string_lossy(), &error))
-}
-
-/// Returns whether the input is in etcd's format, and a reader of all of it. Refuses compressed input.
-fn recognized<R: Read>(file: &Path, mut from: R) -> Result<(bool, impl Read + use<R>), Failed> {
-    let mut start = Vec::new();
-    let read = from.by_ref().take(512).read_to_end(&mut start);
-    read.map_err(|error| damaged(file, &error.to_string()))?;
-    if let Some((kind, command)) = packer(&start) {
-        let what = format!("it is {kind}: unpack it, as in `{command} FILE | quorate restore -`");
-        return Err(damaged(file, &what));
-    }
-    Ok((is_etcds(&start), io::Cursor::new(start).chain(BufReader::new(from))))
-}
-
-/// The failure of a command that reads `file`.
-fn not_read(file: &Path, error: NotCopied) -> Failed {
-    match error {
-        NotCopied::Damaged(what) => damaged(file, &what),
-        NotCopied::File(error) => Failed::file(&file.to_string_lossy(), &error),
-    }
-}
-
 /// Verifies a backup while it copies it, and shows the progress.
 fn copy_verified(
     common: &Common,
@@ -184,7 +143,12 @@ fn copy_verified(
 
 /// Downloads and verifies the state from the first node that answers. The file gets its final name
 /// only when it is complete and durable.
-fn save(common: &Common, file: &Path, is_stale: bool) -> Result<(), Failed> {
+fn save(
+    common: &Common,
+    file: &Path,
+    is_stale: bool,
+    recipients: &Recipients,
+) -> Result<(), Failed> {
     let mut errors = Vec::new();
     let mut filter = ClusterFilter::new(common)?;
     let mut refusal = None;
@@ -210,7 +174,7 @@ fn save(common: &Common, file: &Path, is_stale: bool) -> Result<(), Failed> {
                 continue;
             }
         };
-        match receive(common, body, &mut out) {
+        match receive(common, body, &mut out, recipients) {
             Ok((head, spool)) => match filter.admit_by_http(&address, &head.cluster)? {
                 Ok(()) => {
                     unspool(spool, &mut out).map_err(|error| Failed::file(&name(file), &error))?;
@@ -230,7 +194,7 @@ fn save(common: &Common, file: &Path, is_stale: bool) -> Result<(), Failed> {
 }
 
 /// Converts the error, so that it is explained as in the other commands that use HTTP.
-fn not_sent(error: NotSent) -> ureq::Error {
+pub(crate) fn not_sent(error: NotSent) -> ureq::Error {
     match error {
         NotSent::Refused(status, message) => of_status(status, message),
         NotSent::Unreachable(error) => ureq::Error::Io(error),
@@ -262,13 +226,19 @@ fn receive(
     common: &Common,
     from: impl Read,
     out: &mut OutFile,
+    recipients: &Recipients,
 ) -> Result<(Head, Option<Spool>), NotCopied> {
+    let copy = |to: &mut dyn Write| {
+        let mut to = recipients.encrypt(to)?;
+        let (head, _) = copy_verified(common, from, &mut to)?;
+        to.finish()?;
+        Ok::<_, NotCopied>(head)
+    };
     if let Some(file) = out.emptied()? {
-        return copy_verified(common, from, file).map(|(head, _)| (head, None));
+        return Ok((copy(file)?, None));
     }
     let mut spool = Spool::new(&std::env::temp_dir());
-    let (head, _) = copy_verified(common, from, &mut spool)?;
-    Ok((head, Some(spool)))
+    Ok((copy(&mut spool)?, Some(spool)))
 }
 
 fn unspool(spool: Option<Spool>, out: &mut OutFile) -> io::Result<()> {

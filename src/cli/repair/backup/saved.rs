@@ -1,13 +1,11 @@
-//! Reads the keys of one prefix from a backup or a snapshot of etcd, without a cluster.
-
-use std::path::Path;
+//! Reads the keys of one prefix from a backup, an archive or a snapshot of etcd, without a cluster.
 
 use quorate_core::kv::Record;
 use quorate_core::kv::backup::Head;
 use quorate_core::wire::client::KeyValue;
 
-use super::damaged;
 use super::verified::Verified;
+use super::{Source, damaged};
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, escape};
 use crate::cli::shared::say::say;
@@ -16,11 +14,11 @@ use crate::cli::shared::say::say;
 /// file's head.
 pub(crate) fn each_entry(
     common: &Common,
-    file: &Path,
+    source: &Source<'_>,
     prefix: &[u8],
     mut found: impl FnMut(KeyValue) -> Result<(), Failed>,
 ) -> Result<Head, Failed> {
-    let (backup, _) = Verified::read(common, file, &std::env::temp_dir(), 0)?;
+    let (backup, _) = Verified::read(common, source, &std::env::temp_dir(), 0)?;
     let head = &backup.head;
     if !common.quiet && !common.json() {
         let cluster = escape(head.cluster.as_bytes());
@@ -28,7 +26,8 @@ pub(crate) fn each_entry(
     }
     backup.with_keys(|records: &mut dyn Iterator<Item = Record>| {
         for record in records {
-            let entry = record.entry().ok_or_else(|| damaged(file, "a key cannot be read"))?;
+            let entry =
+                record.entry().ok_or_else(|| damaged(source.path, "a key cannot be read"))?;
             if entry.key.starts_with(prefix) {
                 found(entry)?;
             }

@@ -1,16 +1,18 @@
-//! Reads a backup or a snapshot of etcd: once to verify it, and then again for each data directory.
+//! Reads a backup, an archive or a snapshot of etcd: once to verify it, and then again for each data directory.
 
 use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::path::Path;
 
 use quorate_core::kv::backup::{Head, Reader};
-use quorate_core::kv::{Outline, Record};
+use quorate_core::kv::{Outline, Record, StateMachine};
 
 use super::etcd::{Input, Snapshot, bytes_bar};
+use super::input::{Opened, open};
 use super::spool::Spool;
-use super::{NotCopied, copy_verified, damaged, exact_reader, not_read, open, recognized};
+use super::{NotCopied, Source, copy_verified, damaged, exact_reader, not_read};
 use crate::cli::args::Common;
+use crate::cli::repair::archive;
 use crate::cli::shared::output::Failed;
 
 /// A verified backup whose keys can be read again.
@@ -22,8 +24,11 @@ pub(crate) struct Verified<'a> {
 }
 
 enum Contents {
-    /// The file, and a copy of it if it is a pipe.
-    Backup(File, Option<Spool>),
+    Backup(File),
+    /// The plain bytes of a backup from a pipe, or of an encrypted one.
+    Copy(Spool),
+    /// A moment of an archive.
+    State(Box<StateMachine>),
     Etcd(Box<Snapshot>),
 }
 
@@ -31,30 +36,34 @@ impl<'a> Verified<'a> {
     /// Verifies a backup. A pipe is copied to the file system of `data_dir`, which need not exist.
     pub(crate) fn read(
         common: &'a Common,
-        path: &'a Path,
+        source: &Source<'a>,
         data_dir: &Path,
         history_bytes: u64,
     ) -> Result<(Self, Outline), Failed> {
-        let file = open(path)?;
-        let is_file = path != Path::new("-") && file.metadata().is_ok_and(|found| found.is_file());
+        let path = source.path;
+        let verified = |head, contents| Self { head, common, path, contents };
+        if archive::is_archive(path) {
+            let (head, state) = archive::replay::read(common, source)?;
+            let outline = Outline::of(&state).map_err(|error| damaged(path, &error.to_string()))?;
+            return Ok((verified(head, Contents::State(state.into())), outline));
+        }
+        let Opened { from, file, is_etcds } = open(source)?;
         let dir = data_dir.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."));
-        let (is_etcds, from) = recognized(path, &file)?;
         if is_etcds {
-            let input = Input::of(path, &file, from, dir)?;
+            let input = Input::of(path, file, from, dir)?;
             let (snapshot, outline) = Snapshot::read(common, path, input, history_bytes)?;
-            let head = snapshot.head(&outline);
             return Ok((
-                Self { head, common, path, contents: Contents::Etcd(snapshot.into()) },
+                verified(snapshot.head(&outline), Contents::Etcd(snapshot.into())),
                 outline,
             ));
         }
-        let mut spool = (!is_file).then(|| Spool::new(dir));
-        let copied = match &mut spool {
-            Some(spool) => copy_verified(common, from, spool),
-            None => copy_verified(common, from, io::sink()),
+        let mut contents = file.map_or_else(|| Contents::Copy(Spool::new(dir)), Contents::Backup);
+        let copied = match &mut contents {
+            Contents::Copy(spool) => copy_verified(common, from, spool),
+            _ => copy_verified(common, from, io::sink()),
         };
         let (head, outline) = copied.map_err(|error| not_read(path, error))?;
-        Ok((Self { head, common, path, contents: Contents::Backup(file, spool) }, outline))
+        Ok((verified(head, contents), outline))
     }
 
     /// Whether the file's format holds a history.
@@ -66,21 +75,18 @@ impl<'a> Verified<'a> {
     pub(crate) fn of_etcd(&self) -> Option<&Snapshot> {
         match &self.contents {
             Contents::Etcd(snapshot) if snapshot.file.own.is_none() => Some(snapshot),
-            Contents::Etcd(_) | Contents::Backup(..) => None,
+            _ => None,
         }
     }
 
     /// Passes the records of all keys to `write`. If the file has changed since it was verified,
     /// this fails, and the caller must discard what was written.
     pub(crate) fn with_keys(&self, write: impl Fill) -> Result<(), Failed> {
+        let failed = |error| not_read(self.path, NotCopied::File(error));
         match &self.contents {
-            Contents::Backup(file, spool) => {
-                let from = rewound(file, spool.as_ref());
-                self.keys_of_backup(
-                    from.map_err(|error| not_read(self.path, NotCopied::File(error)))?,
-                    write,
-                )
-            }
+            Contents::Backup(file) => self.keys_of_backup(rewound(file).map_err(failed)?, write),
+            Contents::Copy(spool) => self.keys_of_backup(spool.read().map_err(failed)?, write),
+            Contents::State(state) => write(&mut state.key_records()),
             Contents::Etcd(snapshot) => self.keys_of_snapshot(snapshot, write),
         }
     }
@@ -124,10 +130,6 @@ pub(crate) trait Fill:
 
 impl<T: FnOnce(&mut dyn Iterator<Item = Record>) -> Result<(), Failed>> Fill for T {}
 
-fn rewound<'a>(mut file: &'a File, spool: Option<&'a Spool>) -> io::Result<Box<dyn Read + 'a>> {
-    if let Some(spool) = spool {
-        return spool.read();
-    }
-    file.rewind()?;
-    Ok(Box::new(file))
+fn rewound(mut file: &File) -> io::Result<&File> {
+    file.rewind().map(|()| file)
 }

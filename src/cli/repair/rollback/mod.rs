@@ -16,7 +16,7 @@ use self::report::{SHOWN, Summary, counted};
 use self::selection::Wanted;
 use self::write::Written;
 use crate::cli::args::{Common, RollbackArgs, Then};
-use crate::cli::repair::backup::saved;
+use crate::cli::repair::backup::{Source, saved};
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::http::{Nodes, percent};
 use crate::cli::shared::connect::{builder, key, run};
@@ -140,13 +140,20 @@ impl Rollback<'_> {
     /// Copies the earlier entries to a file without a name.
     fn save_earlier(&self, wanted: Wanted) -> Result<File, Failed> {
         let Self { common, args, .. } = *self;
-        let revision = match &args.to {
-            Some(Then::Revision(revision)) => *revision,
-            Some(Then::Time(time)) => times::revision_at(common, time, Purpose::Write)?,
-            None => 0,
+        let (revision, source) = match (&args.from, &args.to) {
+            (Some(from), to) => {
+                let moment = to.as_ref().map(|to| format!(" at {to}")).unwrap_or_default();
+                (0, format!("the backup {}{moment}", from.display()))
+            }
+            (None, to) => {
+                let revision = match to {
+                    Some(Then::Revision(revision)) => *revision,
+                    Some(Then::Time(time)) => times::revision_at(common, time, Purpose::Write)?,
+                    None => 0,
+                };
+                (revision, format!("revision {revision}"))
+            }
         };
-        let backup = args.from.as_ref().map(|it| format!("the backup {}", it.display()));
-        let source = backup.unwrap_or_else(|| format!("revision {revision}"));
         let head = Head { store: self.store, wanted, source };
         let (file, name) = (self.folder.scratch()?, self.folder.name());
         let mut writer = Writer::new(&file, &name, &head)?;
@@ -159,7 +166,8 @@ impl Rollback<'_> {
             let add_selected = |it: KeyValue| {
                 if head.wanted.has(&it.key) { add(it) } else { Ok(()) }
             };
-            let saved = saved::each_entry(common, backup, b"", add_selected)?;
+            let source = Source::new(backup, &args.identity, args.to.clone());
+            let saved = saved::each_entry(common, &source, b"", add_selected)?;
             self.warn_of_another_cluster(&saved);
         } else {
             run(async {

@@ -179,3 +179,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_archive_gets_no_entry_that_the_state_has_replaced() {
+    use crate::excerpt::{Found, fingerprint, read};
+    let (mut wal, _) = open(&MemoryFs::default(), 1 << 20).unwrap();
+    let entries = [entry(1, 1, 9), entry(2, 1, 9), entry(3, 1, 9)];
+    wal.save_hard_state(hard(2, 0)).unwrap();
+    wal.append(&entries).unwrap();
+    wal.sync().unwrap();
+    for applied in [entry(3, 2, 0), entry(4, 1, 0)] {
+        assert_eq!(read(&mut wal, Index(1), applied.position()), Ok(Found::NotYet));
+    }
+    let second = Found::Entries(fingerprint(&entries[0]), vec![entries[1].clone()]);
+    assert_eq!(read(&mut wal, Index(1), entries[1].position()), Ok(second));
+}

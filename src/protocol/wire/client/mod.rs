@@ -39,10 +39,10 @@ pub use lines::is_line_key;
 pub use range::{DeleteRange, KeyRange, Range};
 pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success, store_of_reply};
 pub use status::{
-    ALARMS, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER, Conflict,
-    CopyStatus, DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE, LOW_MEMORY, LOW_SPACE,
-    MemberInfo, MemberLevel, NOT_MEMBERS, PeerStatus, QUOTA_REACHED, RoundTrip, SLOW_DISK,
-    StateHash, Status, Successor, VALUES_DAMAGED,
+    ALARMS, ARCHIVE_LAGS, ArchiveStatus, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS,
+    CLOCKS_DIFFER, Conflict, CopyStatus, DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE,
+    LOW_MEMORY, LOW_SPACE, MemberInfo, MemberLevel, NOT_MEMBERS, PeerStatus, QUOTA_REACHED,
+    RoundTrip, SLOW_DISK, StateHash, Status, Successor, VALUES_DAMAGED,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};

@@ -61,8 +61,11 @@ pub const NOT_MEMBERS: &str = "not_members";
 /// Alarm: two processes are connected to the node as the same member.
 pub const DUPLICATE_MEMBER: &str = "duplicate_member";
 
+/// Alarm: the archive of `quorate backup follow` lacks writes that it should have by now.
+pub const ARCHIVE_LAGS: &str = "archive_lags";
+
 /// Every alarm.
-pub const ALARMS: [&str; 14] = [
+pub const ALARMS: [&str; 15] = [
     LOW_SPACE,
     QUOTA_REACHED,
     LOW_MEMORY,
@@ -77,6 +80,7 @@ pub const ALARMS: [&str; 14] = [
     CANNOT_RECONNECT,
     NOT_MEMBERS,
     DUPLICATE_MEMBER,
+    ARCHIVE_LAGS,
 ];
 
 /// A node's status, as returned by `status` and `GET /v1/status`. The field names are used on the
@@ -177,6 +181,22 @@ pub struct Status {
     /// The copy of an etcd, while one is under way.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copy: Option<CopyStatus>,
+    /// The archives whose followers have reported to the node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub archives: Vec<ArchiveStatus>,
+}
+
+/// How far `quorate backup follow` has got.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct ArchiveStatus {
+    /// The archive's random number.
+    pub id: u64,
+    /// Its destination.
+    pub name: String,
+    /// The newest revision that can be restored; 0 if none can.
+    pub revision: u64,
+    /// How long ago the archive last had every write, in milliseconds.
+    pub lag_ms: u64,
 }
 
 /// How far `quorate migrate` has got.

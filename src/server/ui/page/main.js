@@ -26,6 +26,7 @@ import { askForToken, loadRights } from "./token.js";
  *   watches?: number, connections?: number, memory?: number, cpu?: number, write?: [number, number]
  *   | null, sync?: [number, number] | null, state?: number, log?: number, free?: number,
  *   size?: number, quota?: number, parts?: Record<string, number>, backup?: number,
+ *   archives?: [string, number][],
  *   certificate?: number,
  *   crowned?: boolean, silent?: number, vouched?: boolean, disk?: string, unlinked?: number[],
  *   trips?: Record<string, number>,

@@ -57,15 +57,19 @@ function drawTimeline({ is_limited: isLimited, nodes, events }) {
   );
 }
 
-/** The quota, the last backup and the certificates. @param {import("./main.js").Scene} scene */
+/** The quota, the backups and the certificates. @param {import("./main.js").Scene} scene */
 export function drawFacts(scene) {
   const nodes = Object.values(scene.nodes);
   const { size = 0, quota = 0 } = nodes.find((node) => node.quota && !node.away) ?? {};
   const backup = Math.max(0, ...nodes.map((node) => node.backup ?? 0));
   const end = Math.min(...nodes.map((node) => node.certificate ?? Infinity));
+  // The shortest lag comes last, and so counts: it is from the newest report.
+  const archives = nodes.flatMap((node) => (node.away ? [] : (node.archives ?? [])));
+  const lags = new Map(archives.sort((one, other) => other[1] - one[1]));
   const facts = [
     quota ? `${Math.floor((100 * size) / quota)} % of the quota is used.` : "",
     backup ? `Last backup: ${date(backup)}.` : "No backup is recorded.",
+    ...[...lags].map(([name, seconds]) => `The archive ${name} is ${seconds} s behind.`),
     end < Infinity ? `Certificates expire on ${date(end * 1000).slice(0, 10)}.` : "No TLS.",
   ];
   return element("p", { class: "soft", id: "facts" }, facts.join(" "));

@@ -49,7 +49,7 @@ pub struct Head {
 }
 
 impl Head {
-    /// Describes a state that is already [nameless](StateMachine::nameless).
+    /// Describes a state as it is, which may be [nameless](StateMachine::nameless).
     #[must_use]
     pub fn of(state: &StateMachine, cluster: &str, cluster_id: ClusterId, version: &str) -> Self {
         let summary = state.summary();
@@ -86,12 +86,18 @@ enum NextPart {
 impl Writer {
     /// Starts a backup of `state`. The store's number is left out, because a restored cluster is a
     /// different store.
+    #[must_use]
+    pub fn new(state: StateMachine, cluster: &str, cluster_id: ClusterId, version: &str) -> Self {
+        Self::base(state.nameless(), cluster, cluster_id, version)
+    }
+
+    /// Starts a backup that keeps the store's number and history, so that the log can be applied
+    /// to it.
     ///
     /// # Panics
     /// Never: writing into memory cannot fail.
     #[must_use]
-    pub fn new(state: StateMachine, cluster: &str, cluster_id: ClusterId, version: &str) -> Self {
-        let state = state.nameless();
+    pub fn base(state: StateMachine, cluster: &str, cluster_id: ClusterId, version: &str) -> Self {
         let head = Head::of(&state, cluster, cluster_id, version);
         let head = rmp_serde::to_vec_named(&head).expect("writes into memory cannot fail");
         let mut out = BytesMut::with_capacity(head.len() + 12);

@@ -109,6 +109,11 @@ impl StateMachine {
         self.records_as(Form::Whole, after)
     }
 
+    /// The records of all keys, in order.
+    pub fn key_records(&self) -> impl Iterator<Item = Record> {
+        self.data.records(Bound::Unbounded, Form::Whole)
+    }
+
     fn records_as<'a>(&'a self, form: Form, after: &'a Bytes) -> impl Iterator<Item = Record> + 'a {
         let place = Name::parse(after);
         let kind = after.first().copied().unwrap_or(0);

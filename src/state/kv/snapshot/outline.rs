@@ -1,9 +1,10 @@
 //! A verified state whose keys are not in memory, for backups of any size.
 
+use super::builder::Builder;
 use super::restored::Jump;
 use crate::kv::access::Access;
 use crate::kv::account::{Account, REMOVAL_BYTES};
-use crate::kv::record::{self, Record};
+use crate::kv::record::{self, Record, RecordError};
 use crate::kv::state::StateMachine;
 use crate::types::{Membership, Position};
 
@@ -16,6 +17,18 @@ pub struct Outline {
 }
 
 impl Outline {
+    /// The outline of a whole state. It recomputes the state's hash.
+    ///
+    /// # Errors
+    /// If the records do not have that hash.
+    pub fn of(state: &StateMachine) -> Result<Self, RecordError> {
+        let mut builder = Builder::skipping_keys();
+        for record in state.records(&bytes::Bytes::new()) {
+            builder.add(&record.name, &record.value)?;
+        }
+        Ok(Self { keys: builder.keys(), state: builder.finish()? })
+    }
+
     /// See [`StateMachine::restored`].
     #[must_use]
     pub fn restored(self, membership: Membership, jump: Jump) -> Self {

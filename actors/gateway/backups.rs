@@ -1,0 +1,122 @@
+//! The calls of `quorate backup`: the whole state, the committed log, and a follower's reports.
+
+use std::sync::{Arc, PoisonError};
+
+use quorate_core::excerpt::{Excerpt, FORMAT, Found, Head, Mark};
+use quorate_core::health::{ArchiveReport, Archives};
+use quorate_core::kv::StateMachine;
+use quorate_core::replica::refusals::leaving;
+use quorate_core::store::StoreError;
+use quorate_core::types::{Index, StoreId};
+use quorate_core::wire::client::{Admin, ErrorCode, Failure, KeyRange, Op, Range};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::{BACKUPS, Client};
+use crate::access::caller::Caller;
+use crate::messages::ReadLog;
+use crate::view::timeline::unix_ms;
+
+fn may_back_up(caller: &Caller) -> Result<(), Failure> {
+    let needed = [Op::Range(Range::of(KeyRange::all())), Op::Admin(Admin::Snapshot)];
+    needed.iter().try_for_each(|op| caller.may(op))
+}
+
+fn not_now(why: &str) -> Failure {
+    Failure::new(ErrorCode::Overloaded, format!("{why}: retry after a pause"))
+}
+
+impl Client {
+    /// The state with every acknowledged write, and a slot to hold while it is downloaded.
+    /// If `is_stale`, it is this node's state as it is, which needs no quorum.
+    pub async fn backup(
+        &self,
+        is_stale: bool,
+    ) -> Result<(StateMachine, OwnedSemaphorePermit), Failure> {
+        let allowed = self.check_backup_rights(is_stale).await?;
+        self.audit("backup", allowed.as_ref().copied());
+        allowed?;
+        let slot = Arc::clone(&self.gateway.backups)
+            .try_acquire_owned()
+            .map_err(|_| not_now(&format!("{BACKUPS} backups are being taken from this node")))?;
+        let state = self.gateway.current_state().await?;
+        state.require_keys()?;
+        Ok((state, slot))
+    }
+
+    /// The inner result is the verdict on the caller's rights.
+    async fn check_backup_rights(&self, is_stale: bool) -> Result<Result<(), Failure>, Failure> {
+        if !is_stale && self.permit(may_back_up).await.is_ok() {
+            self.catch_up().await?;
+        }
+        Ok(self.caller().and_then(|caller| may_back_up(&caller)))
+    }
+
+    /// The next committed entries of a store after an index. If this node has none, or has another
+    /// store, the excerpt is empty and begins at its applied index.
+    pub async fn log(&self, store: StoreId, after: Index) -> Result<Excerpt, Failure> {
+        let view = &self.gateway.view;
+        view.shared.require_directory()?;
+        let time_ms = view.cluster_time().leader_ms;
+        let allowed = self.check_backup_rights(false).await?;
+        self.audit_now_and_then("backup follow", &allowed);
+        allowed?;
+        let (applied, mut head) = {
+            let state = view.state.read();
+            state.require_keys()?;
+            let (index, revision) = (state.applied(), state.revision());
+            let marks = vec![Mark { index, revision, hash: state.hash(), time_ms }];
+            let store = state.store();
+            (
+                state.position(),
+                Head { format: FORMAT, store, after: index, after_fingerprint: 0, marks },
+            )
+        };
+        if !head.store.is_known() {
+            return Err(not_now("the store has no number yet"));
+        }
+        if head.store != store || after >= applied.index {
+            return Ok(Excerpt { head, entries: Vec::new() });
+        }
+        let found = self.gateway.local.log_store.send(ReadLog { after, applied }).await;
+        let entries = match found.map_err(|_| leaving())? {
+            Ok(Found::Entries(fingerprint, entries)) => {
+                head = Head { after, after_fingerprint: fingerprint, ..head };
+                entries
+            }
+            Ok(Found::NotYet) => return Err(not_now("this node's disk is behind its state")),
+            Ok(Found::Gone) => Vec::new(),
+            Err(StoreError::Io { .. }) => return Err(not_now("this node cannot read its log")),
+            Err(error) => {
+                log::warn!("log: {error}. An archive gets no entries from there");
+                Vec::new()
+            }
+        };
+        Ok(Excerpt { head, entries })
+    }
+
+    /// A follower calls every second, so the audit log names it once a minute.
+    fn audit_now_and_then(&self, what: &str, result: &Result<(), Failure>) {
+        let name = self.caller().map(|caller| caller.name().to_owned()).unwrap_or_default();
+        let mut named = self.gateway.log_readers.lock().unwrap_or_else(PoisonError::into_inner);
+        if named.is_due(&format!("{what} {name} {}", result.is_ok())) {
+            self.audit(what, result.as_ref().copied());
+        }
+    }
+
+    /// Notes how far an archive of this store has got.
+    pub async fn note_archive(&self, store: StoreId, report: ArchiveReport) -> Result<(), Failure> {
+        self.permit(may_back_up).await?;
+        if store != self.gateway.view.store() {
+            return Err(Failure::new(ErrorCode::BadRequest, "this node has another store"));
+        }
+        self.gateway.view.findings.lock().archives.hear(report, unix_ms());
+        Ok(())
+    }
+
+    /// Forgets all archives. Those whose followers still run come back with their next report.
+    pub async fn forget_archives(&self) -> Result<(), Failure> {
+        let allowed = self.permit(may_back_up).await;
+        self.audit("backup forget", allowed.as_ref().copied());
+        allowed.map(|()| self.gateway.view.findings.lock().archives = Archives::default())
+    }
+}

@@ -1,0 +1,166 @@
+//! What the threads of a follower share while it writes one line.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_core::types::Index;
+use serde_json::json;
+
+use super::super::names::{File, Kind, LineId, Moment};
+use super::super::storage::Storage;
+use super::line::Start;
+use crate::cli::args::{Common, FollowArgs};
+use crate::cli::repair::backup::encryption::Recipients;
+use crate::cli::shared::output::warn;
+use crate::cli::shared::say::say;
+
+/// A complaint is repeated after this time.
+const REPEAT: Duration = Duration::from_secs(60);
+/// Fetching a file costs a restore about as much as this many bytes do.
+const FILE_WEIGHT: u64 = 16 << 10;
+
+pub(super) struct Job {
+    pub(super) storage: Arc<dyn Storage>,
+    pub(super) recipients: Recipients,
+    pub(super) line: LineId,
+    /// The number in the archive's label.
+    pub(super) id: u64,
+    pub(super) within: Duration,
+    pub(super) keep: Duration,
+    pub(super) json: bool,
+    is_quiet: bool,
+    has_ended: AtomicBool,
+    progress: Mutex<Progress>,
+}
+
+/// How far the line has got.
+#[derive(Clone, Debug)]
+pub(super) struct Progress {
+    /// The archive's log reaches this index.
+    pub(super) index: Index,
+    /// The [`weight`] of all logs that this process has written.
+    pub(super) weight: u64,
+    /// How many gaps it has recorded.
+    pub(super) gaps: u64,
+    /// That number when a base was last known to lead to the newest log.
+    pub(super) based: Option<u64>,
+    /// The newest moment that can be restored.
+    pub(super) restorable: Option<Moment>,
+    /// The leader's clock, and when it showed that.
+    pub(super) clock: (u64, Instant),
+    /// Whether a node has continued the line's log.
+    pub(super) is_compared: bool,
+    /// The nodes to ask: those of the start, with the leader last, and then any new members.
+    pub(super) addresses: Vec<String>,
+    /// The node that answered last.
+    pub(super) address: String,
+    /// What holds up the logs, and what the bases.
+    pub(super) log_trouble: Option<String>,
+    pub(super) base_trouble: Option<String>,
+}
+
+/// What a log costs a restore, in bytes.
+pub(super) fn weight(log: &File) -> u64 {
+    log.bytes + FILE_WEIGHT
+}
+
+impl Progress {
+    /// The leader's clock, in milliseconds since 1970.
+    pub(super) fn now_ms(&self) -> u64 {
+        let (time_ms, at) = self.clock;
+        time_ms.saturating_add(at.elapsed().as_millis().try_into().unwrap_or(u64::MAX))
+    }
+}
+
+impl Job {
+    pub(super) fn new(
+        common: &Common,
+        args: &FollowArgs,
+        start: &Start,
+        storage: Arc<dyn Storage>,
+        recipients: Recipients,
+    ) -> Self {
+        let progress = Progress {
+            index: start.index,
+            weight: 0,
+            gaps: 0,
+            based: None,
+            restorable: start.restorable,
+            clock: (start.mark.time_ms, Instant::now()),
+            is_compared: false,
+            addresses: start.addresses.clone(),
+            address: start.address.clone(),
+            log_trouble: None,
+            base_trouble: None,
+        };
+        Self {
+            storage,
+            recipients,
+            line: start.line,
+            id: start.id,
+            within: Duration::from_millis(args.within),
+            keep: Duration::from_millis(args.keep),
+            json: common.json(),
+            is_quiet: common.quiet,
+            has_ended: AtomicBool::new(false),
+            progress: Mutex::new(progress),
+        }
+    }
+
+    pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn end(&self) {
+        self.has_ended.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::Relaxed)
+    }
+
+    /// The pause between two questions to the cluster.
+    pub(super) fn pause(&self) -> Duration {
+        (self.within / 10).min(Duration::from_secs(1))
+    }
+
+    /// A file of this line.
+    pub(super) fn file(&self, kind: Kind, after: Index, last: Index, moment: Moment) -> File {
+        let is_encrypted = kind != Kind::Gap && !self.recipients.is_empty();
+        File { line: self.line, after, last, moment, kind, fingerprint: 0, is_encrypted, bytes: 0 }
+    }
+
+    /// Prints a step to standard error.
+    pub(super) fn tell(&self, text: &str) {
+        if self.json {
+            say(json!({"follow": {"message": text}}));
+        } else if !self.is_quiet {
+            say(text);
+        }
+    }
+}
+
+/// Warns of a lasting trouble once a minute.
+pub(super) struct Complaints {
+    json: bool,
+    last: Option<Instant>,
+}
+
+impl Complaints {
+    pub(super) fn new(json: bool) -> Self {
+        Self { json, last: None }
+    }
+
+    pub(super) fn complain(&mut self, text: &str) {
+        if self.last.is_none_or(|last| last.elapsed() >= REPEAT) {
+            self.last = Some(Instant::now());
+            warn(self.json, &format!("{text}. The follower keeps trying"));
+        }
+    }
+
+    /// Returns whether there was a trouble.
+    pub(super) fn end(&mut self) -> bool {
+        self.last.take().is_some()
+    }
+}

@@ -1,0 +1,193 @@
+//! Decides whether a cluster may write to an archive, in which line, and from which entry on.
+
+use std::time::Duration;
+
+use quorate_core::excerpt::Mark;
+use quorate_core::types::{Index, StoreId};
+use quorate_core::wire::client::Status;
+
+use super::super::catalog::Catalog;
+use super::super::label::Label;
+use super::super::names::{File, Kind, LineId, Moment};
+use super::super::reader::failed;
+use super::super::storage::{self, Storage};
+use super::nodes;
+use crate::cli::args::Common;
+use crate::cli::shared::connect::http::Nodes;
+use crate::cli::shared::connect::refusal::{Refusal, plain, refused};
+use crate::cli::shared::connect::{endpoints, http_agent};
+use crate::cli::shared::output::{Failed, escape, exit, warn};
+
+/// Only a restore raises a revision this far: to the time in microseconds, or by this much.
+const RESTORED_REVISION: u64 = 10_000_000_000_000;
+/// A store that was written for this long after another began was not replaced by it.
+const OVERLAP_MS: u64 = 60_000;
+
+/// Why this process has ended its previous line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Earlier {
+    /// The nodes have another store now.
+    Replaced,
+    /// The store no longer has entries that this line has.
+    WentBack(LineId),
+}
+
+/// Where a follower begins.
+pub(super) struct Start {
+    pub(super) id: u64,
+    pub(super) line: LineId,
+    /// The line's last entry, and the newest moment that it is known to reach.
+    pub(super) index: Index,
+    pub(super) fingerprint: u32,
+    pub(super) moment: Moment,
+    pub(super) restorable: Option<Moment>,
+    /// The cluster's state, and the node that has reported it.
+    pub(super) mark: Mark,
+    pub(super) address: String,
+    pub(super) addresses: Vec<String>,
+}
+
+impl Start {
+    pub(super) fn find(
+        common: &Common,
+        storage: &dyn Storage,
+        earlier: Option<Earlier>,
+        is_new_allowed: bool,
+    ) -> Result<Self, Failed> {
+        let status: Status = Nodes::new(common)?.try_each("/v1/status")?;
+        let addresses = addresses(common, &status)?;
+        let (address, mark) = first_mark(common, &addresses, StoreId(status.store))?;
+        let failed = |error| failed(storage, &error);
+        let label = Label::read_or_create(storage, &status.cluster).map_err(failed)?;
+        let catalog = storage::catalog(storage).map_err(failed)?;
+        let line = match label.cluster == status.cluster {
+            true => choose(&catalog, StoreId(status.store), mark.revision, earlier, is_new_allowed),
+            false => Err(format!("it belongs to the cluster {}", escape(label.cluster.as_bytes()))),
+        };
+        let line = line.map_err(|why| {
+            let text = format!("nothing was written to the archive {}: {why}", storage.place());
+            Failed::new(exit::CONFIG, "wrong_cluster", text)
+        })?;
+        if catalog.lines().last().is_some_and(|newest| *newest > line) {
+            let text =
+                "the archive has a line of a later store, which `restore` takes without --to";
+            warn(common.json(), text);
+        }
+        // A base may be ahead of the log, whose entries in between are still wanted.
+        let logs = catalog.of(line, Kind::Log).chain(catalog.of(line, Kind::Gap));
+        let end = logs.max_by_key(|file| (file.last, file.moment));
+        let first_base =
+            catalog.of(line, Kind::Base).next().map(|it| File { fingerprint: 0, ..*it });
+        let end = end.or(first_base.as_ref());
+        let (index, fingerprint, moment) = end.map_or((mark.index, 0, mark.into()), |file| {
+            (file.last, file.fingerprint, file.moment)
+        });
+        let restorable = catalog.spans(line).last().map(|span| span.end);
+        Ok(Self {
+            id: label.id,
+            line,
+            index,
+            fingerprint,
+            moment,
+            restorable,
+            mark,
+            address,
+            addresses,
+        })
+    }
+}
+
+/// The leader is asked last, because it has the most to do.
+fn addresses(common: &Common, status: &Status) -> Result<Vec<String>, Failed> {
+    let mut addresses = endpoints(common)?;
+    let others = status.members.iter().map(|member| member.client.clone());
+    let others: Vec<String> = others.filter(|address| !addresses.contains(address)).collect();
+    addresses.sort_by_key(|it| status.leader.as_ref().is_some_and(|leader| leader.address == *it));
+    Ok([addresses, others].concat())
+}
+
+fn first_mark(
+    common: &Common,
+    addresses: &[String],
+    store: StoreId,
+) -> Result<(String, Mark), Failed> {
+    let mut reasons = Vec::new();
+    let mut refusal = None;
+    for address in addresses {
+        match nodes::mark(&http_agent(), address, Duration::from_millis(common.timeout_ms)) {
+            Ok((found, mark)) if found == store => return Ok((address.clone(), mark)),
+            Ok(_) => reasons.push(format!("{address}: it has another store")),
+            Err(error) if Refusal::of(&error).is_some_and(|it| it.status == 404) => {
+                reasons.push(format!("{address}: it needs an upgrade to version 0.5.0"));
+            }
+            Err(error) => {
+                refusal = refusal.or_else(|| refused(&error));
+                reasons.push(format!("{address}: {}", plain(&error)));
+            }
+        }
+    }
+    let text = format!("no node provides its log ({})", reasons.join("; "));
+    Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
+}
+
+/// A store continues its line. A new one must be a restored successor of the newest: a cluster that
+/// has started empty after a loss would otherwise become the one to restore.
+fn choose(
+    catalog: &Catalog,
+    store: StoreId,
+    revision: u64,
+    earlier: Option<Earlier>,
+    is_new_allowed: bool,
+) -> Result<LineId, String> {
+    let lines = catalog.lines();
+    let next = |line: Option<&LineId>| LineId::new(line.map_or(1, |it| it.number + 1), store);
+    let own = lines.iter().rfind(|line| line.store() == store);
+    if let Some(Earlier::WentBack(ended)) = earlier
+        && ended.store() == store
+        && own.is_none_or(|own| *own <= ended)
+    {
+        return Ok(next(lines.last().max(Some(&ended))));
+    }
+    let (None, Some(newest)) = (own, lines.last()) else {
+        return Ok(own.copied().unwrap_or_else(|| next(None)));
+    };
+    let latest = catalog.latest(*newest);
+    let is_successor = revision > latest.revision.max(RESTORED_REVISION)
+        && latest.time_ms < revision / 1_000 + OVERLAP_MS;
+    if is_successor || is_new_allowed {
+        return Ok(next(Some(newest)));
+    }
+    Err(format!(
+        "it has another store, up to {latest}, and this one, at revision {revision}, does not look \
+         restored from it. Choose another destination, or add --new-line if this cluster replaces \
+         that one"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_restored_successor_begins_a_line_unasked() {
+        let name =
+            "line-0004-0000000000000001/000000000009-9-00000000-r7-20261229T120000.000Z.base";
+        let file = File::parse(name, 0).unwrap();
+        let catalog = Catalog { files: [file].into(), damaged: vec![] };
+        let line = |store, revision, earlier, is_allowed| {
+            choose(&catalog, StoreId(store), revision, earlier, is_allowed).ok().map(|it| it.number)
+        };
+        let noon_us = file.moment.time_ms * 1_000;
+        assert_eq!(line(1, 8, None, false), Some(4));
+        assert_eq!(line(2, noon_us + 1, None, false), Some(5));
+        assert_eq!(line(2, 1, None, false), None, "an empty cluster");
+        assert_eq!(line(2, 900, None, false), None, "another cluster of that name");
+        assert_eq!(
+            line(2, noon_us - 3_600_000_000, None, false),
+            None,
+            "a drill beside the cluster"
+        );
+        assert_eq!(line(2, 1, None, true), Some(5));
+        assert_eq!(line(1, 3, Some(Earlier::WentBack(file.line)), false), Some(5));
+    }
+}

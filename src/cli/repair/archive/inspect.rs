@@ -1,0 +1,155 @@
+//! `backup show` and `backup verify` for an archive.
+
+use quorate_core::capacity::in_words;
+use quorate_core::excerpt::Mark;
+use serde_json::{Value, json};
+
+use super::catalog::{Break, Catalog, Goal, Span};
+use super::label::Label;
+use super::names::{File, Kind, Moment};
+use super::reader::{Reader, Unread};
+use super::replay::Replay;
+use crate::cli::args::Common;
+use crate::cli::repair::backup::Source;
+use crate::cli::repair::backup::encryption::Identities;
+use crate::cli::shared::output::{Failed, exit, print_line, warn};
+
+/// Prints the moments that are covered. Fails if a file is missing, or if `verifies` and one is
+/// damaged.
+pub(crate) fn inspect(common: &Common, source: &Source<'_>, verifies: bool) -> Result<(), Failed> {
+    let (reader, mut catalog) = Reader::open(source.path, Identities::of(source.identity)?)?;
+    if verifies {
+        catalog = verify(&reader, catalog, |text| warn(common.json(), text))?;
+    }
+    let spans = catalog.all_spans();
+    let mut faults = faults(&catalog, &spans);
+    faults.extend(Label::read(&*reader.storage).err().map(|error| error.to_string()));
+    without_base(&catalog, &spans).iter().for_each(|text| warn(common.json(), text));
+    if common.json() {
+        let spans: Value = spans.iter().map(|span| span_as_json(&catalog, span)).collect();
+        let verified = verifies && faults.is_empty();
+        print_line(json!({"spans": spans, "faults": faults, "verified": verified}))?;
+    } else {
+        print(&catalog, &spans)?;
+    }
+    if !faults.is_empty() {
+        let text = format!("damaged archive: {}: {}", reader.storage.place(), faults.join("; "));
+        return Err(Failed::new(exit::DAMAGED, "damaged", text));
+    }
+    if verifies && !common.json() {
+        print_line(
+            "whole: every checksum is right, and the replayed state has the cluster's hash",
+        )?;
+    }
+    Ok(())
+}
+
+pub(super) fn faults(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
+    let damaged = catalog.damaged.iter().map(|file| Break::Damaged(file.name()));
+    let breaks = spans.iter().filter_map(|span| catalog.break_after(span));
+    let missing = breaks.filter(|it| matches!(it, Break::Missing(..)));
+    let mut faults: Vec<String> = damaged.chain(missing).map(|it| it.to_string()).collect();
+    if faults.is_empty() && catalog.span_for(Goal::Newest).is_err() {
+        faults.push(
+            "its newest files have no base, unless a follower is still writing one".to_owned(),
+        );
+    }
+    faults
+}
+
+/// The logs before a line's first base. A few belong to its first minutes, or to a removal under way.
+fn without_base(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
+    let of_line = |line| {
+        let (earliest, first) = (catalog.earliest(line), spans.iter().find(|it| it.line == line)?);
+        let is_long = earliest.time_ms + 600_000 < first.begin.time_ms;
+        (is_long && earliest.revision < first.begin.revision).then(|| {
+            format!("the logs from {earliest} to {} have no base: was one removed?", first.begin)
+        })
+    };
+    catalog.lines().into_iter().filter_map(of_line).collect()
+}
+
+fn print(catalog: &Catalog, spans: &[Span]) -> Result<(), Failed> {
+    for span in spans {
+        print_line(format_args!("line {}: from {} to {}", span.line.number, span.begin, span.end))?;
+        if let Some(why) = catalog.break_after(span) {
+            print_line(format_args!("  then a gap: {why}"))?;
+        }
+    }
+    let count = |kind| catalog.files.iter().filter(|file| file.kind == kind).count();
+    let bytes = in_words(catalog.files.iter().map(|file| file.bytes).sum());
+    let encrypted = catalog.files.iter().filter(|file| file.is_encrypted).count();
+    let (bases, logs) = (count(Kind::Base), count(Kind::Log));
+    print_line(format_args!("{bytes}; bases: {bases}, logs: {logs}, encrypted: {encrypted}"))
+}
+
+fn span_as_json(catalog: &Catalog, span: &Span) -> Value {
+    let moment = |it: Moment| json!({"revision": it.revision, "time_ms": it.time_ms});
+    json!({
+        "line": span.line.number, "from": moment(span.begin), "to": moment(span.end),
+        "bases": span.bases.len(), "logs": span.logs.len(),
+        "gap": catalog.break_after(span).map(|why| why.to_string()),
+    })
+}
+
+/// Reads every file, replays every span, and returns the catalog without the damaged files.
+pub(super) fn verify(
+    reader: &Reader,
+    mut catalog: Catalog,
+    warn: impl Fn(&str),
+) -> Result<Catalog, Failed> {
+    let (bases, mut unread) = read_each(reader, &catalog)?;
+    loop {
+        // A follower may have removed old files meanwhile.
+        if !unread.is_empty() {
+            let present = reader.catalog()?.files;
+            catalog.files.retain(|file| present.contains(file));
+        }
+        for (file, what) in unread {
+            if catalog.files.contains(&file) {
+                warn(&format!("{} is damaged: {what}", file.name()));
+                catalog.discard(file);
+            }
+        }
+        unread = match catalog.all_spans().iter().try_for_each(|it| replay(reader, it, &bases)) {
+            Ok(()) => return Ok(catalog),
+            Err(Unread::Failed(failed)) => return Err(failed),
+            Err(Unread::Damaged(file, what)) => vec![(file, what)],
+        };
+    }
+}
+
+type Each<T> = Vec<(File, T)>;
+
+/// Returns the state of each base, and what is wrong with each damaged file.
+fn read_each(reader: &Reader, catalog: &Catalog) -> Result<(Each<Mark>, Each<String>), Failed> {
+    let of = |kind| catalog.files.iter().copied().filter(move |file| file.kind == kind);
+    let mut marks = Vec::new();
+    let bases = of(Kind::Base).map(|file| {
+        let (head, _) = reader.base(file)?;
+        marks.push((file, Mark { index: file.last, hash: head.hash, ..Mark::default() }));
+        Ok(())
+    });
+    let logs: Vec<File> = of(Kind::Log).collect();
+    let mut damaged = Vec::new();
+    for read in bases.chain(reader.logs(&logs).map(|(_, excerpt)| excerpt.map(drop))) {
+        match read {
+            Ok(()) => {}
+            Err(Unread::Damaged(file, what)) => damaged.push((file, what)),
+            Err(Unread::Failed(failed)) => return Err(failed),
+        }
+    }
+    Ok((marks, damaged))
+}
+
+/// Replays a span from its first base, and compares the state with each later one.
+fn replay(reader: &Reader, span: &Span, bases: &Each<Mark>) -> Result<(), Unread> {
+    let later = bases.iter().filter(|(file, _)| span.bases.contains(file));
+    let later: Vec<Mark> = later.map(|(_, mark)| *mark).collect();
+    let (head, state) = reader.base(span.bases[0])?;
+    let mut replay = Replay::new(state, &head);
+    reader.logs(&span.logs).try_for_each(|(file, excerpt)| {
+        let advanced = replay.advance(&excerpt?, Goal::Newest, &later);
+        advanced.map(drop).map_err(|what| Unread::Damaged(file, what))
+    })
+}

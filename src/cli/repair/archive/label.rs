@@ -1,0 +1,59 @@
+//! The file `archive.json`, which names an archive's format and its cluster.
+
+use std::io::{self, ErrorKind};
+
+use serde::{Deserialize, Serialize};
+
+use super::storage::{Storage, read_whole, write_whole};
+
+pub(super) const NAME: &str = "archive.json";
+/// The format that this version writes, and the only one that it reads.
+const FORMAT: u64 = 1;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Label {
+    format: u64,
+    pub(super) cluster: String,
+    /// A random number, by which the nodes tell their archives apart.
+    pub(super) id: u64,
+}
+
+impl Label {
+    /// Fails with `InvalidData` if the label is damaged, and with `Unsupported` for another format.
+    pub(super) fn read(storage: &dyn Storage) -> io::Result<Option<Self>> {
+        let Some((_, bytes)) = storage.list(NAME)?.into_iter().find(|(name, _)| name == NAME)
+        else {
+            return Ok(None);
+        };
+        let damaged = |_| {
+            let text = format!("{NAME} is damaged: remove it, and start the follower again");
+            io::Error::new(ErrorKind::InvalidData, text)
+        };
+        let label: serde_json::Value =
+            serde_json::from_slice(&read_whole(storage, NAME, bytes)?).map_err(damaged)?;
+        if let Some(format) = label["format"].as_u64().filter(|format| *format != FORMAT) {
+            let text = format!("it has format {format}, but this version reads {FORMAT}");
+            return Err(io::Error::new(ErrorKind::Unsupported, text));
+        }
+        serde_json::from_value(label).map(Some).map_err(damaged)
+    }
+
+    /// Returns the archive's label. Of two followers that create one at once, the first wins.
+    pub(super) fn read_or_create(storage: &dyn Storage, cluster: &str) -> io::Result<Self> {
+        if let Some(label) = Self::read(storage)? {
+            return Ok(label);
+        }
+        // JavaScript holds such a number exactly.
+        let id = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))? >> 11;
+        let label = Self { format: FORMAT, cluster: cluster.to_owned(), id };
+        write_whole(storage, NAME, &serde_json::to_vec(&label)?)?;
+        Self::read(storage)?.ok_or_else(gone)
+    }
+}
+
+/// The error of a follower whose label has disappeared.
+pub(super) fn gone() -> io::Error {
+    io::Error::other(format!(
+        "{NAME} is gone: mount its disk again, or restart the follower to begin a new archive"
+    ))
+}

@@ -1,0 +1,161 @@
+//! Reads an archive's files, and checks that each holds what its name says.
+
+use std::cell::Cell;
+use std::io::{self, ErrorKind, Read};
+use std::path::Path;
+use std::sync::Arc;
+
+use quorate_client::download::exact_reader;
+use quorate_core::excerpt::Excerpt;
+use quorate_core::kv::StateMachine;
+use quorate_core::kv::backup::{self, Head};
+
+use super::catalog::Catalog;
+use super::label::{self, Label};
+use super::names::File;
+use super::storage::{self, Storage};
+use crate::cli::repair::backup::encryption::{Identities, Locked};
+use crate::cli::shared::output::{Failed, exit};
+
+/// How many logs are downloaded at once.
+const AT_ONCE: usize = 8;
+
+/// Why a file was not read.
+#[derive(Debug)]
+pub(super) enum Unread {
+    /// The file is of no use, but others may be.
+    Damaged(File, String),
+    Failed(Failed),
+}
+
+/// The failure of a destination.
+pub(super) fn failed(storage: &dyn Storage, error: &io::Error) -> Failed {
+    let (exit, code) = match error.kind() {
+        ErrorKind::PermissionDenied => (exit::NOT_PERMITTED, "permission_denied"),
+        ErrorKind::InvalidInput | ErrorKind::Unsupported => (exit::CONFIG, "archive"),
+        ErrorKind::InvalidData => (exit::DAMAGED, "damaged"),
+        _ => (exit::DISK, "file"),
+    };
+    Failed::new(exit, code, format!("archive {}: {error}", storage.place()))
+}
+
+pub(super) struct Reader {
+    pub(super) storage: Arc<dyn Storage>,
+    pub(super) identities: Identities,
+}
+
+impl Reader {
+    /// Opens an archive, and lists its files.
+    pub(super) fn open(path: &Path, identities: Identities) -> Result<(Self, Catalog), Failed> {
+        let reader = Self { storage: storage::open(path)?, identities };
+        // The files do not need the label, unless it names another format.
+        if let Err(error) = Label::read(&*reader.storage)
+            && error.kind() != ErrorKind::InvalidData
+        {
+            return Err(failed(&*reader.storage, &error));
+        }
+        let catalog = reader.catalog()?;
+        if catalog.files.is_empty() {
+            let text = format!(
+                "{} is not a backup, and has no archived files: an archive has {} and folders \
+                 named line-*",
+                reader.storage.place(),
+                label::NAME
+            );
+            return Err(Failed::new(exit::DISK, "file", text));
+        }
+        Ok((reader, catalog))
+    }
+
+    pub(super) fn catalog(&self) -> Result<Catalog, Failed> {
+        storage::catalog(&*self.storage).map_err(|error| failed(&*self.storage, &error))
+    }
+
+    /// Passes a file's plain bytes to `decode`. If the destination fails, the file is not to blame.
+    fn read<T>(
+        &self,
+        file: File,
+        decode: impl FnOnce(&mut dyn Read) -> Result<T, String>,
+    ) -> Result<T, Unread> {
+        let name = file.name();
+        let not_read = |error: io::Error| match error.kind() {
+            ErrorKind::NotFound => Unread::Damaged(file, "it is gone".to_owned()),
+            kind => Unread::Failed(failed(
+                &*self.storage,
+                &io::Error::new(kind, format!("{name}: {error}")),
+            )),
+        };
+        let failure = Cell::new(None);
+        let mut from = Watched {
+            from: self.storage.read(&name, file.bytes).map_err(not_read)?,
+            failure: &failure,
+        };
+        let decoded = match file.is_encrypted {
+            false => decode(&mut from),
+            true => match self.identities.decrypt(from, &name) {
+                Ok(mut from) => decode(&mut from),
+                Err(Locked::Damaged(what)) => Err(what),
+                Err(Locked::NoKey(failed)) => return Err(Unread::Failed(failed)),
+            },
+        };
+        decoded.map_err(|what| failure.take().map_or(Unread::Damaged(file, what), not_read))
+    }
+
+    pub(super) fn base(&self, file: File) -> Result<(Head, StateMachine), Unread> {
+        self.read(file, |from| {
+            let reader = backup::Reader::new(exact_reader(from))?;
+            let (head, state) = (reader.head.clone(), reader.state(|_| {})?);
+            let found = (state.store(), state.applied(), state.revision());
+            let is_named = found == (file.line.store(), file.last, file.moment.revision);
+            is_named.then_some((head, state)).ok_or_else(misnamed)
+        })
+    }
+
+    fn log(&self, file: File) -> Result<Excerpt, Unread> {
+        self.read(file, |from| {
+            let mut bytes = Vec::new();
+            from.read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+            let excerpt = Excerpt::decode(&bytes.into())?;
+            let found = (excerpt.head.store, excerpt.head.after, excerpt.last());
+            let is_named = found == (file.line.store(), file.after, file.last);
+            is_named.then_some(excerpt).ok_or_else(misnamed)
+        })
+    }
+
+    /// Reads logs in order, several at once.
+    pub(super) fn logs(
+        &self,
+        files: &[File],
+    ) -> impl Iterator<Item = (File, Result<Excerpt, Unread>)> {
+        files.chunks(AT_ONCE).flat_map(move |files| {
+            std::thread::scope(|scope| {
+                let reading: Vec<_> =
+                    files.iter().map(|it| scope.spawn(|| (*it, self.log(*it)))).collect();
+                reading
+                    .into_iter()
+                    .map(|it| it.join().expect("a panic ends the process"))
+                    .collect::<Vec<_>>()
+            })
+        })
+    }
+}
+
+fn misnamed() -> String {
+    "it does not hold what its name says".to_owned()
+}
+
+/// Keeps a reader's error, which the decoders turn into text.
+struct Watched<'a> {
+    from: Box<dyn Read + 'a>,
+    failure: &'a Cell<Option<io::Error>>,
+}
+
+impl Read for Watched<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.from.read(buffer).map_err(|error| {
+            let kind = error.kind();
+            self.failure.set(Some(error));
+            kind.into()
+        })
+    }
+}

@@ -1,0 +1,114 @@
+//! Opens what a command was given to read, and says what is wrong with it.
+
+use std::fs::File;
+use std::io::{self, BufReader, Read};
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use quorate_client::download::NotCopied;
+use quorate_core::kv::backup::MAGIC;
+use quorate_etcd::file::is_etcds;
+
+use super::encryption::{self, Identities, Locked};
+use crate::cli::args::{Identity, Then};
+use crate::cli::shared::output::{Failed, exit};
+use crate::cli::shared::records::start::packer;
+
+/// A backup, a snapshot of etcd, or a moment of an archive.
+pub(crate) struct Source<'a> {
+    /// `-` is standard input.
+    pub(crate) path: &'a Path,
+    /// The file of the private keys.
+    pub(crate) identity: Option<&'a Path>,
+    pub(crate) to: Option<Then>,
+}
+
+impl<'a> Source<'a> {
+    pub(crate) fn new(path: &'a Path, identity: &'a Identity, to: Option<Then>) -> Self {
+        Self { path, identity: identity.identity.as_deref(), to }
+    }
+}
+
+/// A single file.
+pub(super) struct Opened {
+    /// All its plain bytes.
+    pub(super) from: Box<dyn Read>,
+    /// The file, if those bytes can be read from it again.
+    pub(super) file: Option<File>,
+    pub(super) is_etcds: bool,
+}
+
+/// Decrypts its input, and refuses compressed input.
+pub(super) fn open(source: &Source<'_>) -> Result<Opened, Failed> {
+    let path = source.path;
+    let failed = |error| Failed::file(&path.to_string_lossy(), &error);
+    let is_stdin = path == Path::new("-");
+    let file = match is_stdin {
+        true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+        false => File::open(path),
+    };
+    let file = file.map_err(failed)?;
+    if source.to.is_some() {
+        return Err(Failed::usage(format!(
+            "{} is a single backup, which has one moment: a time or a revision needs an archive",
+            shown(path)
+        )));
+    }
+    let (mut start, mut from) = peek(path, file.try_clone().map_err(failed)?)?;
+    let mut file = Some(file).filter(|it| !is_stdin && it.metadata().is_ok_and(|it| it.is_file()));
+    if start.starts_with(encryption::MAGIC) {
+        file = None;
+        (start, from) = match Identities::of(source.identity)?.decrypt(from, &shown(path)) {
+            Ok(plain) => peek(path, plain)?,
+            Err(Locked::NoKey(failed)) => return Err(failed),
+            Err(Locked::Damaged(what)) => return Err(damaged(path, &what)),
+        };
+    }
+    if let Some((kind, command)) = packer(&start) {
+        let what = format!("it is {kind}: unpack it, as in `{command} FILE | quorate restore -`");
+        return Err(damaged(path, &what));
+    }
+    Ok(Opened { from, file, is_etcds: is_etcds(&start) })
+}
+
+/// Returns the first bytes, and a reader of all.
+fn peek(path: &Path, mut from: impl Read + 'static) -> Result<(Vec<u8>, Box<dyn Read>), Failed> {
+    let mut start = Vec::new();
+    let read = from.by_ref().take(512).read_to_end(&mut start);
+    read.map_err(|error| damaged(path, &error.to_string()))?;
+    Ok((start.clone(), Box::new(io::Cursor::new(start).chain(BufReader::new(from)))))
+}
+
+fn shown(path: &Path) -> std::borrow::Cow<'_, str> {
+    if path == Path::new("-") { "standard input".into() } else { path.to_string_lossy() }
+}
+
+/// Whether a CR precedes every LF at the start of a file, which is unlikely in binary data.
+fn was_copied_as_text(file: &Path) -> bool {
+    // A pipe cannot be read again.
+    let read = || crate::cli::shared::connect::read_bounded(File::open(file)?, 1 << 20);
+    let Some(Ok(bytes)) = file.is_file().then(read) else { return false };
+    let mut line_ends = bytes.windows(2).filter(|pair| pair[1] == b'\n').peekable();
+    let is_backup = bytes.starts_with(MAGIC) || is_etcds(&bytes);
+    is_backup && line_ends.peek().is_some() && line_ends.all(|pair| pair[0] == b'\r')
+}
+
+pub(super) fn damaged(file: &Path, what: &str) -> Failed {
+    let hint = if was_copied_as_text(file) {
+        ". Its line ends were changed on the way: copy it in binary mode"
+    } else if what.contains("checksum") || what.contains("damaged") {
+        ". If it was copied in text mode, which changes line ends, copy it in binary mode"
+    } else {
+        ""
+    };
+    let text = format!("damaged backup: {}: {what}{hint}", shown(file));
+    Failed::new(exit::DAMAGED, "damaged", text)
+}
+
+/// The failure of a command that reads `file`.
+pub(super) fn not_read(file: &Path, error: NotCopied) -> Failed {
+    match error {
+        NotCopied::Damaged(what) => damaged(file, &what),
+        NotCopied::File(error) => Failed::file(&file.to_string_lossy(), &error),
+    }
+}

@@ -1,0 +1,156 @@
+//! What a node has heard from `quorate backup follow`: how far each archive has got, and so which
+//! entries the node's disk should keep. Times are milliseconds since 1970, by the node's clock.
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::Index;
+use crate::wire::client::ArchiveStatus;
+
+/// The most archives that a node knows. The one that it has heard of least recently makes room.
+const MOST: usize = 8;
+
+/// A follower's report.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveReport {
+    /// The number in the archive's label.
+    pub id: u64,
+    /// The destination, as the follower names it.
+    pub name: String,
+    /// The follower needs the entries after this index.
+    pub index: Index,
+    /// The newest revision that can be restored.
+    pub revision: u64,
+    /// How long ago the archive last had every write; `None` if nothing can be restored yet.
+    pub lag_ms: Option<u64>,
+    /// A longer lag raises the alarm.
+    pub patience_ms: u64,
+    /// What holds the follower up.
+    pub trouble: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Known {
+    report: ArchiveReport,
+    heard_ms: u64,
+    /// When the archive last had every write, or else when the node first heard of it.
+    complete_ms: u64,
+}
+
+/// The archives of a node's store.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Archives {
+    known: Vec<Known>,
+    /// No follower could report to the node before this time.
+    #[serde(skip)]
+    started_ms: u64,
+}
+
+impl Archives {
+    /// The archives that a node has saved, at its next start.
+    #[must_use]
+    pub fn resumed(self, now_ms: u64) -> Self {
+        Self { started_ms: now_ms, ..self }
+    }
+
+    /// Notes a report. Of two followers of one archive, the one that is ahead counts.
+    pub fn hear(&mut self, mut report: ArchiveReport, now_ms: u64) {
+        let earlier = self.known.extract_if(.., |it| it.report.id == report.id).next();
+        let reported_ms = report.lag_ms.map(|lag| now_ms.saturating_sub(lag));
+        let earlier_ms = earlier.as_ref().map(|it| it.complete_ms).filter(|ms| *ms <= now_ms);
+        if let Some(earlier) = earlier.filter(|_| earlier_ms > reported_ms) {
+            report.index = report.index.max(earlier.report.index);
+            report.revision = report.revision.max(earlier.report.revision);
+        }
+        let complete_ms = reported_ms.max(earlier_ms).unwrap_or(now_ms);
+        self.known.push(Known { report, heard_ms: now_ms, complete_ms });
+        if self.known.len() > MOST {
+            self.known.remove(0);
+        }
+    }
+
+    /// The number of each archive, in order.
+    #[must_use]
+    pub fn ids(&self) -> Vec<u64> {
+        self.rows(0).iter().map(|row| row.id).collect()
+    }
+
+    /// The highest index up to `through` that may be trimmed. A follower that has already lost
+    /// entries to an earlier trim, up to `trimmed`, holds nothing back.
+    #[must_use]
+    pub fn may_trim(&self, through: Index, trimmed: Index) -> Index {
+        let needed = self.known.iter().map(|it| it.report.index).filter(|index| *index >= trimmed);
+        // The follower compares its last entry with the node's.
+        needed.map(|index| Index(index.0.saturating_sub(1))).fold(through, Index::min)
+    }
+
+    /// The archives, for the status.
+    #[must_use]
+    pub fn rows(&self, now_ms: u64) -> Vec<ArchiveStatus> {
+        let row = |Known { report, complete_ms, .. }: &Known| ArchiveStatus {
+            id: report.id,
+            name: report.name.clone(),
+            revision: report.revision,
+            lag_ms: now_ms.saturating_sub(*complete_ms),
+        };
+        let mut rows: Vec<_> = self.known.iter().map(row).collect();
+        rows.sort_by_key(|row| row.id);
+        rows
+    }
+
+    /// Why an archive lags too far, in words that follow a node's name.
+    pub(super) fn cause(&self, now_ms: u64) -> Option<String> {
+        let is_late = |it: &Known, since: u64| {
+            now_ms.saturating_sub(since.max(self.started_ms)) > it.report.patience_ms
+        };
+        let late = self.known.iter().find(|it| is_late(it, it.complete_ms))?;
+        let why = match &late.report.trouble {
+            _ if is_late(late, late.heard_ms) => {
+                "its follower is silent: start quorate backup follow, or end this alarm with \
+                 quorate backup forget"
+            }
+            Some(trouble) => trouble,
+            None => "its follower is catching up, or writing a base",
+        };
+        Some(format!("finds that the archive {} lags: {why}", late.report.name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(index: u64, lag_ms: Option<u64>) -> ArchiveReport {
+        ArchiveReport { index: Index(index), lag_ms, patience_ms: 60, ..ArchiveReport::default() }
+    }
+
+    #[test]
+    fn a_follower_that_restarts_again_and_again_without_a_base_raises_the_alarm() {
+        let mut archives = Archives::default();
+        for now in [1_000, 1_030, 1_060] {
+            archives.hear(report(5, None), now);
+            assert_eq!(archives.cause(now), None);
+        }
+        assert!(archives.cause(1_061).unwrap().contains("writing a base"));
+        assert!(archives.cause(1_121).unwrap().contains("silent"));
+    }
+
+    #[test]
+    fn a_stuck_second_follower_raises_no_alarm_and_holds_no_entries() {
+        let mut archives = Archives::default();
+        archives.hear(report(90, Some(1)), 1_000);
+        archives.hear(report(5, Some(500)), 1_001);
+        assert_eq!(archives.cause(1_002), None);
+        assert_eq!(archives.may_trim(Index(100), Index(0)), Index(89));
+        assert_eq!(archives.may_trim(Index(100), Index(91)), Index(100));
+    }
+
+    #[test]
+    fn a_restarted_node_waits_for_a_report_before_it_raises_the_alarm() {
+        let mut archives = Archives::default();
+        archives.hear(report(5, Some(0)), 1_000);
+        let archives = archives.resumed(9_000);
+        assert_eq!(archives.rows(9_060)[0].lag_ms, 8_060);
+        assert_eq!(archives.cause(9_060), None);
+        assert!(archives.cause(9_061).is_some());
+    }
+}

@@ -1,0 +1,118 @@
+//! Backups, the committed log for an archive, and the reports of its follower.
+
+use std::io;
+
+use actix_web::http::header::CONTENT_TYPE;
+use actix_web::{HttpRequest, HttpResponse, Resource, web};
+use futures_util::stream;
+use quorate_actors::runtime::tasks;
+use quorate_core::health::ArchiveReport;
+use quorate_core::kv::backup::Writer;
+use quorate_core::types::{Index, StoreId};
+use quorate_core::wire::client::{Consistency, Failure};
+use serde_json::json;
+
+use super::body::{no_body, nothing};
+use super::params::{Params, bad_request};
+use super::{READ, Web, at, respond};
+
+/// The most characters that a node keeps of a follower's texts.
+const TEXT_CHARS: usize = 300;
+const BYTES: &str = "application/octet-stream";
+
+pub(super) fn routes() -> [Resource; 3] {
+    [
+        at("/v1/backup", READ).get(backup),
+        at("/v1/log", READ).get(log),
+        at("/v1/archives", "PUT, DELETE, OPTIONS").put(report).delete(forget),
+    ]
+}
+
+fn needed(params: &Params, name: &str) -> Result<u64, Failure> {
+    params.number(name)?.ok_or_else(|| bad_request(format!("this request needs `{name}`")))
+}
+
+/// A download holds its slots and its copy of the state until the last byte is sent. If the client
+/// stops reading, the connection times out and frees them.
+async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
+    let answer = async {
+        let params = Params::of(request.head(), &["consistency", "base_of"])?;
+        let (consistency, base_of) = (params.consistency()?, params.number("base_of")?);
+        no_body(body.into_inner()).await?;
+        let client = web.client(request.head()).await?;
+        let (state, slot) = client.backup(consistency == Consistency::Stale).await?;
+        let view = &web.gateway.view;
+        let revision = state.revision();
+        let start = match base_of {
+            None => Writer::new,
+            Some(store) if store == state.store().0 => Writer::base,
+            Some(_) => return Err(bad_request("this node has another store")),
+        };
+        let writer = start(state, view.cluster(), view.cluster_id(), view.version());
+        let pieces = stream::try_unfold(
+            (writer, client, slot),
+            move |(mut writer, client, slot)| async move {
+                // The history's values may be in files.
+                let (piece, writer) =
+                    tasks::spawn_blocking(move || (writer.next(), writer)).await?;
+                if piece.is_none() {
+                    client.gateway.view.note_backup(revision);
+                }
+                io::Result::Ok(piece.map(|piece| (piece, (writer, client, slot))))
+            },
+        );
+        Ok(HttpResponse::Ok()
+            .insert_header((CONTENT_TYPE, BYTES))
+            .insert_header(("Content-Disposition", "attachment; filename=\"quorate.backup\""))
+            .streaming(pieces))
+    };
+    respond(&request, web.gateway.metrics.measure("backup", answer).await)
+}
+
+async fn log(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
+    let answer = async {
+        let params = Params::of(request.head(), &["store", "after"])?;
+        let (store, after) = (StoreId(needed(&params, "store")?), Index(needed(&params, "after")?));
+        no_body(body.into_inner()).await?;
+        let excerpt = web.client(request.head()).await?.log(store, after).await?;
+        Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, BYTES)).body(excerpt.encode()))
+    };
+    respond(&request, answer.await)
+}
+
+/// Answers with the members' addresses, because the follower reports to each.
+async fn report(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
+    let answer = async {
+        let known =
+            ["store", "id", "name", "index", "revision", "lag_ms", "patience_ms", "trouble"];
+        let params = Params::of(request.head(), &known)?;
+        no_body(body.into_inner()).await?;
+        let text = |name| {
+            let text = params.text(name)?;
+            Some(text.chars().filter(|it| !it.is_control()).take(TEXT_CHARS).collect())
+        };
+        let report = ArchiveReport {
+            id: needed(&params, "id")?,
+            name: text("name").unwrap_or_default(),
+            index: Index(needed(&params, "index")?),
+            revision: needed(&params, "revision")?,
+            lag_ms: params.number("lag_ms")?,
+            patience_ms: needed(&params, "patience_ms")?,
+            trouble: text("trouble"),
+        };
+        let store = StoreId(needed(&params, "store")?);
+        web.client(request.head()).await?.note_archive(store, report).await?;
+        let members = web.gateway.view.membership().1.members;
+        Ok(HttpResponse::Ok().json(members.iter().map(|it| &it.client).collect::<Vec<_>>()))
+    };
+    respond(&request, answer.await)
+}
+
+async fn forget(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
+    let answer = async {
+        nothing(&request, body).await?;
+        web.client(request.head()).await?.forget_archives().await?;
+        Ok(HttpResponse::Ok().json(json!({})))
+    };
+    respond(&request, answer.await)
+}
