@@ -73,6 +73,8 @@ pub struct Settings {
     pub close_wait: Duration,
     /// The playground's folder, if this node is a part of one.
     pub playground: Option<PathBuf>,
+    /// Where a node with a name in etcd's API records that its cluster runs without it.
+    pub outlived_file: Option<PathBuf>,
     /// Returns the resource usage of the process, for the metrics.
     pub process: fn() -> ProcessUse,
 }
@@ -217,8 +219,18 @@ pub struct Web {
     pub etcd: bool,
     /// The version of etcd that the node reports, as three numbers with dots.
     pub etcd_version: String,
-    /// The plain address for probes and metrics; empty for none.
-    pub probe_address: String,
+    /// The node's name in etcd's list of members; empty for none.
+    pub etcd_name: String,
+    /// The interval of `progress_notify`, in milliseconds.
+    pub etcd_progress_ms: u64,
+    /// The most streams of one gRPC connection; 0 for no further limit.
+    pub etcd_streams: u64,
+    /// The addresses for probes and metrics alone.
+    pub probe_addresses: Vec<FurtherAddress>,
+    /// The addresses for clients, beside the node's own.
+    pub client_addresses: Vec<FurtherAddress>,
+    /// The same for peers.
+    pub peer_addresses: Vec<FurtherAddress>,
     /// How long a stopping node says that it is not ready, before it sends its clients away.
     pub stop_delay: Duration,
     /// Allowed host names, in addition to loopback names and IP addresses.
@@ -227,7 +239,18 @@ pub struct Web {
     pub allowed_origins: Vec<String>,
 }
 
-/// The most connections to [`Web::probe_address`].
+/// An address to listen on, beside a node's two.
+#[derive(Clone, Debug)]
+pub struct FurtherAddress {
+    /// Its key in config.toml.
+    pub key: &'static str,
+    /// Its host and port.
+    pub address: String,
+    /// Whether it has no TLS, whatever `tls.mode` is.
+    pub is_plain: bool,
+}
+
+/// The most connections to [`Web::probe_addresses`].
 pub const PROBE_CONNECTIONS: usize = 128;
 
 /// The size limit of a peer's websocket message. It fits several batches with their framing,

@@ -22,7 +22,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     cli::locks::lock::become_job_if_asked();
-    let (words, takes_values) = values::marked(std::env::args_os());
+    let (words, takes_values) =
+        values::marked(cli::cluster::etcd::as_command(std::env::args_os()).into_iter());
     let cli = match parsing::parse(words) {
         Ok(cli) => cli,
         Err(error) if takes_values && error.kind() == ErrorKind::UnknownArgument => {

@@ -203,6 +203,11 @@ impl Caller {
         self.rights.as_ref().is_none_or(|rights| !rights.is_for_all_keys())
     }
 
+    /// Whether the caller is one of etcd's users, and may not use all keys.
+    pub(crate) fn is_limited_user(&self) -> bool {
+        matches!(self.rights, Some(Rights::Roles(_))) && self.is_limited()
+    }
+
     /// See [`Rights::restrict`].
     pub(crate) fn restrict(&self, lease: &mut Lease) -> bool {
         match &self.rights {

@@ -1,5 +1,5 @@
 //! The thread on which a node checks, every second, that it could restart now. It also reloads the
-//! certificates and secrets, saves the timeline and the archives' progress, and answers `quorate auth recover`.
+//! certificates and secrets, saves the timeline and its notes, and answers `quorate auth recover`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -45,11 +45,19 @@ pub trait Inspector: Send {
     /// Saves records. Returns whether the next call should get all, as after a failure.
     fn save_timeline(&self, records: Unsaved) -> bool;
 
-    /// Reads what the node knew of archives in its earlier runs.
-    fn load_archives(&self) -> Archives;
+    /// Reads what the node has heard in its earlier runs.
+    fn load_notes(&self) -> Notes;
 
     /// Saves that. Returns whether it is saved.
-    fn save_archives(&self, archives: &Archives) -> bool;
+    fn save_notes(&self, notes: &Notes) -> bool;
+}
+
+/// What a node has heard from others and keeps across a restart, although no data depends on it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct Notes {
+    archives: Archives,
+    names: BTreeMap<u64, String>,
 }
 
 /// The result of [`Inspector::reload`].
@@ -72,17 +80,19 @@ struct Checkup {
     logged: BTreeMap<String, String>,
     /// Whether the timeline's file must be written anew.
     wants_all_records: bool,
-    /// The archives in the node's file, and when it was written.
-    saved: (Archives, Instant),
+    /// The notes in the node's file, and when it was written.
+    saved: (Notes, Instant),
 }
 
 /// Starts the thread.
 pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Arc<Gateway>) {
     dialler.view.events.timeline.add_earlier(inspector.load_timeline());
     let logged = BTreeMap::new();
-    let archives = inspector.load_archives().resumed(timeline::unix_ms());
-    dialler.view.findings.lock().archives = archives.clone();
-    let saved = (archives, Instant::now());
+    let mut notes = inspector.load_notes();
+    notes.archives = notes.archives.resumed(timeline::unix_ms());
+    dialler.view.findings.lock().archives = notes.archives.clone();
+    dialler.view.peers.names.lock().clone_from(&notes.names);
+    let saved = (notes, Instant::now());
     let mut checkup =
         Checkup { inspector, dialler, had_fault: false, logged, wants_all_records: true, saved };
     tasks::spawn_thread("checkup", move || {
@@ -142,11 +152,12 @@ impl Checkup {
         let records = view.events.timeline.take_unsaved(self.wants_all_records);
         self.wants_all_records = self.inspector.save_timeline(records);
         let archives = view.findings.lock().archives.clone();
+        let notes = Notes { archives, names: view.peers.names.lock().clone() };
         let (saved, at) = &self.saved;
-        let is_due =
-            is_last_time || at.elapsed() > ARCHIVES_INTERVAL || archives.ids() != saved.ids();
-        if is_due && archives != *saved && self.inspector.save_archives(&archives) {
-            self.saved = (archives, Instant::now());
+        let is_news = notes.archives.ids() != saved.archives.ids() || notes.names != saved.names;
+        let is_due = is_last_time || is_news || at.elapsed() > ARCHIVES_INTERVAL;
+        if is_due && notes != *saved && self.inspector.save_notes(&notes) {
+            self.saved = (notes, Instant::now());
         }
     }
 

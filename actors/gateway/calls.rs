@@ -73,16 +73,38 @@ impl Client {
             self.catch_up().await?;
         }
         if self.renewal_check()? == RenewalCheck::Keys {
-            let found = self.confirm(ReadOp::Lease(lease, true)).await;
-            let caller = self.caller()?;
-            if let Success::Lease(mut found) = found?
-                && !caller.restrict(&mut found)
-            {
-                let text = format!("lease {lease} has keys that your token does not cover");
+            self.may_use_keys_of(lease).await?;
+        }
+        self.send(|batch, reply| batch.renew(lease, reply)).await.result
+    }
+
+    /// Refuses a lease that has keys outside the caller's rights.
+    async fn may_use_keys_of(&self, lease: u64) -> Result<(), Failure> {
+        let found = self.confirm(ReadOp::Lease(lease, true)).await;
+        let caller = self.caller()?;
+        if let Success::Lease(mut found) = found?
+            && !caller.restrict(&mut found)
+        {
+            let text = format!("lease {lease} has keys that your token does not cover");
+            return Err(Failure::new(ErrorCode::PermissionDenied, text));
+        }
+        Ok(())
+    }
+
+    /// Refuses one of etcd's users that may not read every key of a lease, as etcd does. A token
+    /// sees the keys that it covers instead.
+    pub async fn may_list_keys_of(&self, lease: u64) -> Result<(), Failure> {
+        if self.caller()?.is_limited_user()
+            && let Success::Lease(mut found) = self.confirm(ReadOp::Lease(lease, true)).await?
+        {
+            let all = found.keys.as_ref().map(Vec::len);
+            self.caller()?.restrict(&mut found);
+            if found.keys.as_ref().map(Vec::len) != all {
+                let text = format!("lease {lease} has keys that you may not read");
                 return Err(Failure::new(ErrorCode::PermissionDenied, text));
             }
         }
-        self.send(|batch, reply| batch.renew(lease, reply)).await.result
+        Ok(())
     }
 
     /// Changes the members or the leader, or makes a checkpoint.

@@ -176,23 +176,30 @@ pub fn is_announced(member: &MemberInfo) -> bool {
     member.client != member.peer
 }
 
-/// Gives the cluster the client address of a member that was added without one. Never returns: a
-/// node that catches up may first see an earlier member with its id.
+/// Gives the cluster the client address of a member that was added without one, or of one with a
+/// name. Never returns: a node that catches up may first see an earlier member with its id.
 async fn announce(gateway: Arc<Gateway>) {
     let settings = &gateway.settings;
     let id = settings.id;
     let address = &settings.client_advertise;
-    let lacks_address =
-        |member: &MemberInfo| member.id == id && !is_announced(member) && member.client != *address;
+    let mut is_starting = !settings.web.etcd_name.is_empty();
     loop {
-        sleep(ANNOUNCE_INTERVAL).await;
-        if gateway.view.not_ready().is_some() || !gateway.view.members().iter().any(lacks_address) {
-            continue;
-        }
-        let admin = Admin::MoveMember { id, peer: None, client: Some(address.clone()) };
-        match gateway.forward(Call::Admin(admin)).await.result {
-            Ok(_) => log::info!("node: announced its client address {address}"),
-            Err(failure) => log::warn!("node: cannot announce {address} yet: {}", failure.message),
+        sleep(if is_starting { POLL_INTERVAL } else { ANNOUNCE_INTERVAL }).await;
+        let own = gateway.view.members().into_iter().find(|member| member.id == id);
+        let Some(own) = own.filter(|_| gateway.view.not_ready().is_none()) else { continue };
+        if own.client != *address && (is_starting || !is_announced(&own)) {
+            let admin = Admin::MoveMember { id, peer: None, client: Some(address.clone()) };
+            match gateway.forward(Call::Admin(admin)).await.result {
+                Ok(_) => log::info!("node: announced its client address {address}"),
+                // Members that start together change the list one after another.
+                Err(failure) if is_starting => log::debug!("node: {}", failure.message),
+                Err(failure) => {
+                    log::warn!("node: cannot announce {address} yet: {}", failure.message);
+                }
+            }
+        } else if std::mem::take(&mut is_starting) {
+            // Programs that start etcd wait for these words.
+            log::info!("node: ready to serve client requests");
         }
     }
 }

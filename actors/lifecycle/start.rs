@@ -120,7 +120,9 @@ fn start_upkeep(inspector: Option<Box<dyn Inspector>>, dialler: &Dialler, gatewa
     }
     tasks::spawn(crate::view::timeline::record_alarms(Arc::clone(&gateway.view)));
     tasks::spawn(peer::recheck::keep_checking(dialler.clone()));
-    if gateway.settings.joined {
+    let name = &gateway.settings.web.etcd_name;
+    gateway.view.peers.names.learn(gateway.settings.id, Some(name.as_bytes()));
+    if gateway.settings.joined || !name.is_empty() {
         tasks::spawn(super::announce(Arc::clone(gateway)));
     }
 }

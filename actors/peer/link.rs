@@ -18,6 +18,7 @@ use tokio::time::{sleep, timeout};
 use tokio_tungstenite::client_async_with_config;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::client::Response;
+use tokio_tungstenite::tungstenite::http::HeaderValue;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 
 use super::complaints::{Complaints, NoConnection, REFUSED, not_upgraded, plain, plain_end};
@@ -164,6 +165,11 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
     }
     if let Some(hash) = dial.settings.restored_history {
         request.headers_mut().insert(super::handshake::RESTORED_HEADER, hash.into());
+    }
+    if let Ok(name) = HeaderValue::from_bytes(dial.settings.web.etcd_name.as_bytes())
+        && !name.is_empty()
+    {
+        request.headers_mut().insert(crate::view::names::HEADER, name);
     }
     let stream = BufWriter::with_capacity(WRITE_BYTES, stream);
     let upgraded = client_async_with_config(request, stream, Some(config)).await;

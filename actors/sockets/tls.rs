@@ -17,14 +17,24 @@ const SOON: u64 = 30 * 86_400;
 /// The certificates that a node presents and trusts.
 #[derive(Clone, Debug)]
 pub struct Keyrings {
-    /// The keyring for client connections.
-    pub clients: Arc<Keyring>,
-    /// The keyring for peer connections.
-    pub peers: Arc<Keyring>,
+    /// The keyring for client connections, if they are encrypted.
+    pub clients: Option<Arc<Keyring>>,
+    /// The keyring for peer connections, if they are encrypted.
+    pub peers: Option<Arc<Keyring>>,
     /// Whether unencrypted connections are accepted too, and made to peers that have no TLS.
     pub also_clear: bool,
     /// Whether a peer's certificate may name its host instead of the member.
     pub accepts_hosts: bool,
+    /// Whether a client's certificate stands for a user or a token.
+    pub certificate_logins: bool,
+}
+
+impl Keyrings {
+    /// Each keyring with its purpose.
+    pub fn all(&self) -> impl Iterator<Item = (&'static str, &Arc<Keyring>)> {
+        let both = [("client", &self.clients), ("peer", &self.peers)];
+        both.into_iter().filter_map(|(purpose, keyring)| Some((purpose, keyring.as_ref()?)))
+    }
 }
 
 /// The TLS settings; `None` if TLS is off.
@@ -33,10 +43,12 @@ pub type Tls = Option<Keyrings>;
 /// How other nodes are dialled.
 #[must_use]
 pub fn to_peers(tls: &Tls) -> Security {
-    tls.as_ref().map_or(Security::Clear, |tls| Security::Tls {
-        keyring: Arc::clone(&tls.peers),
-        or_clear: tls.also_clear,
-    })
+    match tls {
+        Some(Keyrings { peers: Some(peers), also_clear, .. }) => {
+            Security::Tls { keyring: Arc::clone(peers), or_clear: *also_clear }
+        }
+        Some(_) | None => Security::Clear,
+    }
 }
 
 /// Whether a certificate is overdue for renewal.
@@ -60,7 +72,7 @@ fn is_near(end: &End) -> bool {
 fn ends(tls: &Tls) -> Vec<(&'static str, End)> {
     let Some(tls) = tls else { return vec![] };
     let mut all: Vec<(&str, End)> = Vec::new();
-    for (what, keyring) in [("client", &tls.clients), ("peer", &tls.peers)] {
+    for (what, keyring) in tls.all() {
         for end in keyring.ends() {
             let what = if end.file == keyring.files().ca { "ca" } else { what };
             match all.iter_mut().find(|(known, _)| *known == what) {

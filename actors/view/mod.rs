@@ -32,6 +32,7 @@ pub mod leadership;
 pub mod levels;
 pub mod links;
 mod members;
+pub mod names;
 pub mod pulse;
 mod readiness;
 pub mod sentences;
@@ -102,6 +103,8 @@ pub struct PeerLinks {
     pub conflicts: conflicts::Conflicts,
     /// The members that are connected twice.
     pub duplicates: duplicates::Duplicates,
+    /// The members' names.
+    pub names: names::Names,
     pub(crate) forwarded: Forwarded,
 }
 

@@ -16,7 +16,7 @@ use clap::CommandFactory;
 
 use args::{BackupCommand, Cli, Command, Common, ConfigCommand, MigrateArgs, help};
 use cluster::{
-    certs, configuration, events, launch, members, node, playground, status, tokens, top,
+    certs, configuration, etcd, events, launch, members, node, playground, status, tokens, top,
 };
 use data::{bulk, export, history, keys, range, txn, watch};
 use locks::{lease, lock};
@@ -30,14 +30,16 @@ use shared::{access, client_log, config_file, panics, signals};
 /// # Errors
 /// The command's failure, which includes the exit code.
 pub fn run(cli: Cli) -> Result<(), Failed> {
-    let Cli { common, command } = cli;
-    if !matches!(command, Command::Node(_)) {
+    let Cli { mut common, command } = cli;
+    common.find_config(!makes_nodes(&command));
+    if !matches!(command, Command::Node(_) | Command::Etcd { .. }) {
         client_log::start(&common);
     }
     panics::hide_expected_panics();
     let handles_signals = matches!(
         command,
         Command::Node(_)
+            | Command::Etcd { .. }
             | Command::Cluster
             | Command::Playground(_)
             | Command::Backup { command: BackupCommand::Follow(_) }
@@ -48,7 +50,10 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
     if !handles_signals {
         signals::end_as_first_process();
     }
-    let writes_config = matches!(command, Command::Config { command: ConfigCommand::Init(_) });
+    let writes_config = matches!(
+        command,
+        Command::Config { command: ConfigCommand::Init(_) } | Command::Etcd { .. }
+    );
     if !writes_config {
         config_file::require_named_config(&common)?;
     }
@@ -58,9 +63,22 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
     execute(&common, command).map_err(|failed| connect::explained(&common, failed))
 }
 
+/// Whether a command starts nodes, or fills their directories.
+fn makes_nodes(command: &Command) -> bool {
+    match command {
+        Command::Node(args) => !args.check,
+        Command::Config { command } => matches!(command, ConfigCommand::Init(_)),
+        Command::Cluster | Command::Playground(_) | Command::Restore(_) | Command::Certs { .. } => {
+            true
+        }
+        _ => false,
+    }
+}
+
 fn execute(common: &Common, command: Command) -> Result<(), Failed> {
     match command {
         Command::Node(args) => node::node(common, &args),
+        Command::Etcd { flags } => etcd::etcd(common, &flags),
         Command::Cluster => block_on(launch::cluster(common)),
         Command::Playground(args) => block_on(playground::playground(&args)),
         Command::Put(args) => block_on(keys::put(common, &args)),

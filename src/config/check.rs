@@ -31,7 +31,7 @@ impl Check<'_> {
     }
 
     /// Records a problem with a key, at the place where the key was set.
-    fn key(&mut self, name: &str, what: String, help: String) {
+    pub(super) fn key(&mut self, name: &str, what: String, help: String) {
         let set = self.read.values.get(name);
         let problem = match set.and_then(|set| set.span.clone()) {
             Some(span) => self.source.with_help(&span, what, help),
@@ -349,7 +349,8 @@ impl Check<'_> {
     /// Checks the protection of a wildcard address. The file does not show whether tokens are on.
     fn exposed(&mut self, raw: &RawNode, field: &str, listens: &str) {
         let values = super::Values(&self.read.values);
-        if values.text("tls.mode") != "require" {
+        let tls = super::Tls::of(&values);
+        if (if field == "client" { tls.client_mode() } else { tls.peer_mode() }) != "require" {
             let help = "anyone who can reach this machine could read and write. Use a private address, or set insecure_listen = true";
             self.field(raw, field, format!("{listens} without encryption"), help);
         } else if field == "client" && !values.bool("tls.client_certificates") {

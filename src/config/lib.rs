@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use quorate_core::types::NodeId;
 use quorate_core::wal;
 
+mod addresses;
 mod check;
 mod defaults;
 mod environment;
@@ -34,6 +35,7 @@ mod secrets;
 mod tests;
 pub mod this_machine;
 
+pub use addresses::without_scheme;
 use check::Check;
 pub use environment::environment;
 pub use hosts::host_fault;
@@ -73,7 +75,9 @@ macro_rules! section {
 
 section!(
     /// The `[cluster]` section.
-    Cluster, "cluster" { name: text, join: list, first_start: text, first_start_wait_ms: integer }
+    Cluster, "cluster" {
+        name: text, join: list, peers: list, first_start: text, first_start_wait_ms: integer,
+    }
 );
 section!(
     /// The `[raft]` section.
@@ -114,8 +118,14 @@ section!(
     /// The `[tls]` section.
     Tls, "tls" {
         mode: text, ca: text, client_cert: text, client_key: text, peer_cert: text, peer_key: text,
-        peer_identity: text, client_certificates: bool,
+        peer_identity: text, client_certificates: bool, certificate_logins: bool,
+        connections: text, peer_ca: text, client_crl: text, peer_crl: text, client_hosts: list,
+        peer_hosts: list, peer_names: list, versions: text, cipher_suites: list,
     }
+);
+section!(
+    /// The `[listen]` section.
+    Listen, "listen" { clients: list, peers: list, probes: list }
 );
 section!(
     /// The `[http]` section.
@@ -123,7 +133,7 @@ section!(
 );
 section!(
     /// The `[etcd]` section.
-    Etcd, "etcd" { enabled: bool, version: text }
+    Etcd, "etcd" { enabled: bool, version: text, name: text, progress_ms: integer, streams: integer }
 );
 section!(
     /// The `[runtime]` section.
@@ -178,6 +188,8 @@ pub struct Config {
     pub session: Session,
     /// `[tls]`.
     pub tls: Tls,
+    /// `[listen]`.
+    pub listen: Listen,
     /// `[http]`.
     pub http: Http,
     /// `[etcd]`.
@@ -201,6 +213,36 @@ pub struct Config {
 impl std::fmt::Debug for Config {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.write_str(&print(self, false))
+    }
+}
+
+impl Tls {
+    /// `tls.mode` as it applies to clients.
+    #[must_use]
+    pub fn client_mode(&self) -> &str {
+        if self.connections == "peers" { "off" } else { &self.mode }
+    }
+
+    /// `tls.mode` as it applies to other nodes.
+    #[must_use]
+    pub fn peer_mode(&self) -> &str {
+        if self.connections == "clients" { "off" } else { &self.mode }
+    }
+
+    /// The certificate and the key with which a node, or a command on its machine, is a client.
+    #[must_use]
+    pub fn own_as_client(&self) -> [&String; 2] {
+        match self.peer_ca.is_empty() && self.peer_mode() != "off" {
+            true => [&self.peer_cert, &self.peer_key],
+            false => [&self.client_cert, &self.client_key],
+        }
+    }
+}
+
+impl Cluster {
+    /// The id and the peer address of each member in `cluster.peers`.
+    pub fn other_peers(&self) -> impl Iterator<Item = (NodeId, &str)> {
+        self.peers.iter().filter_map(|entry| addresses::peer_in(entry))
     }
 }
 
@@ -259,6 +301,8 @@ impl Config {
         let secret = check.secret("cluster.secret_file");
         let other_secret = check.secret("cluster.other_secret_file");
         let nodes = check.nodes();
+        check.further_addresses(&nodes);
+        check.certificate_rules();
         let mut problems = read.problems.clone();
         problems.append(&mut check.problems);
         if problems.iter().any(|problem| !problem.warning) {
@@ -286,6 +330,7 @@ impl Config {
             limits: Limits::of(&values),
             session: Session::of(&values),
             tls: Tls::of(&values),
+            listen: Listen::of(&values),
             http: Http::of(&values),
             etcd: Etcd::of(&values),
             runtime: Runtime::of(&values),

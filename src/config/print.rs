@@ -115,6 +115,7 @@ fn described(key: &Key, name: &str) -> String {
         }
         (_, Some(default)) => out.push_str(&format!("# {name} = {default}\n")),
         ("metrics.address", _) => out.push_str("# address = \"127.0.0.1:7301\"\n"),
+        ("etcd.name", _) => out.push_str("# name = \"db1\"\n"),
         ("cluster.other_secret_file", _) => out.push_str(&format!("# {name} = \"other.secret\"\n")),
         (_, None) => out.push_str(&format!("# {name} = \"peer.secret\"\n")),
     }

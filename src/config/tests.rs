@@ -83,6 +83,7 @@ fn every_key_has_a_field_and_every_field_a_key() {
         Http::FIELDS,
         Etcd::FIELDS,
         Tls::FIELDS,
+        Listen::FIELDS,
         Runtime::FIELDS,
         Log::FIELDS,
         Metrics::FIELDS,

@@ -2,7 +2,7 @@
 
 use std::net::ToSocketAddrs;
 
-use quorate_config::{Config, Node};
+use quorate_config::{Config, Node, without_scheme};
 
 use crate::Error;
 
@@ -12,10 +12,15 @@ use crate::Error;
 /// # Errors
 /// If an address is refused.
 pub fn check(config: &Config, node: &Node) -> Result<(), Error> {
-    if config.tls.mode == "require" {
-        return Ok(());
-    }
-    for (key, address) in [("client", &node.client), ("peer", &node.peer)] {
+    let (clients, peers) = (config.tls.client_mode(), config.tls.peer_mode());
+    let all = [("client", clients, &node.client), ("peer", peers, &node.peer)].into_iter();
+    let all = all.chain(config.listen.clients.iter().map(|it| ("listen.clients", clients, it)));
+    let all = all.chain(config.listen.peers.iter().map(|it| ("listen.peers", peers, it)));
+    for (key, mode, address) in all {
+        let (has_tls, address) = without_scheme(address);
+        if mode == "require" && has_tls != Some(false) {
+            continue;
+        }
         // An address that cannot be resolved is reported later, when it is bound.
         let mut resolved = address.to_socket_addrs().into_iter().flatten();
         if !node.insecure_listen && resolved.any(|address| address.ip().is_unspecified()) {

@@ -3,6 +3,7 @@
 
 use std::fs::DirEntry;
 use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_actors::lifecycle::Start;
@@ -14,12 +15,16 @@ use quorate_store::data_dir::DataDir;
 use quorate_store::first_start::FirstStartFile;
 use quorate_store::logs;
 
-use crate::Error;
 use crate::settings::{cluster_id, membership};
+use crate::{Error, ErrorKind};
 
 /// What a volume holds after a first start.
-const OWN_FILES: [&str; 13] = [
+const OWN_FILES: [&str; 17] = [
     "applied",
+    "config.toml",
+    "fixtures",
+    "notes",
+    "notes.new",
     "events",
     "events.new",
     "LOCK",
@@ -46,11 +51,50 @@ pub fn discard_unused(config: &Config, node: &Node, join: &[String]) -> Result<(
     let Ok(data) = DataDir::look(&node.data_dir) else { return Ok(()) };
     let joins = !join.is_empty() || !config.cluster.join.is_empty();
     let differs = data.cluster_id() != cluster_id(&config.cluster.name, &membership(config));
-    if (joins || differs) && data.node() == node.id && is_unused(node, &data) {
+    // With etcd's flags, the operator does not choose the id.
+    let is_own = data.node() == node.id || !config.etcd.name.is_empty();
+    if (joins || differs) && is_own && is_unused(node, &data) {
         log::info!("node: the earlier first start stored no data; this one starts afresh");
         data.discard().map_err(|error| failed(node, &error))?;
     }
     Ok(())
+}
+
+/// Keeps a node from starting empty beside the data of an etcd.
+///
+/// # Errors
+/// If the directory has etcd's files. The message has the commands that move them.
+pub fn refuse_etcds_data(dir: &Path) -> Result<(), Error> {
+    if !["member/snap", "member/wal"].iter().any(|name| dir.join(name).exists()) {
+        return Ok(());
+    }
+    let dir = dir.display();
+    let text = format!(
+        "{dir} holds etcd's data, which Quorate does not start on. Nothing was changed. To move it, \
+         save a snapshot with etcd and stop all its members. Then, with the same file on each:\n\
+         \x20 etcdctl snapshot save etcd.db       # once; or copy one member's {dir}/member/snap/db\n\
+         \x20 mkdir etcd-old && mv {dir}/* etcd-old\n\
+         \x20 quorate etcd FLAGS --print-config > quorate.toml    # --initial-cluster lists all members, as new\n\
+         \x20 quorate restore etcd.db --after-loss --config quorate.toml\n\
+         and start again. `quorate migrate` copies a running etcd instead"
+    );
+    Err(Error::new(ErrorKind::WrongData, "data_directory", text))
+}
+
+/// The file by which a node remembers that its cluster runs elsewhere. The first member of kubeadm's
+/// cluster lists only itself for ever, so after the loss of its disk it founds the cluster again.
+#[must_use]
+pub fn outlived_file(dir: &Path) -> PathBuf {
+    dir.join("outlived")
+}
+
+/// Keeps a node that has found its cluster running elsewhere from serving again.
+///
+/// # Errors
+/// The text of [`outlived_file`], if there is one.
+pub fn refuse_outlived(dir: &Path) -> Result<(), Error> {
+    let Ok(text) = std::fs::read_to_string(outlived_file(dir)) else { return Ok(()) };
+    Err(Error::new(ErrorKind::WrongData, "data_directory", text))
 }
 
 /// Whether the node has no data, and should look for a cluster among the listed nodes. One that the

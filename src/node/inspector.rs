@@ -2,11 +2,10 @@
 
 use std::net::TcpListener;
 
-use quorate_actors::checkup::{Inspector, Reloaded};
+use quorate_actors::checkup::{Inspector, Notes, Reloaded};
 use quorate_actors::settings::Settings;
 use quorate_actors::view::timeline::{Record, Unsaved};
 use quorate_config::{Config, Node};
-use quorate_core::health::Archives;
 use quorate_core::store::TokenRequest;
 use quorate_core::types::Membership;
 use quorate_store::data_dir::{DataDir, Wanted};
@@ -41,18 +40,18 @@ impl Inspector for Files {
     }
 
     /// The file is never synced, and may be damaged: no data depends on it.
-    fn load_archives(&self) -> Archives {
-        let bytes = std::fs::read(self.node.data_dir.join("archives")).unwrap_or_default();
+    fn load_notes(&self) -> Notes {
+        let bytes = std::fs::read(self.node.data_dir.join("notes")).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
     }
 
-    fn save_archives(&self, archives: &Archives) -> bool {
-        let new = self.node.data_dir.join("archives.new");
+    fn save_notes(&self, notes: &Notes) -> bool {
+        let new = self.node.data_dir.join("notes.new");
         let save = || {
-            std::fs::write(&new, serde_json::to_vec(archives)?)?;
-            std::fs::rename(&new, self.node.data_dir.join("archives"))
+            std::fs::write(&new, serde_json::to_vec(notes)?)?;
+            std::fs::rename(&new, self.node.data_dir.join("notes"))
         };
-        save().inspect_err(|error| log::debug!("archives: not saved: {error}")).is_ok()
+        save().inspect_err(|error| log::debug!("notes: not saved: {error}")).is_ok()
     }
 
     fn directory(&self) -> Result<(), String> {
@@ -134,7 +133,7 @@ impl Files {
         if next.storage.log != self.config.storage.log {
             boot::check_engine(next, node).map_err(|error| error.to_string())?;
         }
-        if node != running || next.tls.mode != self.config.tls.mode {
+        if node != running || next.tls != self.config.tls || next.listen != self.config.listen {
             exposure::check(next, node).map_err(|error| error.to_string())?;
         }
         let own = [&running.client, &running.peer, &self.config.metrics.address];
@@ -146,7 +145,7 @@ impl Files {
         if members.members.len() < 2 {
             return Ok(());
         }
-        let modes = [next.tls.mode.as_str(), &self.config.tls.mode];
+        let modes = [next.tls.peer_mode(), self.config.tls.peer_mode()];
         if modes.contains(&"off") && modes.contains(&"require") {
             return Err(
                 "to switch between off and require, tls.mode must first be accept on all nodes"

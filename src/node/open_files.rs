@@ -42,7 +42,7 @@ impl Share {
 pub(crate) fn fit(settings: &mut Settings, is_chosen: bool, share: Share) {
     let limit = limit();
     let of_probes =
-        if settings.web.probe_address.is_empty() { 0 } else { PER_THREAD + PROBE_CONNECTIONS };
+        if settings.web.probe_addresses.is_empty() { 0 } else { PER_THREAD + PROBE_CONNECTIONS };
     let of_threads = PER_THREAD * (settings.client_threads - 1) + of_probes;
     let queues = &mut settings.queues;
     let allowed = (limit / share.divisor()).saturating_sub(of_threads);

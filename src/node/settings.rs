@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_actors::peer::secrets::Secrets;
-use quorate_actors::settings::{Queues, Settings, Web};
-use quorate_config::{Config, MOST_THREADS, Node};
+use quorate_actors::settings::{FurtherAddress, Queues, Settings, Web};
+use quorate_config::{Config, MOST_THREADS, Node, without_scheme};
 use quorate_core::kv::Page;
 use quorate_core::raft;
 use quorate_core::types::{ClusterId, Member, Membership, NodeId};
@@ -29,11 +29,14 @@ pub fn quota_bytes(config: &Config) -> u64 {
 /// The members as the configuration lists them, in order of their ids.
 #[must_use]
 pub fn membership(config: &Config) -> Membership {
-    let mut members: Vec<Member> = config
-        .nodes
-        .iter()
-        .map(|node| Member::voter(node.id, &node.peer_advertise, &node.client_advertise))
-        .collect();
+    // Each member's file names only its own client address, and all must make the same list.
+    let is_announced = !config.cluster.peers.is_empty();
+    let member = |node: &Node| {
+        let client = if is_announced { &node.peer_advertise } else { &node.client_advertise };
+        Member::voter(node.id, &node.peer_advertise, client)
+    };
+    let others = config.cluster.other_peers().map(|(id, peer)| Member::voter(id, peer, peer));
+    let mut members: Vec<Member> = config.nodes.iter().map(member).chain(others).collect();
     members.sort_by_key(|member| member.id);
     Membership::of(members)
 }
@@ -65,27 +68,14 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         client_advertise: node.client_advertise.clone(),
         peer_advertise: node.peer_advertise.clone(),
         dial: node.dial.clone(),
-        configured: config
-            .nodes
-            .iter()
-            .map(|node| (node.id, node.peer_advertise.clone()))
-            .collect(),
+        configured: membership(config).members.into_iter().map(|it| (it.id, it.peer)).collect(),
         tls: None,
         secrets: Secrets::new(config.secret.clone(), config.other_secret.clone()),
         step_aside: config.raft.step_aside,
         raft: raft::Config { priority: node.priority, ..raft(config, node.id) },
         limits: limits(config),
         queues: queues(config),
-        web: Web {
-            http: config.http.enabled,
-            page: config.http.ui,
-            etcd: config.etcd.enabled,
-            etcd_version: config.etcd.version.clone(),
-            probe_address: config.metrics.address.clone(),
-            stop_delay: Duration::from_millis(config.runtime.stop_delay_ms),
-            allowed_hosts: hosts(config),
-            allowed_origins: config.http.allowed_origins.clone(),
-        },
+        web: web(config),
         metrics: config.metrics.enabled,
         client_threads: client_threads(config.runtime.threads),
         transfer_on_stop: Duration::from_millis(config.raft.transfer_on_stop_ms),
@@ -94,7 +84,36 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         slow_sync: Duration::from_millis(config.log.slow_sync_ms),
         close_wait: Duration::from_secs(1),
         playground: None,
+        outlived_file: (!config.etcd.name.is_empty())
+            .then(|| crate::founding::outlived_file(&node.data_dir)),
         process: crate::process::used,
+    }
+}
+
+fn web(config: &Config) -> Web {
+    let further = |key, addresses: &[String], is_plain: bool| -> Vec<FurtherAddress> {
+        let parsed = addresses.iter().filter(|it| !it.is_empty()).map(|it| without_scheme(it));
+        let further = |(has_tls, address): (Option<bool>, &str)| {
+            let is_plain = has_tls.map_or(is_plain, |has_tls| !has_tls);
+            FurtherAddress { key, address: address.to_owned(), is_plain }
+        };
+        parsed.map(further).collect()
+    };
+    let metrics = further("metrics.address", std::slice::from_ref(&config.metrics.address), true);
+    Web {
+        http: config.http.enabled,
+        page: config.http.ui,
+        etcd: config.etcd.enabled,
+        etcd_version: config.etcd.version.clone(),
+        etcd_name: config.etcd.name.clone(),
+        etcd_progress_ms: config.etcd.progress_ms,
+        etcd_streams: config.etcd.streams,
+        probe_addresses: [metrics, further("listen.probes", &config.listen.probes, true)].concat(),
+        client_addresses: further("listen.clients", &config.listen.clients, false),
+        peer_addresses: further("listen.peers", &config.listen.peers, false),
+        stop_delay: Duration::from_millis(config.runtime.stop_delay_ms),
+        allowed_hosts: hosts(config),
+        allowed_origins: config.http.allowed_origins.clone(),
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_actors::sockets::tls::{Keyrings, Tls};
 use quorate_config::{Config, Node};
 use quorate_net::tls::certificate::{day, judge_peer, names_host};
 use quorate_net::tls::chain::Fault;
-use quorate_net::tls::{Files, Keyring, Pair, Role, Security};
+use quorate_net::tls::{Files, Keyring, Pair, Role, Rules, Security};
 
 use crate::{Error, ErrorKind};
 
@@ -17,8 +17,8 @@ use crate::{Error, ErrorKind};
 /// If a file cannot be used, or the certificate belongs to another node.
 pub fn keyrings(config: &Config, node: &Node) -> Result<Tls, Error> {
     let keyrings = open(config, node)?;
-    let all = keyrings.iter().flat_map(|tls| [&tls.clients, &tls.peers]);
-    for why in all.filter_map(|keyring| verify(keyring, node).err()) {
+    let all = keyrings.iter().flat_map(Keyrings::all);
+    for why in all.filter_map(|(_, keyring)| verify(keyring, node).err()) {
         log::warn!("tls: {why}");
     }
     Ok(keyrings)
@@ -29,11 +29,11 @@ fn open(config: &Config, node: &Node) -> Result<Tls, Error> {
     if tls.mode == "off" {
         return Ok(None);
     }
-    let open = |certificate: &str, key: &str, role| {
+    let open = |[certificate, key, ca]: [&str; 3], role, rules| {
         let own =
             Pair { certificate: config.file(certificate, node.id), key: config.file(key, node.id) };
-        let files = Files { ca: config.file(&tls.ca, node.id), own: Some(own) };
-        Keyring::open(files, role).map(Arc::new).map_err(|why| {
+        let files = Files { ca: config.file(ca, node.id), own: Some(own) };
+        Keyring::with_rules(files, role, rules).map(Arc::new).map_err(|why| {
             if config.file(certificate, node.id).exists() {
                 return unusable(why);
             }
@@ -44,12 +44,37 @@ fn open(config: &Config, node: &Node) -> Result<Tls, Error> {
             ))
         })
     };
-    let clients_prove = tls.client_certificates;
-    let clients = open(&tls.client_cert, &tls.client_key, Role::Server { clients_prove })?;
-    let peers = open(&tls.peer_cert, &tls.peer_key, Role::Member)?;
-    check_name(config, node, &peers).map_err(unusable)?;
-    let accepts_hosts = tls.peer_identity == "host";
-    Ok(Some(Keyrings { clients, peers, also_clear: tls.mode == "accept", accepts_hosts }))
+    let role = Role::Server { clients_prove: tls.client_certificates };
+    let of_clients = rules(config, node, &tls.client_crl, &tls.client_hosts);
+    let clients = (tls.client_mode() != "off")
+        .then(|| open([&tls.client_cert, &tls.client_key, &tls.ca], role, of_clients));
+    let ca = if tls.peer_ca.is_empty() { &tls.ca } else { &tls.peer_ca };
+    let of_peers = Rules {
+        names: tls.peer_names.clone(),
+        ..rules(config, node, &tls.peer_crl, &tls.peer_hosts)
+    };
+    let peers = (tls.peer_mode() != "off")
+        .then(|| open([&tls.peer_cert, &tls.peer_key, ca], Role::Member, of_peers));
+    let (clients, peers) = (clients.transpose()?, peers.transpose()?);
+    peers.iter().try_for_each(|peers| check_name(config, node, peers)).map_err(unusable)?;
+    Ok(Some(Keyrings {
+        clients,
+        peers,
+        also_clear: tls.mode == "accept",
+        accepts_hosts: tls.peer_identity == "host",
+        certificate_logins: tls.certificate_logins,
+    }))
+}
+
+fn rules(config: &Config, node: &Node, revoked: &str, hosts: &[String]) -> Rules {
+    Rules {
+        revoked: (!revoked.is_empty()).then(|| config.file(revoked, node.id)),
+        names: Vec::new(),
+        hosts: hosts.to_vec(),
+        suites: config.tls.cipher_suites.clone(),
+        refuses_1_2: config.tls.versions == "1.3",
+        refuses_1_3: config.tls.versions == "1.2",
+    }
 }
 
 fn check_name(config: &Config, node: &Node, peers: &Keyring) -> Result<(), String> {
@@ -95,11 +120,12 @@ pub fn refresh(
     config: &Config,
     node: &Node,
     tls: &Keyrings,
-) -> [(&'static str, Result<bool, String>); 2] {
-    [
-        ("client", tls.clients.refresh_if(|new| judge_renewal(node, &tls.clients, new))),
-        ("peer", tls.peers.refresh_if(|new| judge_peers(config, node, new))),
-    ]
+) -> Vec<(&'static str, Result<bool, String>)> {
+    let clients =
+        tls.clients.iter().map(|it| ("client", it.refresh_if(|new| judge_renewal(node, it, new))));
+    let peers =
+        tls.peers.iter().map(|it| ("peer", it.refresh_if(|new| judge_peers(config, node, new))));
+    clients.chain(peers).collect()
 }
 
 /// Calls [`refresh`] and logs what was taken. Returns whether anything was.
@@ -116,7 +142,8 @@ pub(crate) fn reload(config: &Config, node: &Node, tls: &Keyrings) -> Result<boo
 
 /// Checks that the loaded certificates would be accepted now.
 pub(crate) fn judge(config: &Config, node: &Node, tls: &Keyrings) -> Result<(), String> {
-    judge_peers(config, node, &tls.peers).and_then(|()| judge_clients(node, &tls.clients))
+    tls.peers.iter().try_for_each(|peers| judge_peers(config, node, peers))?;
+    tls.clients.iter().try_for_each(|clients| judge_clients(node, clients))
 }
 
 /// Checks the certificates that a start with this configuration would load.
@@ -128,11 +155,12 @@ pub(crate) fn judge_files(config: &Config, node: &Node) -> Result<(), String> {
 /// The TLS settings for clients that run inside a node's process.
 pub(crate) fn client_security(config: &Config, node: &Node) -> Result<Security, Error> {
     let tls = &config.tls;
-    if tls.mode == "off" {
+    if tls.client_mode() == "off" {
         return Ok(Security::Clear);
     }
     let file = |written| config.file(written, node.id);
-    let own = Pair { certificate: file(&tls.peer_cert), key: file(&tls.peer_key) };
+    let [certificate, key] = tls.own_as_client().map(|it| file(it));
+    let own = Pair { certificate, key };
     let files = Files { ca: file(&tls.ca), own: tls.client_certificates.then_some(own) };
     let keyring = Keyring::open(files, Role::Client).map_err(unusable)?;
     Ok(Security::Tls { keyring: Arc::new(keyring), or_clear: tls.mode == "accept" })
@@ -149,11 +177,13 @@ pub fn check_certificates(config: &Config) -> Result<Vec<String>, Error> {
 
 fn check_node_certificates(config: &Config, node: &Node) -> Result<String, Error> {
     let id = node.id;
-    if !config.file(&config.tls.peer_cert, id).exists() {
+    if !config.file(config.tls.own_as_client()[0], id).exists()
+        && !config.file(&config.tls.peer_cert, id).exists()
+    {
         return Ok(format!("n{id}: its certificates are not on this machine"));
     }
     let keyrings = open(config, node)?;
-    let ends = keyrings.iter().flat_map(|tls| [&tls.clients, &tls.peers]).flat_map(|it| it.ends());
+    let ends = keyrings.iter().flat_map(Keyrings::all).flat_map(|(_, it)| it.ends());
     let Some(first) = ends.min_by_key(|end| end.at) else { return Ok(format!("n{id}: none")) };
     let file = first.file.display();
     let until = day(first.at);
@@ -165,10 +195,12 @@ fn check_node_certificates(config: &Config, node: &Node) -> Result<String, Error
         )));
     }
     keyrings.iter().try_for_each(|tls| judge(config, node, tls)).map_err(unusable)?;
-    if let Some(why) = keyrings.as_ref().and_then(|tls| verify(&tls.clients, node).err()) {
+    if let Some(why) = keyrings.as_ref().and_then(|tls| verify(tls.clients.as_ref()?, node).err()) {
         return Ok(format!("n{id}: warning: clients that trust only tls.ca will refuse it: {why}"));
     }
-    if let Some(why) = keyrings.as_ref().and_then(|tls| check_host(&tls.clients, node).err()) {
+    if let Some(why) =
+        keyrings.as_ref().and_then(|tls| check_host(tls.clients.as_ref()?, node).err())
+    {
         return Ok(format!("n{id}: warning: {why}"));
     }
     Ok(format!("n{id}: its certificates are valid until {until}"))

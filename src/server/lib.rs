@@ -25,4 +25,5 @@ mod peers;
 mod probe;
 mod routes;
 pub mod run;
+mod sockets;
 pub mod ui;

@@ -36,7 +36,7 @@ use crate::etcd::grpc::{self, WebServer};
 use crate::etcd::{Api, json};
 use crate::http::{Shortcut, Web, middleware};
 use crate::routes::{Address, Parts, Routes, configure};
-use crate::run::Listeners;
+use crate::sockets::Sockets;
 
 /// How long a connection may take to shut down.
 const DISCONNECT: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ const REQUEST: Duration = Duration::from_secs(5);
 /// 90 s, and a request fails if the server closes the connection just then.
 const IDLE: Duration = Duration::from_secs(100);
 
-/// Gives a worker the parts of the node, when it starts.
+/// Gives a worker the parts of the node, once for each of its listeners.
 pub(crate) type Worker = Arc<dyn Fn() -> Parts + Send + Sync>;
 
 /// Builds the servers for the peers, the clients and any probes, in that order. The first has one
@@ -55,35 +55,41 @@ pub(crate) type Worker = Arc<dyn Fn() -> Parts + Send + Sync>;
 /// # Errors
 /// If a listener cannot be used.
 pub(crate) fn servers(
-    Listeners { clients, peers }: Listeners,
-    probes: Option<TcpListener>,
+    Sockets { clients, peers, probes }: Sockets,
     settings: &Settings,
     connections: &Connections,
     raft_thread: &Worker,
     client_thread: &Worker,
 ) -> io::Result<Vec<Server>> {
     let (most_peers, most_clients) = connections.most(settings.queues.sockets);
-    let listeners = [
-        Some((Address::Peers, peers, 1, most_peers)),
-        Some((Address::Clients, clients, settings.client_threads, most_clients)),
-        probes.map(|probes| (Address::Probes, probes, 1, PROBE_CONNECTIONS)),
-    ];
-    let build = |(address, listener, workers, most): (Address, TcpListener, usize, usize)| {
+    let mut servers = Vec::new();
+    for (address, listeners, workers, most) in [
+        (Address::Peers, peers, 1, most_peers),
+        (Address::Clients, clients, settings.client_threads, most_clients),
+        (Address::Probes, probes, 1, PROBE_CONNECTIONS),
+    ] {
         let server = Server::build().workers(workers).disable_signals().shutdown_timeout(1);
         let server = server.max_concurrent_connections(most.div_ceil(workers));
         let for_peers = address == Address::Peers;
-        let door = Door::new(&settings.tls, for_peers, connections.clone());
-        let worker = Arc::clone(if for_peers { raft_thread } else { client_thread });
-        Ok(listen(server, listener, address, (door, connections.clone()), worker)?.run())
-    };
-    listeners.into_iter().flatten().map(build).collect()
+        let worker = if for_peers { raft_thread } else { client_thread };
+        let add = |server, (listener, is_plain)| {
+            let tls = if is_plain { &None } else { &settings.tls };
+            let has_door = address != Address::Probes || !is_plain;
+            let door = has_door.then(|| Door::new(tls, for_peers, connections.clone()));
+            listen(server, listener, address, (door, connections.clone()), Arc::clone(worker))
+        };
+        if !listeners.is_empty() {
+            servers.push(listeners.into_iter().try_fold(server, add)?.run());
+        }
+    }
+    Ok(servers)
 }
 
 fn listen(
     server: ServerBuilder,
     listener: TcpListener,
     address: Address,
-    (door, connections): (Door, Connections),
+    (door, connections): (Option<Door>, Connections),
     start: Worker,
 ) -> io::Result<ServerBuilder> {
     let local = listener.local_addr()?;
@@ -99,7 +105,7 @@ fn listen(
         let has_http2 = parts.settings.web.etcd && address == Address::Clients;
         let for_http2 = has_http2.then(|| (Rc::clone(&api), Rc::new(app())));
         let entrance = Entrance {
-            door: (address != Address::Probes).then(|| door.clone()),
+            door: door.clone(),
             connections: connections.clone(),
             census: (address == Address::Clients).then(|| web.gateway.census.clone()),
             http2: None,
@@ -140,7 +146,7 @@ type ForHttp = (Observed, actix_http::Protocol, Option<SocketAddr>);
 /// What a listener does with a connection before the web server gets it.
 #[derive(Clone)]
 struct Entrance {
-    /// Absent on the address for probes, which has no TLS and its own limit.
+    /// Absent on a plain address for probes, which has its own limit.
     door: Option<Door>,
     connections: Connections,
     /// Present on the address for clients.
@@ -157,8 +163,12 @@ impl Entrance {
         let from = tcp.peer_addr().ok();
         let stream = match self.door {
             Some(door) => {
+                let shows_certificate = door.shows_certificate;
                 let stream = door.open(tcp, self.http2.is_some()).await?;
                 self.connections.accepted(&stream, &mut data);
+                if !shows_certificate {
+                    data.remove::<crate::accept::PeerCertificate>();
+                }
                 stream
             }
             None => Stream::Clear(tcp),

@@ -113,6 +113,7 @@ impl HttpServiceFactory for Routes {
                 .route(SNAPSHOT_PATH, peers::lane(Lane::Snapshot))
                 .route(PICTURE_PATH, peers::lane(Lane::Picture))
                 .route(FORWARD_PATH, peers::lane(Lane::Forward))
+                .route("/v1/members", web::get().to(peers::members::list))
                 .default_service(web::to(not_for_clients));
             return peers.wrap(from_fn(no_pages)).register(config);
         }

@@ -2,9 +2,9 @@
 
 use std::future::Future;
 use std::io;
-use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::thread::ThreadId;
 use std::time::Duration;
 
 use actix_web::dev::{Server, ServerHandle};
@@ -12,13 +12,14 @@ use futures_util::future::{join_all, try_join_all};
 use quorate_actors::lifecycle::{self, Start};
 use quorate_actors::runtime::fatal::{Fate, guard};
 use quorate_actors::view::first_start::FirstStart;
-use socket2::{Domain, Socket, Type};
 use tokio::time::{sleep, timeout};
 
 use crate::accept::Connections;
 use crate::listen::{self, Worker};
 pub use crate::probe::{Alive, Probe};
 use crate::routes::Parts;
+pub use crate::sockets::Listeners;
+use crate::sockets::Sockets;
 
 /// The reason that a node failed to start or to keep serving.
 #[derive(Debug, thiserror::Error)]
@@ -56,10 +57,9 @@ pub async fn run(
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let settings = Arc::new(start.settings.clone());
-    let probes = Some(&settings.web.probe_address).filter(|address| !address.is_empty());
-    let probes = probes.map(|address| listen("metrics.address", address)).transpose()?;
-    let peer_address = listeners.peers.local_addr().map_err(NodeError::Server)?;
-    let connections = Connections::new(peer_address, &settings.queues);
+    let sockets = Sockets::open(listeners, &settings.web)?;
+    let of_peers: io::Result<_> = sockets.peers.iter().map(|(it, _)| it.local_addr()).collect();
+    let connections = Connections::new(of_peers.map_err(NodeError::Server)?, &settings.queues);
     let starting = Mutex::new(Some((start, first_start, lifecycle::state_thread())));
     let running = Arc::clone(&probe.0);
     let fate = Fate::current();
@@ -68,26 +68,21 @@ pub async fn run(
         let fate = fate.clone();
         let connections = connections.clone();
         move || {
-            fate.adopt_worker("raft");
-            let start = starting.lock().unwrap_or_else(PoisonError::into_inner).take();
-            let (start, first_start, thread) = start.expect("the one worker starts once");
-            let start_actors =
-                || Parts::of(lifecycle::start(start, first_start, thread), connections.clone());
-            running.get_or_init(|| guard(start_actors)).clone()
+            let start_actors = || {
+                fate.adopt_worker("raft");
+                let start = starting.lock().unwrap_or_else(PoisonError::into_inner).take();
+                let (start, first_start, thread) = start.expect("the one worker starts once");
+                guard(|| {
+                    Parts::of(lifecycle::start(start, first_start, thread), connections.clone())
+                })
+            };
+            running.get_or_init(start_actors).clone()
         }
     };
-    let client_thread = {
-        let running = Arc::clone(&running);
-        let fate = fate.clone();
-        move || {
-            fate.adopt_worker("clients");
-            guard(|| running.wait().for_this_thread())
-        }
-    };
+    let client_thread = client_worker(Arc::clone(&running), fate.clone());
     let servers = {
         let raft_thread: Worker = Arc::new(raft_thread);
-        let client_thread: Worker = Arc::new(client_thread);
-        listen::servers(listeners, probes, &settings, &connections, &raft_thread, &client_thread)
+        listen::servers(sockets, &settings, &connections, &raft_thread, &client_thread)
     };
     let servers = servers.map_err(NodeError::Server)?;
     let handles: Vec<_> = servers.iter().map(Server::handle).collect();
@@ -114,6 +109,22 @@ pub async fn run(
     ended
 }
 
+/// Gives each thread that serves clients one gateway, however many listeners it has.
+fn client_worker(running: Arc<OnceLock<Parts>>, fate: Fate) -> Worker {
+    let threads = Mutex::new(Vec::<(ThreadId, Parts)>::new());
+    Arc::new(move || {
+        let own = std::thread::current().id();
+        let lock = || threads.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, parts)) = lock().iter().find(|(thread, _)| *thread == own) {
+            return parts.clone();
+        }
+        fate.adopt_worker("clients");
+        let parts = guard(|| running.wait().for_this_thread());
+        lock().push((own, parts.clone()));
+        parts
+    })
+}
+
 async fn end(running: &OnceLock<Parts>, servers: &[ServerHandle], close_wait: Duration) {
     log::info!("node: stopping");
     if let Some(parts) = running.get() {
@@ -130,45 +141,4 @@ async fn end(running: &OnceLock<Parts>, servers: &[ServerHandle], close_wait: Du
         Fate::current().stop_workers();
         stopped.await;
     }
-}
-
-/// The sockets on which a node accepts connections.
-#[derive(Debug)]
-pub struct Listeners {
-    /// For clients.
-    pub clients: TcpListener,
-    /// For the other nodes.
-    pub peers: TcpListener,
-}
-
-impl Listeners {
-    /// Listens on both addresses. With port 0, the system chooses a free port.
-    ///
-    /// # Errors
-    /// If an address is in use, or does not belong to this machine.
-    pub fn bind(client: &str, peer: &str) -> Result<Self, NodeError> {
-        Ok(Self { clients: listen("node.client", client)?, peers: listen("node.peer", peer)? })
-    }
-}
-
-fn listen(what: &'static str, address: &str) -> Result<TcpListener, NodeError> {
-    let failed = |error| NodeError::Bind { what, address: address.to_owned(), error };
-    let mut last = io::Error::other("the name has no address");
-    for address in address.to_socket_addrs().map_err(failed)? {
-        match bind(address) {
-            Ok(listener) => return Ok(listener),
-            Err(error) => last = error,
-        }
-    }
-    Err(failed(last))
-}
-
-/// Binds so that a node can be started again at once, while old connections still linger.
-fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-    socket.set_reuse_address(true)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(1_024)?;
-    Ok(socket.into())
 }

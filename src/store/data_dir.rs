@@ -6,6 +6,7 @@
 //! data/n1/identity.toml   cluster, node, incarnation, format
 //! data/n1/peers.toml      the incarnations of the other members
 //! data/n1/events          the node's timeline, for `quorate events`
+//! data/n1/notes           the archives' progress and the members' names, as last heard
 //! data/n1/level           the level that all members are known to have
 //! data/n1/applied         the last entry that the node has applied
 //! data/n1/first-start     only until the node has taken part in a cluster
@@ -289,6 +290,15 @@ impl DataDir {
         parse(path, "identity.toml", &text).is_ok_and(|identity: Identity| {
             (identity.node, identity.cluster_id.0) == (wanted.node.0, wanted.cluster_id.0 & MOST)
         })
+    }
+
+    /// The name of the cluster and the node that a directory belongs to. Works while it is in use.
+    ///
+    /// # Errors
+    /// If its identity cannot be read.
+    pub fn owner(path: &Path) -> Result<Option<(String, NodeId)>, DataDirError> {
+        let Some(text) = read(&path.join("identity.toml"))? else { return Ok(None) };
+        parse(path, "identity.toml", &text).map(|it: Identity| Some((it.cluster, NodeId(it.node))))
     }
 
     /// Checks, as [`Self::open`] does, that a directory in use belongs to `wanted`. Returns the

@@ -11,6 +11,7 @@ mod bad_days;
 mod calls;
 mod chunks;
 mod damaged_values;
+mod flags;
 mod forwarding;
 mod greedy;
 mod grpc;

@@ -49,6 +49,8 @@ async fn the_series_of_etcds_alerts_follow_a_lost_member_and_a_lost_quorum() {
         "etcd_server_proposals_committed_total",
         "etcd_server_proposals_applied_total",
         "etcd_server_quota_backend_bytes",
+        "etcd_server_client_requests_total",
+        "etcd_debugging_mvcc_watcher_total",
         "etcd_disk_wal_fsync_duration_seconds_bucket",
         "etcd_mvcc_db_total_size_in_bytes",
         "etcd_mvcc_db_total_size_in_use_in_bytes",

@@ -131,9 +131,11 @@ fn permissions_add_up_and_cover_nothing_else() {
     assert_eq!(ann.post("/kv/put", &json!({"key": b64("w"), "prev_kv": true})).0, 403);
     let lease = json!({"ID": 7, "TTL": 60, "keys": true});
     ann.ok("/lease/grant", &lease);
-    ann.ok("/kv/put", &json!({"key": b64("w"), "lease": 7}));
     root.ok("/kv/put", &json!({"key": b64("r"), "lease": 7}));
     assert_eq!(ann.ok("/lease/timetolive", &lease)["keys"], json!([b64("r")]));
+    root.ok("/kv/put", &json!({"key": b64("w"), "lease": 7}));
+    assert_eq!(ann.post("/lease/timetolive", &lease).0, 403);
+    ann.ok("/lease/timetolive", &json!({"ID": 7}));
     assert_eq!(ann.post("/lease/revoke", &lease).0, 403);
 }
 

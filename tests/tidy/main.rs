@@ -164,7 +164,7 @@ fn every_message_is_in_the_table_of_messages() {
 
 #[test]
 fn actors_below_raft_do_not_know_raft() {
-    for below in ["log_store.rs", "state_machine/", "peer/", "view/", "metrics/", "runtime/"]
+    for below in ["log_store/", "state_machine/", "peer/", "view/", "metrics/", "runtime/"]
         .map(|it| format!("actors/{it}"))
     {
         let files: Vec<_> =

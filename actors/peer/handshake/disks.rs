@@ -6,6 +6,7 @@ use quorate_core::wire::peer::{PeerHello, Refused, RefusedWhy};
 
 use super::refused;
 use crate::runtime::fatal::{exit, fatal};
+use crate::settings::Settings;
 use crate::view::Standing;
 
 /// The identity of a peer's disk.
@@ -79,6 +80,25 @@ pub fn judge_founder(membership: &Membership, node: NodeId) -> Result<(), Refuse
         return Ok(());
     }
     Err(refused(RefusedWhy::Cluster, format!("node {node} is no longer a member of this cluster")))
+}
+
+/// A founder that never had another member would know of an entry that added one, unless it has lost
+/// its disk. It then serves an empty store beside the real one.
+pub fn stop_if_outlived(settings: &Settings, membership: &Membership, peer: Disk) {
+    let Some(file) = &settings.outlived_file else { return };
+    let was_always_alone = membership.removed.is_empty()
+        && matches!(&membership.members[..], [only] if only.id == settings.id && only.added == Index(0));
+    if was_always_alone && peer.added > Some(Index(0)) {
+        let text = format!(
+            "node {} belongs to this cluster, but this node has founded it again with an empty data \
+             directory. Run `etcdctl member remove` and `member add` at the others, empty this \
+             directory, and start with --initial-cluster-state existing",
+            peer.node
+        );
+        // The node stops also if it cannot remember why.
+        drop(std::fs::write(file, &text));
+        fatal(exit::WRONG_DATA_DIRECTORY, text);
+    }
 }
 
 fn former_disk(node: NodeId) -> Refused {

@@ -16,7 +16,7 @@ use crate::view::View;
 
 mod disks;
 
-pub use disks::{Disk, judge_founder, judge_incarnation, judge_member};
+pub use disks::{Disk, judge_founder, judge_incarnation, judge_member, stop_if_outlived};
 
 /// The header in which a dialler sends [`Settings::restored_history`]. Older versions ignore it.
 pub const RESTORED_HEADER: &str = "x-quorate-restored-history";

@@ -55,6 +55,7 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         slow_sync: std::time::Duration::from_millis(100),
         close_wait: std::time::Duration::from_secs(1),
         playground: None,
+        outlived_file: None,
         process: Default::default,
     }
 }

@@ -14,6 +14,9 @@ pub enum BackupCommand {
     Save {
         /// The file to write; `-` is standard output
         file: PathBuf,
+        /// FILE is a directory: name the backup after the time, and remove those older than this
+        #[arg(long, value_name = "TIME", value_parser = span)]
+        keep: Option<u64>,
         /// The format, which decides what tools can restore the backup
         #[arg(long, value_enum, default_value_t)]
         format: BackupFormat,

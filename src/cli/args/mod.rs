@@ -23,7 +23,7 @@ pub struct Cli {
 /// The options that every command accepts.
 #[derive(Clone, Debug, Args)]
 pub struct Common {
-    /// The configuration file that lists the nodes [default: config.toml here or in /etc/quorate]
+    /// The configuration file that lists the nodes, or its directory [default: config.toml here or in /etc/quorate]
     #[arg(long, global = true, env = "QUORATE_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Override a configuration key, as in `--set raft.heartbeat_ms=50`
@@ -143,6 +143,12 @@ pub use top::TopArgs;
 pub enum Command {
     /// Run one node of the configuration in the foreground
     Node(NodeArgs),
+    /// Run a node with etcd's flags, as the binary does under the name etcd
+    Etcd {
+        /// etcd's flags; `quorate etcd --help` lists them. --print-config prints the equal config.toml
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        flags: Vec<String>,
+    },
     /// Run all nodes of the configuration on this machine
     Cluster,
     /// Break a cluster of real nodes, and see that nothing is lost
@@ -307,7 +313,7 @@ pub enum Command {
 }
 
 /// The arguments of `node`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct NodeArgs {
     /// The node's id in the configuration [default: the node with this machine's name or address]
     #[arg(long, env = "QUORATE_NODE_ID", value_parser = node_id)]
@@ -316,6 +322,12 @@ pub struct NodeArgs {
     /// `cluster.join`
     #[arg(long, value_delimiter = ',')]
     pub join: Vec<String>,
+    /// Start no node, but exit with 0 if this machine's node is alive: a container's health check
+    #[arg(long, conflicts_with = "maintenance")]
+    pub check: bool,
+    /// Start no node, and wait for a stop signal: a container in which to restore a backup
+    #[arg(long)]
+    pub maintenance: bool,
     /// Exit when the parent process exits
     #[arg(long, hide = true)]
     pub with_parent: bool,

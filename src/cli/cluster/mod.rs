@@ -2,6 +2,7 @@
 
 pub mod certs;
 pub mod configuration;
+pub mod etcd;
 pub mod events;
 pub mod launch;
 pub mod members;

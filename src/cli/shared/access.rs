@@ -56,6 +56,7 @@ pub(crate) fn is_needed(command: &Command) -> bool {
     !matches!(
         command,
         Command::Node(_)
+            | Command::Etcd { .. }
             | Command::Playground(_)
             | Command::Config { .. }
             | Command::Certs { .. }
@@ -100,7 +101,7 @@ pub(crate) fn prepare(common: &Common) -> Result<(), Failed> {
 /// The same as [`prepare`].
 pub(crate) fn prepare_node(config: &Config, trust: &Trust) -> Result<(), Failed> {
     prepare_token(trust)?;
-    if config.tls.mode != "off" {
+    if config.tls.client_mode() != "off" {
         let _ = SECURITY.set(of_config(config, None)?);
     }
     Ok(())
@@ -109,9 +110,19 @@ pub(crate) fn prepare_node(config: &Config, trust: &Trust) -> Result<(), Failed>
 /// Loads `join.token` from the configuration's directory, unless a token was given. A service can
 /// then join a cluster without a change to its command line.
 pub(crate) fn prepare_join(config: &Config, node: NodeId) -> Result<(), Failed> {
-    let file = config.file("join.token", node);
+    prepare_default_token(&config.file("join.token", node))
+}
+
+/// The same for `backup.token`, so that a job needs no shell to look for it.
+pub(crate) fn prepare_backup(common: &Common) -> Result<(), Failed> {
+    let is_its_cluster = common.endpoints.is_empty() && common.config_file().is_file();
+    let file = is_its_cluster.then(|| common.config_file().with_file_name("backup.token"));
+    file.map_or(Ok(()), |file| prepare_default_token(&file))
+}
+
+fn prepare_default_token(file: &Path) -> Result<(), Failed> {
     if token().is_none() && file.exists() {
-        let _ = TOKEN.set(crate::cli::shared::token_file::read(&file)?);
+        let _ = TOKEN.set(crate::cli::shared::token_file::read(file)?);
     }
     Ok(())
 }
@@ -119,7 +130,7 @@ pub(crate) fn prepare_join(config: &Config, node: NodeId) -> Result<(), Failed> 
 /// Returns the configuration if it enables TLS and describes the nodes to connect to. `--endpoints`
 /// may point to a different cluster.
 fn configured(common: &Common) -> Option<Config> {
-    let config = found_config(common).filter(|config| config.tls.mode != "off")?;
+    let config = found_config(common).filter(|config| config.tls.client_mode() != "off")?;
     let is_ours = |address: &String| {
         address.contains("://")
             || config.nodes.iter().any(|node| node.client_advertise == address.trim())
@@ -146,7 +157,8 @@ fn of_config(config: &Config, own: Option<Pair>) -> Result<Security, Failed> {
     let all = of(&config.tls.ca);
     let ca = all.iter().find(|file| readable(file)).or(all.first()).cloned().unwrap_or_default();
     // Using a node's key grants nothing new: a user who can read it can already act as that node.
-    let pairs = of(&config.tls.peer_cert).into_iter().zip(of(&config.tls.peer_key));
+    let [certificate, key] = config.tls.own_as_client();
+    let pairs = of(certificate).into_iter().zip(of(key));
     let mut pairs = pairs.map(|(certificate, key)| Pair { certificate, key });
     let of_node = || pairs.find(|pair| readable(&pair.certificate) && readable(&pair.key));
     let own = if config.tls.client_certificates { own.or_else(of_node) } else { own };
@@ -162,10 +174,14 @@ pub(crate) fn of_files(ca: PathBuf, own: Option<Pair>, or_clear: bool) -> Result
 
 /// The TLS configuration for HTTP requests.
 pub(crate) fn http_tls() -> TlsConfig {
+    let Security::Tls { keyring, .. } = security() else { return TlsConfig::builder().build() };
+    http_tls_of(keyring.files())
+}
+
+/// The same, with these files.
+pub(crate) fn http_tls_of(files: &Files) -> TlsConfig {
     let builder = TlsConfig::builder();
-    let Security::Tls { keyring, .. } = security() else { return builder.build() };
     install_crypto();
-    let files = keyring.files();
     let roots = certificates(&files.ca);
     let own = files.own.as_ref().and_then(|pair| {
         let key = PrivateKey::from_pem(pem::read(&pair.key, Content::Key).ok()?.as_bytes()).ok()?;

@@ -1,7 +1,7 @@
 //! Finds and loads the configuration.
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate_core::types::NodeId;
 
@@ -16,7 +16,34 @@ pub(crate) const LOCAL_CONFIG: &str = "config.toml";
 /// The configuration file of an installed node.
 const SYSTEM_CONFIG: &str = "/etc/quorate/config.toml";
 
+/// The configuration that `quorate etcd` has saved in one of etcd's usual data directories.
+fn of_etcd() -> Option<PathBuf> {
+    let here = std::fs::read_dir(".").into_iter().flatten().flatten().map(|entry| entry.path());
+    let here: Vec<PathBuf> =
+        here.filter(|it| it.extension().is_some_and(|it| it == "etcd")).collect();
+    let usual =
+        ["/var/lib/etcd", "/var/lib/etcd/default", "/var/lib/etcd/default.etcd", "/etcd-data"];
+    let named = std::env::var_os("ETCD_DATA_DIR").filter(|dir| !dir.is_empty()).map(PathBuf::from);
+    let dirs = named.into_iter().chain(<[_; 1]>::try_from(here).into_iter().flatten());
+    dirs.chain(usual.map(PathBuf::from)).map(|dir| dir.join(LOCAL_CONFIG)).find(|it| it.is_file())
+}
+
 impl Common {
+    /// Takes a directory for the file in it. If there is no other configuration, a command that
+    /// `only_connects` takes that of a node that runs with etcd's flags.
+    pub(crate) fn find_config(&mut self, only_connects: bool) {
+        if let Some(path) = self.config.as_mut() {
+            if path.join(LOCAL_CONFIG).is_file() {
+                path.push(LOCAL_CONFIG);
+            }
+        } else if only_connects
+            && !is_there(self.config_file())
+            && !Path::new(BUILT_IN_DATA).is_dir()
+        {
+            self.config = of_etcd();
+        }
+    }
+
     /// The file given with `--config`, or else the default one, which may not exist. A cluster in
     /// the current directory comes first, so that commands meant for a demo never reach the
     /// installed cluster.

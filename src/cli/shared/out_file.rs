@@ -52,6 +52,14 @@ impl OutFile {
         }
     }
 
+    /// Replaces a small file at once. It installs no signal handlers, so a node may call it.
+    pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+        let mut file =
+            Builder::new().prefix(".quorate-").suffix(".partial").tempfile_in(dir(path))?;
+        file.write_all(bytes)?;
+        file.persist(path).map(drop).map_err(|refused| refused.error)
+    }
+
     fn beside(target: PathBuf) -> io::Result<Self> {
         // The random name avoids collisions with other runs and with the user's files. The mode is
         // 600, because the store's data is private.

@@ -38,6 +38,11 @@ pub const KEYS: &[Key] = &[
         "Client addresses (host:port) of a running cluster. A node with an empty data directory joins that cluster instead of starting a new one. It takes part once you add it with `quorate member add`.",
     ),
     key(
+        "cluster.peers",
+        Kind::List,
+        "Further first members that have no [[node]] here, each as \"ID=HOST:PORT\" with its peer address. Each member then announces its client address when it starts, and needs etcd.name.",
+    ),
+    key(
         "cluster.first_start",
         Kind::Choice(&["majority", "all"]),
         "Which listed nodes must be empty and agree before they start a new cluster. With all, an empty node waits for the others without a time limit, and joins their cluster if they have one.",
@@ -319,6 +324,59 @@ pub const KEYS: &[Key] = &[
         "Whether clients must present a certificate signed by a CA in tls.ca. Create one with `quorate certs client NAME`. Without this or tokens, anyone who can reach a client address can read and write.",
     ),
     key(
+        "tls.certificate_logins",
+        Kind::Bool(true),
+        "Whether the common name of a client's certificate stands for a user or a token in etcd's API.",
+    ),
+    key(
+        "tls.connections",
+        Kind::Choice(&["all", "clients", "peers"]),
+        "The connections that tls.mode applies to. The others are not encrypted.",
+    ),
+    key(
+        "tls.peer_ca",
+        Kind::File(""),
+        "The CAs of the nodes' peer certificates, if they are not those of tls.ca.",
+    ),
+    key(
+        "tls.client_crl",
+        Kind::File(""),
+        "Revocation lists in PEM or DER. New connections of clients with these serial numbers are refused.",
+    ),
+    key("tls.peer_crl", Kind::File(""), "The same for other nodes."),
+    key(
+        "tls.client_hosts",
+        Kind::List,
+        "If any are listed, a client's certificate must be valid for one of these hosts.",
+    ),
+    key("tls.peer_hosts", Kind::List, "The same for other nodes."),
+    key(
+        "tls.peer_names",
+        Kind::List,
+        "If any are listed, another node's certificate must have one of these common names.",
+    ),
+    key(
+        "tls.versions",
+        Kind::Choice(&["all", "1.2", "1.3"]),
+        "The versions of TLS that the node speaks.",
+    ),
+    key(
+        "tls.cipher_suites",
+        Kind::List,
+        "If any are listed, only these suites of TLS 1.2 are used, by IANA's names. Quorate has those with ECDHE and GCM or ChaCha20.",
+    ),
+    key(
+        "listen.clients",
+        Kind::List,
+        "Further addresses (host:port) on which a node serves clients. One that begins with http:// has no TLS and asks for no certificate, whatever tls.mode is.",
+    ),
+    key("listen.peers", Kind::List, "Further addresses on which a node serves other nodes."),
+    key(
+        "listen.probes",
+        Kind::List,
+        "Further addresses like metrics.address. One that begins with https:// has the clients' TLS.",
+    ),
+    key(
         "http.enabled",
         Kind::Bool(true),
         "Whether keys can be read and written over plain HTTP. /healthz, /readyz, /metrics and /v1/status answer in any case.",
@@ -347,6 +405,21 @@ pub const KEYS: &[Key] = &[
         "etcd.version",
         Kind::Version("3.6.6"),
         "The version that the node reports to etcd's clients. Some of them choose features by it.",
+    ),
+    key(
+        "etcd.name",
+        Kind::Text { optional: true },
+        "This node's name in etcd's list of members, in place of n1, n2 and so on. A node with a name also announces its client address at each start.",
+    ),
+    key(
+        "etcd.progress_ms",
+        int(5_000, 100, 86_400_000, "milliseconds"),
+        "The interval of a watch's progress_notify. It is far shorter than etcd's ten minutes, so that a client that reconnects is still within the history.",
+    ),
+    key(
+        "etcd.streams",
+        int(0, 0, u32::MAX as u64, "streams"),
+        "The most calls and streams that one gRPC connection may have open. With 0, only the limits on requests and watches apply.",
     ),
     key(
         "runtime.memory_bytes",

@@ -34,6 +34,8 @@ const LONGEST_MESSAGE: usize = i32::MAX as usize;
 #[derive(Debug)]
 pub struct WatchStream {
     limits: Limits,
+    /// The interval of `progress_notify`.
+    pub progress_ms: u64,
     watches: BTreeMap<i64, Active>,
     /// Where the search for an unused id starts.
     next_id: i64,
@@ -66,6 +68,7 @@ impl WatchStream {
     pub fn new(limits: Limits) -> Self {
         Self {
             limits,
+            progress_ms: 5_000,
             watches: BTreeMap::new(),
             next_id: 0,
             pending: None,
@@ -110,7 +113,7 @@ impl WatchStream {
     /// The watch that a request would create, for a caller whose check of rights has to wait.
     #[must_use]
     pub fn watch_of(&self, request: &WatchRequest) -> Option<Watch> {
-        translate::watch(request.create_request.as_ref()?, &self.limits).ok()
+        translate::watch(request.create_request.as_ref()?, &self.limits, self.progress_ms).ok()
     }
 
     /// Takes a request, and returns what to ask the node. `permit` checks the caller's rights.
@@ -158,7 +161,7 @@ impl WatchStream {
         request: &WatchCreateRequest,
         permit: impl FnOnce(&Watch) -> Result<(), Error>,
     ) -> Result<Pending, String> {
-        let watch = translate::watch(request, &self.limits)?;
+        let watch = translate::watch(request, &self.limits, self.progress_ms)?;
         permit(&watch).map_err(|error| translate::cancel_reason(&error))?;
         let id = match request.watch_id {
             0 => self.unused_id(),

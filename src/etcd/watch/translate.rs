@@ -6,12 +6,12 @@ use quorate_core::wire::client::{self as native, EventKind, Limits, Watch, Watch
 use crate::Error;
 use crate::messages::{Event, EventType, FilterType, KeyValue, WatchCreateRequest};
 
-/// The interval of `progress_notify`. It is far shorter than etcd's ten minutes, because a history
-/// that is bounded by size may not reach back that far when the client reconnects.
-const PROGRESS_MS: u64 = 5_000;
-
 /// The watch that a request asks for, or the reason to refuse it.
-pub(super) fn watch(request: &WatchCreateRequest, limits: &Limits) -> Result<Watch, String> {
+pub(super) fn watch(
+    request: &WatchCreateRequest,
+    limits: &Limits,
+    progress_ms: u64,
+) -> Result<Watch, String> {
     let from_revision =
         u64::try_from(request.start_revision).map_err(|_| Error::COMPACTED.message.into_owned())?;
     let kinds = [(EventKind::Put, FilterType::NoPut), (EventKind::Delete, FilterType::NoDelete)];
@@ -23,7 +23,7 @@ pub(super) fn watch(request: &WatchCreateRequest, limits: &Limits) -> Result<Wat
         // An empty list of kinds means all kinds, so watch an empty range instead.
         keys = Watched::Range { start: first_key(request), end: first_key(request) };
     }
-    let progress_ms = if request.progress_notify { PROGRESS_MS } else { 0 };
+    let progress_ms = if request.progress_notify { progress_ms } else { 0 };
     Ok(Watch { keys, from_revision, filters, return_previous: request.prev_kv, progress_ms })
 }
 

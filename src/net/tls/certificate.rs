@@ -29,6 +29,10 @@ pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     only.as_str().ok().map(str::to_owned)
 }
 
+pub(super) fn serial(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
+    Some(parse(certificate)?.serial.to_bytes_be())
+}
+
 /// Whether it is unclear whom a certificate stands for.
 #[must_use]
 pub fn has_several_names(certificate: &CertificateDer<'_>) -> bool {

@@ -18,6 +18,7 @@ use rustls::{
 use super::certificate;
 use super::chain::{self, Fault, Usage};
 use super::pem::{self, Content};
+use super::rules::{Revoked, Rules, read_revoked};
 
 /// A certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +69,7 @@ pub struct End {
 pub struct Keyring {
     files: Files,
     role: Role,
+    rules: Rules,
     loaded: RwLock<Loaded>,
 }
 
@@ -84,6 +86,7 @@ struct Loaded {
 struct PemFiles {
     ca: Vec<u8>,
     own: Option<(Vec<u8>, Vec<u8>)>,
+    revoked: Revoked,
 }
 
 /// Never prints the private key.
@@ -99,8 +102,23 @@ impl Keyring {
     /// # Errors
     /// Names the file that cannot be used, and says why.
     pub fn open(files: Files, role: Role) -> Result<Self, String> {
-        let loaded = RwLock::new(Loaded::of(PemFiles::of(&files)?, &files, role)?);
-        Ok(Self { files, role, loaded })
+        Self::with_rules(files, role, Rules::default())
+    }
+
+    /// Like [`Keyring::open`], with further rules for the other side.
+    ///
+    /// # Errors
+    /// See [`Keyring::open`].
+    pub fn with_rules(files: Files, role: Role, rules: Rules) -> Result<Self, String> {
+        let loaded = RwLock::new(Loaded::of(PemFiles::of(&files, &rules)?, &files, role, &rules)?);
+        Ok(Self { files, role, rules, loaded })
+    }
+
+    /// Applies the rules to the certificates of a completed handshake.
+    pub(super) fn judge(&self, chain: Option<&[CertificateDer<'_>]>) -> std::io::Result<()> {
+        let judged =
+            self.loaded(|it| self.rules.judge(chain.unwrap_or_default(), &it.read.revoked));
+        judged.map_err(std::io::Error::other)
     }
 
     /// Reloads the files and returns whether they changed. If they cannot be used, as while they
@@ -120,12 +138,13 @@ impl Keyring {
         &self,
         judge: impl FnOnce(&Self) -> Result<(), String>,
     ) -> Result<bool, String> {
-        let read = PemFiles::of(&self.files)?;
+        let read = PemFiles::of(&self.files, &self.rules)?;
         if self.loaded(|loaded| loaded.read == read) {
             return Ok(false);
         }
-        let loaded = RwLock::new(Loaded::of(read, &self.files, self.role)?);
-        let new = Self { files: self.files.clone(), role: self.role, loaded };
+        let loaded = RwLock::new(Loaded::of(read, &self.files, self.role, &self.rules)?);
+        let new =
+            Self { files: self.files.clone(), role: self.role, rules: self.rules.clone(), loaded };
         judge(&new)?;
         let loaded = new.loaded.into_inner().unwrap_or_else(PoisonError::into_inner);
         *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
@@ -187,19 +206,27 @@ impl Keyring {
 }
 
 impl PemFiles {
-    fn of(files: &Files) -> Result<Self, String> {
+    fn of(files: &Files, rules: &Rules) -> Result<Self, String> {
         let certificates = |file| pem::read(file, Content::Certificates).map(String::into_bytes);
         let ca = certificates(&files.ca)?;
-        let Some(pair) = &files.own else { return Ok(Self { ca, own: None }) };
+        let revoked = rules.revoked.as_deref().map(read_revoked).transpose()?.unwrap_or_default();
+        let Some(pair) = &files.own else { return Ok(Self { ca, own: None, revoked }) };
         let chain = certificates(&pair.certificate)?;
         let key = pem::read(&pair.key, Content::Key)?.into_bytes();
-        Ok(Self { ca, own: Some((chain, key)) })
+        Ok(Self { ca, own: Some((chain, key)), revoked })
     }
 }
 
 impl Loaded {
-    fn of(read: PemFiles, files: &Files, role: Role) -> Result<Self, String> {
-        let provider = provider();
+    fn of(read: PemFiles, files: &Files, role: Role, rules: &Rules) -> Result<Self, String> {
+        let mut provider = provider();
+        rules.restrict(Arc::make_mut(&mut provider));
+        if provider.cipher_suites.is_empty() {
+            return Err(
+                "tls.cipher_suites and the versions of TLS leave no suite that Quorate has"
+                    .to_owned(),
+            );
+        }
         let roots = Arc::new(roots(&read.ca, &files.ca)?);
         let own = match (&read.own, &files.own) {
             (Some((chain, key)), Some(pair)) => Some(identity(chain, key, pair)?),
@@ -244,6 +271,12 @@ fn ends(read: &PemFiles, files: &Files) -> Vec<End> {
 #[expect(deprecated, reason = "ring is small and builds with what links Rust")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
+}
+
+fn versions(provider: &CryptoProvider) -> Vec<&'static rustls::SupportedProtocolVersion> {
+    let mut versions: Vec<_> = provider.cipher_suites.iter().map(|it| it.version()).collect();
+    versions.dedup();
+    versions
 }
 
 type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
@@ -305,7 +338,7 @@ fn client(
     own: Option<&Identity>,
 ) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider));
-    let builder = builder.with_safe_default_protocol_versions()?;
+    let builder = builder.with_protocol_versions(&versions(provider))?;
     let builder = if role == Role::Member {
         let roots = Arc::clone(roots);
         let provider = Arc::clone(provider);
@@ -329,7 +362,7 @@ fn server(
     name_files: impl FnOnce(Error) -> String,
 ) -> Result<ServerConfig, String> {
     let builder = ServerConfig::builder_with_provider(Arc::clone(provider));
-    let builder = builder.with_safe_default_protocol_versions().map_err(|e| e.to_string())?;
+    let builder = builder.with_protocol_versions(&versions(provider)).map_err(|e| e.to_string())?;
     let builder = if role == (Role::Server { clients_prove: false }) {
         builder.with_no_client_auth()
     } else {

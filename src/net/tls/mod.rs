@@ -15,11 +15,13 @@ pub mod chain;
 mod keyring;
 pub mod pem;
 mod reason;
+mod rules;
 #[cfg(test)]
 mod tests;
 
 pub use keyring::{End, Files, Keyring, Pair, Role, certificates, provider};
 pub use reason::{plain, speaks_no_tls};
+pub use rules::Rules;
 pub use rustls::pki_types::CertificateDer;
 
 /// How outgoing connections are protected.
@@ -82,6 +84,7 @@ async fn encrypt(
         Arc::make_mut(&mut config).alpn_protocols = vec![protocol.into()];
     }
     let stream = TlsConnector::from(config).connect(name, tcp).await?;
+    keyring.judge(stream.get_ref().1.peer_certificates())?;
     Ok(Stream::Tls(Box::new(stream.into())))
 }
 
@@ -102,5 +105,6 @@ pub async fn accept(tcp: TcpStream, keyring: &Keyring, prefers_http2: bool) -> i
         Arc::make_mut(&mut config).alpn_protocols.sort_by_key(|protocol| protocol != b"h2");
     }
     let stream = TlsAcceptor::from(config).accept(tcp).await?;
+    keyring.judge(stream.get_ref().1.peer_certificates())?;
     Ok(Stream::Tls(Box::new(stream.into())))
 }

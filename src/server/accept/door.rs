@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use actix_rt::net::TcpStream;
 use quorate_actors::runtime::logging::Repeated;
-use quorate_actors::sockets::tls::{Tls, complain};
+use quorate_actors::sockets::tls::{Keyrings, Tls, complain};
 use quorate_net::Stream;
 use quorate_net::tls::certificate::has_several_names;
 use quorate_net::tls::{self, Keyring};
@@ -30,6 +30,8 @@ const SEVERAL_NAMES: &str = "client: a certificate has several common names, so 
 pub(crate) struct Door {
     keyring: Option<Arc<Keyring>>,
     also_clear: bool,
+    /// Whether the routes may take the other side's certificate for its identity.
+    pub(crate) shows_certificate: bool,
     for_peers: bool,
     connections: Connections,
     said: Arc<Mutex<Repeated>>,
@@ -37,12 +39,11 @@ pub(crate) struct Door {
 
 impl Door {
     pub(crate) fn new(tls: &Tls, for_peers: bool, connections: Connections) -> Self {
-        let of = |tls: &quorate_actors::sockets::tls::Keyrings| {
-            Arc::clone(if for_peers { &tls.peers } else { &tls.clients })
-        };
+        let of = |tls: &Keyrings| if for_peers { tls.peers.clone() } else { tls.clients.clone() };
         Self {
-            keyring: tls.as_ref().map(of),
+            keyring: tls.as_ref().and_then(of),
             also_clear: tls.as_ref().is_none_or(|tls| tls.also_clear),
+            shows_certificate: for_peers || tls.as_ref().is_some_and(|tls| tls.certificate_logins),
             for_peers,
             connections,
             said: Arc::default(),

@@ -33,7 +33,7 @@ pub(crate) struct Connections(Arc<Bounds>);
 
 #[derive(Debug)]
 struct Bounds {
-    peer_address: SocketAddr,
+    peer_addresses: Vec<SocketAddr>,
     clients: AtomicUsize,
     peers: AtomicUsize,
     most_clients: usize,
@@ -90,9 +90,9 @@ pub(crate) struct Counted {
 impl Connections {
     /// Creates the counters for the client listener and the peer listener.
     #[must_use]
-    pub(crate) fn new(peer_address: SocketAddr, queues: &Queues) -> Self {
+    pub(crate) fn new(peer_addresses: Vec<SocketAddr>, queues: &Queues) -> Self {
         Self(Arc::new(Bounds {
-            peer_address,
+            peer_addresses,
             clients: AtomicUsize::new(0),
             peers: AtomicUsize::new(0),
             most_clients: queues.connections,
@@ -146,10 +146,11 @@ impl Connections {
     }
 
     fn is_for_peers(&self, own: SocketAddr) -> bool {
-        let listening = self.0.peer_address;
-        own.port() == listening.port()
-            && (own.ip().to_canonical() == listening.ip().to_canonical()
-                || listening.ip().is_unspecified())
+        self.0.peer_addresses.iter().any(|listening| {
+            own.port() == listening.port()
+                && (own.ip().to_canonical() == listening.ip().to_canonical()
+                    || listening.ip().is_unspecified())
+        })
     }
 
     fn count(&self, of_peer: bool) -> Counted {
@@ -202,7 +203,7 @@ mod tests {
 
     fn connections(most: usize) -> Connections {
         let queues = Queues { connections: most, ..Queues::default() };
-        Connections::new(SocketAddr::from(([0, 0, 0, 0], 7201)), &queues)
+        Connections::new(vec![SocketAddr::from(([0, 0, 0, 0], 7201))], &queues)
     }
 
     #[test]
@@ -230,7 +231,7 @@ mod tests {
         let at = |ip: [u8; 4], port| SocketAddr::from((ip, port));
         assert!(connections(1).is_for_peers(at([10, 0, 0, 1], 7201)));
         assert!(!connections(1).is_for_peers(at([10, 0, 0, 1], 7101)));
-        let one = Connections::new(at([10, 0, 0, 1], 7201), &Queues::default());
+        let one = Connections::new(vec![at([10, 0, 0, 1], 7201)], &Queues::default());
         assert!(!one.is_for_peers(at([127, 0, 0, 1], 7201)));
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct Credentials {
     pub(super) acked: u64,
     /// Whether a stream must end when the node has no leader: the metadata `hasleader`.
     pub(super) requires_leader: bool,
+    /// The version that etcd's own client names.
+    pub(super) version: super::series::ClientVersion,
 }
 
 impl Credentials {

@@ -2,6 +2,7 @@
 
 use futures_util::{FutureExt, StreamExt};
 use quorate_actors::runtime::tasks;
+use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::messages::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
@@ -32,7 +33,16 @@ pub(super) async fn time_to_live(
     call: &Call,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Error> {
-    Ok(call.with_header(lease::time_to_live(call, request).await?))
+    let (id, wants_keys) = (request.id.cast_unsigned(), request.keys);
+    let response = lease::time_to_live(call, request).await?;
+    if wants_keys
+        && response.ttl >= 0
+        && let Err(failure) = call.client.may_list_keys_of(id).await
+        && failure.code != ErrorCode::NotFound
+    {
+        return Err(call.error(failure));
+    }
+    Ok(call.with_header(response))
 }
 
 pub(super) async fn list(

@@ -25,6 +25,10 @@ pub(super) async fn list(
         call.gateway().catch_up().await?;
     }
     let members = listed(call, &call.gateway().figures().members);
+    // kubeadm asks a new member too, and takes a learner that is not listed for promoted.
+    if members.is_empty() {
+        return Err(Error::new(Code::Unavailable, "quorate: this member has not joined yet"));
+    }
     Ok(MemberListResponse { header: Some(call.header(0)), members })
 }
 
@@ -137,14 +141,19 @@ fn listed(call: &Call, members: &[MemberInfo]) -> Vec<Member> {
         let scheme = if is_encrypted { "https" } else { "http" };
         vec![format!("{scheme}://{address}")]
     };
+    let view = &call.gateway().view;
+    let tls = view.tls.as_ref();
+    // Where both schemes are served, each client keeps its own.
+    let encrypts_clients =
+        tls.is_some_and(|tls| tls.clients.is_some() && (call.is_encrypted || !tls.also_clear));
     let member = |member: &MemberInfo| Member {
         id: Api::member_id(member.id),
         // Clients take a member without a name as not started, and do not dial it.
-        name: if is_announced(member) { format!("n{}", member.id) } else { String::new() },
-        peer_urls: url(call.gateway().view.tls.is_some(), &member.peer),
-        // Clients go on with these. Where both schemes are served, each client keeps its own.
+        name: if is_announced(member) { view.peers.names.of(member.id) } else { String::new() },
+        peer_urls: url(tls.is_some_and(|tls| tls.peers.is_some()), &member.peer),
+        // Clients go on with these.
         client_urls: if is_announced(member) {
-            url(call.is_encrypted, &member.client)
+            url(encrypts_clients, &member.client)
         } else {
             vec![]
         },

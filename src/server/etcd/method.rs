@@ -112,9 +112,9 @@ impl Method {
     }
 
     /// Counts a call under the names that etcd has for that, until the result is dropped.
-    pub(super) fn count(&self, api: &Api) -> Handled {
+    pub(super) fn count(&self, api: &Api, version: super::series::ClientVersion) -> Handled {
         let place = METHODS.iter().position(|method| std::ptr::eq(method, self));
-        api.shared.series.start(place.expect("every method is in the table"))
+        api.shared.series.start(place.expect("every method is in the table"), version)
     }
 
     /// Authenticates a call, and waits for its slot.

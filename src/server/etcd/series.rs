@@ -24,6 +24,19 @@ use super::methods::METHODS;
 
 type Labels = Vec<(&'static str, &'static str)>;
 
+/// The labels of clients' versions. A client's own text could make series without end.
+const VERSIONS: [&str; 6] = ["unknown", "3.4", "3.5", "3.6", "3.7", "3.8"];
+
+/// A place in [`VERSIONS`].
+#[derive(Clone, Copy, Default)]
+pub(super) struct ClientVersion(usize);
+
+impl ClientVersion {
+    pub(super) fn of(header: Option<&[u8]>) -> Self {
+        Self(VERSIONS.iter().position(|it| Some(it.as_bytes()) == header).unwrap_or(0))
+    }
+}
+
 /// The counters of a node's calls. As in etcd, calls in JSON count as calls by gRPC.
 pub(super) struct Series {
     /// In the order of [`METHODS`], so that a call hashes no labels.
@@ -31,6 +44,9 @@ pub(super) struct Series {
     started: Family<Labels, Counter>,
     handled: Family<Labels, Counter>,
     seconds: Family<Labels, Histogram>,
+    requests: Family<Labels, Counter>,
+    /// The streams and the unary calls of each version, created on first use.
+    by_version: [[OnceLock<Counter>; 2]; VERSIONS.len()],
     failed_writes: Counter,
     pub(super) received_bytes: Counter,
     pub(super) sent_bytes: Counter,
@@ -72,13 +88,22 @@ impl Series {
             seconds: Family::new_with_constructor(|| {
                 Histogram::new(exponential_buckets(0.000_25, 2.0, 16))
             }),
+            requests: Family::default(),
+            by_version: Default::default(),
             failed_writes: Counter::default(),
             received_bytes: Counter::default(),
             sent_bytes: Counter::default(),
         }
     }
 
-    pub(super) fn start(self: &Arc<Self>, method: usize) -> Handled {
+    pub(super) fn start(self: &Arc<Self>, method: usize, version: ClientVersion) -> Handled {
+        let kind = usize::from(matches!(METHODS[method].handler, Handler::Unary(_)));
+        let labels = || {
+            vec![("client_api_version", VERSIONS[version.0]), ("type", ["stream", "unary"][kind])]
+        };
+        self.by_version[version.0][kind]
+            .get_or_init(|| self.requests.get_or_create_owned(&labels()))
+            .inc();
         self.methods[method].started.inc();
         let series = Arc::clone(self);
         Handled { series, method, started: Instant::now(), code: Some(Code::Canceled) }
@@ -145,6 +170,16 @@ impl Api {
         let metrics = &self.gateway.metrics;
         let help = "How long a sync of the log took";
         etcd.register("disk_wal_fsync_duration_seconds", help, metrics.log_sync_seconds.clone());
+        etcd.register(
+            "server_client_requests",
+            "Calls by the client's version",
+            series.requests.clone(),
+        );
+        etcd.register(
+            "debugging_mvcc_watcher_total",
+            "Watches of clients",
+            metrics.watches.clone(),
+        );
         for (name, help, count) in [
             ("server_leader_changes_seen", "Leaders seen", metrics.leaders_seen()),
             ("server_proposals_committed", "The commit index", status.commit_index),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_actors::peer::handshake::{
     Disk, judge_certificate, judge_founder, judge_hello, judge_member as judge_disk, judge_restore,
-    nonce, proof_holds, prove, refused,
+    nonce, proof_holds, prove, refused, stop_if_outlived,
 };
 use quorate_core::wire::peer::{
     Challenge, Handshake, PeerHello, Prover, Refused, RefusedWhy, decode_handshake,
@@ -43,6 +43,10 @@ impl Acceptor {
                 }
             },
         )?;
+        // Such a peer refuses this node's disk before it proves a secret.
+        if self.settings.secrets.own().is_none() {
+            stop_if_outlived(&self.settings, &self.view.membership().1, Disk::of(&hello));
+        }
         if let Some(PeerCertificate(certificate)) = shown {
             judge_certificate(
                 &self.settings,

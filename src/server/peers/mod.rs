@@ -20,7 +20,7 @@ use quorate_actors::runtime::tasks;
 use quorate_actors::settings::{Settings, peer_frame_bytes};
 use quorate_actors::snapshot::SnapshotActor;
 use quorate_actors::sockets::guard::{FrameLimit, guarded};
-use quorate_actors::view::{View, first_start, levels};
+use quorate_actors::view::{View, first_start, levels, names};
 use quorate_core::store::Incarnations;
 use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::peer::{
@@ -31,6 +31,7 @@ use crate::accept::PeerCertificate;
 use crate::ui::Reporter;
 
 mod handshake;
+pub(crate) mod members;
 mod snapshots;
 
 /// The context shared by all incoming peer connections.
@@ -94,7 +95,8 @@ async fn open(
     let shown = request.conn_data::<PeerCertificate>().cloned();
     let restored = request.headers().get(RESTORED_HEADER);
     let restored = restored.and_then(|hash| hash.to_str().ok()?.parse().ok());
-    let from = From { address: from, level, shown, is_empty, restored };
+    let name = request.headers().get(names::HEADER).cloned();
+    let from = From { address: from, level, name, shown, is_empty, restored };
     tasks::spawn(serve(acceptor.clone(), session, stream, limit, from, lane));
     Ok(response)
 }
@@ -103,6 +105,7 @@ async fn open(
 struct From {
     address: String,
     level: Option<HeaderValue>,
+    name: Option<HeaderValue>,
     shown: Option<PeerCertificate>,
     /// Whether the peer declares that this is its first start.
     is_empty: bool,
@@ -115,7 +118,7 @@ async fn serve(
     mut session: Session,
     mut stream: AggregatedMessageStream,
     limit: FrameLimit,
-    From { address, level, shown, is_empty, restored }: From,
+    From { address, level, name, shown, is_empty, restored }: From,
     lane: Lane,
 ) {
     let shaking =
@@ -134,6 +137,7 @@ async fn serve(
     limit.set(peer_frame_bytes(&acceptor.settings));
     let peer = hello.from;
     acceptor.view.learn_level(peer, level.as_ref().map(HeaderValue::as_bytes));
+    acceptor.view.peers.names.learn(peer, name.as_ref().map(HeaderValue::as_bytes));
     let ended = match lane {
         Lane::Raft => {
             log::info!("peer: node {peer} connected from {address}");

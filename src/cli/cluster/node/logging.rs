@@ -14,11 +14,11 @@ use crate::config::Config;
 
 /// A handle to the logger of this process.
 #[derive(Clone)]
-pub(super) struct NodeLog(Arc<RwLock<Logger>>);
+pub(in crate::cli::cluster) struct NodeLog(Arc<RwLock<Logger>>);
 
 impl NodeLog {
     /// Installs the logger. Call it once.
-    pub(super) fn install(config: &Config, verbose: bool) -> Self {
+    pub(in crate::cli::cluster) fn install(config: &Config, verbose: bool) -> Self {
         let logger = build(config, verbose);
         log::set_max_level(logger.filter());
         let handle = Self(Arc::new(RwLock::new(logger)));

@@ -11,6 +11,7 @@ use quorate_node::{boot, exposure, founding, join, tls};
 use quorate_server::run::{Listeners, Probe};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use super::etcd::FromFlags;
 use crate::cli::args::{Common, NodeArgs};
 use crate::cli::shared::access;
 use crate::cli::shared::config_file::load_for;
@@ -18,12 +19,13 @@ use crate::cli::shared::connect::{self, addresses};
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::signals::Stop;
 use crate::cli::shared::this_machine;
-use crate::config::{Config, Node};
+use crate::config::{Config, Node, Warning};
 use crate::store::data_dir::DataDir;
-use logging::NodeLog;
+pub(super) use logging::NodeLog;
 use reload::Reloads;
 
 mod allocator;
+mod check;
 mod late;
 mod logging;
 mod reload;
@@ -35,9 +37,16 @@ mod systemd;
 /// # Errors
 /// If the node cannot start. A fatal error in a running node exits the process directly.
 pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
-    let no_signals = |error| Failed::file("signals", &error);
-    let stop = Stop::listen().map_err(no_signals)?;
-    let reloads = Reloads::listen().map_err(no_signals)?;
+    if args.check {
+        return check::check(common, args.id);
+    }
+    let signals = listen()?;
+    if args.maintenance {
+        return connect::run(async {
+            signals.0.started().await;
+            Ok(())
+        });
+    }
     if args.with_parent {
         end_with_parent();
     }
@@ -47,9 +56,36 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     };
     let (config, warnings) = load_for(common, Some(id))?;
     let log = NodeLog::install(&config, common.verbose);
-    for warning in warnings {
-        log::warn!("config: {}", warning.to_string().trim());
-    }
+    log_warnings(&warnings);
+    serve(common, args, Launch { config, id, log, signals, etcd: None })
+}
+
+/// What a node runs with.
+pub(super) struct Launch {
+    pub(super) config: Config,
+    pub(super) id: NodeId,
+    pub(super) log: NodeLog,
+    pub(super) signals: (Stop, Reloads),
+    /// Present if the configuration comes from etcd's flags, and not from a file.
+    pub(super) etcd: Option<FromFlags>,
+}
+
+pub(super) fn listen() -> Result<(Stop, Reloads), Failed> {
+    Ok((Stop::listen().map_err(no_signals)?, Reloads::listen().map_err(no_signals)?))
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is given to `map_err`")]
+fn no_signals(error: std::io::Error) -> Failed {
+    Failed::file("signals", &error)
+}
+
+pub(super) fn log_warnings(warnings: &[Warning]) {
+    warnings.iter().for_each(|warning| log::warn!("config: {}", warning.to_string().trim()));
+}
+
+/// Runs a node whose configuration is loaded.
+pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<(), Failed> {
+    let Launch { config, id, log, signals: (stop, reloads), etcd } = launch;
     let node = config.node(id).map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?;
     // `quorate cluster` is run by hand, and should report a wrong address at once.
     if !args.with_parent {
@@ -58,11 +94,20 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     exposure::check(&config, node)?;
     crate::config::this_machine::warn_of_loopback(&config, node);
     let tls = tls::keyrings(&config, node)?;
-    access::prepare_node(&config, &common.trust)?;
-    let joins = cluster_to_join(common, &config, node, &args.join)?;
+    let (joins, reread) = match &etcd {
+        Some(etcd) => {
+            founding::discard_unused(&config, node, &[])?;
+            (etcd.joins, None)
+        }
+        None => {
+            access::prepare_node(&config, &common.trust)?;
+            (cluster_to_join(common, &config, node, &args.join)?, reload::reread(common, id))
+        }
+    };
     raise_open_files_limit();
     allocator::begin();
-    let mut start = boot::prepare(&config, node, joins, Share::All, reload::reread(common, id))?;
+    let mut start = boot::prepare(&config, node, joins, Share::All, reread)?;
+    etcd.iter().for_each(|etcd| etcd.save(&node.data_dir));
     allocator::fit(start.settings.room.memory_bytes);
     reloads.serve(common.clone(), config.clone(), id, log, tls.clone()).map_err(no_signals)?;
     start.settings.tls = tls;

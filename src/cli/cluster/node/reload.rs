@@ -15,7 +15,7 @@ use crate::cli::shared::config_file::load_for;
 use crate::config::Config;
 
 /// The signals that ask for a reload. Some log rotators send SIGUSR1 instead of SIGHUP.
-pub(super) struct Reloads(Signals);
+pub(in crate::cli::cluster) struct Reloads(Signals);
 
 impl Reloads {
     /// Installs the handlers. A signal that arrives before [`Self::serve`] waits for it.

@@ -1,5 +1,6 @@
 //! `backup`: saves the state of a running cluster to a file that `restore` can read.
 
+mod dated;
 pub(crate) mod encryption;
 pub(crate) mod etcd;
 mod for_etcd;
@@ -42,14 +43,18 @@ use crate::cli::shared::say::say;
 /// If no node answers, or the file cannot be read or written, or is damaged (76).
 pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
     match command {
-        BackupCommand::Save { file, format, stale, encrypt } => {
+        BackupCommand::Save { file, keep, format, stale, encrypt } => {
+            access::prepare_backup(common)?;
             let recipients = Recipients::of(&encrypt.encrypt_to)?;
-            match format {
+            let save = |file: &Path| match format {
                 BackupFormat::Quorate => save(common, file, *stale, &recipients),
                 BackupFormat::Etcd => for_etcd::save(common, file, &recipients),
-            }
+            };
+            keep.map_or_else(|| save(file), |keep_ms| dated::save_in(file, keep_ms, save))
         }
-        BackupCommand::Follow(args) => archive::follow::follow(common, args),
+        BackupCommand::Follow(args) => {
+            access::prepare_backup(common).and_then(|()| archive::follow::follow(common, args))
+        }
         BackupCommand::Forget => archive::follow::reports::forget(common),
         BackupCommand::Verify { file, identity } => {
             inspect(common, &Source::new(file, identity, None), true)

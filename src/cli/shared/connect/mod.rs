@@ -166,12 +166,17 @@ pub fn builder(common: &Common) -> Result<Builder, Failed> {
 pub fn http_agent() -> Agent {
     // A redirect must not downgrade the connection to plain HTTP.
     let only_tls = matches!(access::security(), Security::Tls { or_clear: false, .. });
+    agent_with(access::http_tls(), only_tls)
+}
+
+/// The same, with other certificates.
+pub(crate) fn agent_with(tls: ureq::tls::TlsConfig, only_tls: bool) -> Agent {
     Agent::config_builder()
         .https_only(only_tls)
         .proxy(None)
         .http_status_as_error(false)
         .middleware(refusal::keep_reason)
-        .tls_config(access::http_tls())
+        .tls_config(tls)
         .build()
         .into()
 }

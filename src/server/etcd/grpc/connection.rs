@@ -30,6 +30,7 @@ use super::socket::Socket;
 use super::web::{Web, WebServer};
 use crate::accept::hangup::Observed;
 use crate::accept::{Counted, PeerCertificate};
+use crate::etcd::series::ClientVersion;
 use crate::etcd::{Api, Credentials};
 
 /// The memory for unread short frames. Go's client renews all its leases at once, a frame each,
@@ -79,6 +80,7 @@ async fn open(api: Rc<Api>, web: Web, socket: Observed) {
             token: None,
             idempotency: None,
             acked: 0,
+            version: ClientVersion::default(),
             requires_leader: false,
         },
         surplus: data.get().and_then(Counted::surplus),
@@ -102,9 +104,12 @@ async fn open(api: Rc<Api>, web: Web, socket: Observed) {
 fn builder(Client { api, intake, .. }: &Client) -> Builder {
     let streams =
         api.settings.queues.watches.watches + api.settings.queues.http_requests + SPARE_STREAMS;
+    let chosen = u32::try_from(api.settings.web.etcd_streams).ok().filter(|most| *most > 0);
     let mut builder = Builder::new();
     builder
-        .max_concurrent_streams(u32::try_from(streams).unwrap_or(u32::MAX))
+        .max_concurrent_streams(
+            u32::try_from(streams).unwrap_or(u32::MAX).min(chosen.unwrap_or(u32::MAX)),
+        )
         // A client may cancel all its calls at once, while the node is busy.
         .max_pending_accept_reset_streams(streams)
         .max_header_list_size(HEADER_BYTES)

@@ -99,7 +99,7 @@ pub(super) async fn exchange(
             let requires_leader = metadata.credentials.requires_leader;
             // A caller with an `Idempotency-Key` repeats its calls by itself.
             let may_send_on = metadata.is_from_go && metadata.credentials.idempotency.is_none();
-            let mut handled = method.count(&client.api);
+            let mut handled = method.count(&client.api, metadata.credentials.version);
             let mut result = tokio::select! {
                 biased;
                 result = exchange.answer(metadata, body) => result,

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::etcd::Credentials;
 use crate::etcd::method::Method;
+use crate::etcd::series::ClientVersion;
 use crate::http::idempotency;
 
 static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
@@ -18,6 +19,7 @@ static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 static ACKED: HeaderName = HeaderName::from_static(idempotency::ACKED);
 static IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+static VERSION: HeaderName = HeaderName::from_static("client-api-version");
 static TOKEN: HeaderName = HeaderName::from_static("token");
 
 pub(super) struct Metadata {
@@ -70,6 +72,7 @@ fn credentials(headers: &HeaderMap, known: &Credentials) -> Result<Credentials, 
         requires_leader: headers.get(&HAS_LEADER).is_some_and(|value| value == "true"),
         idempotency: Some(key).filter(|(session, _)| *session != 0),
         acked: idempotency::acked(values(&ACKED)).map_err(invalid)?,
+        version: ClientVersion::of(headers.get(&VERSION).map(HeaderValue::as_bytes)),
         ..known.clone()
     })
 }

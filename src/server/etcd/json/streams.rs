@@ -37,7 +37,7 @@ pub(super) async fn serve(
         Ok(stream::iter(first.map(Ok)).chain(responses))
     };
     let timer = method.start(&api);
-    let mut handled = method.count(&api);
+    let mut handled = method.count(&api, Default::default());
     let started = started.await;
     timer.finish(started.as_ref().err().map(nearest_code));
     match started {

@@ -66,7 +66,7 @@ pub(super) async fn serve(
         handler(call, Encoding::Json, request).await
     };
     let timer = method.start(&api);
-    let mut handled = method.count(&api);
+    let mut handled = method.count(&api, Default::default());
     let answer = answer.await;
     handled.set(answer.as_ref().err());
     timer.finish(answer.as_ref().err().map(nearest_code));

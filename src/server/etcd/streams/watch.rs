@@ -31,8 +31,10 @@ const LOGIN_ENDED: Error = Error {
 /// Serves a watch stream. It goes on after its requests have ended.
 pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, requests: Messages) -> Responses {
     super::open(call, |open| {
+        let mut stream = WatchStream::new(open.call.gateway().limits);
+        stream.progress_ms = open.call.api.settings.web.etcd_progress_ms;
         let watching = Watching {
-            stream: WatchStream::new(open.call.gateway().limits),
+            stream,
             subscription: Subscription::new(&open.call),
             requests: requests.fuse(),
             token_changes: 0,

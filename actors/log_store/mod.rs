@@ -18,14 +18,15 @@ use quorate_core::types::{Index, NodeId};
 use quorate_core::wire::peer::encode_message;
 
 use crate::messages::{
-    Drain, Fetch, Fetched, Flush, Peers, Persist, Persisted, ReadLog, Reclaim, Transmit, Trim,
-    Vouch,
+    Drain, Fetch, Fetched, Flush, Peers, Persist, Persisted, ReadLog, Transmit, Vouch,
 };
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::logging::trace;
 use crate::settings::Settings;
 use crate::view::View;
+
+mod trimming;
 
 /// The actor that owns the log on disk.
 pub(crate) struct LogStoreActor {
@@ -53,10 +54,6 @@ pub(crate) struct LogStoreActor {
     vouches: bool,
 }
 
-/// How many trimmed bytes are freed in one step. A step takes about a millisecond, and pending
-/// syncs run between steps.
-const RECLAIM_BYTES: u64 = 4 << 20;
-const RECLAIM_PAUSE: Duration = Duration::from_millis(10);
 /// The delay before a completed sync is recorded on disk, unless a later sync records it first.
 /// Recording it at once would cost an extra write for each sync.
 const VOUCH_AFTER: Duration = Duration::from_millis(100);
@@ -144,30 +141,6 @@ impl LogStoreActor {
         }
     }
 
-    /// Trims the needless entries, except those that an archive lacks while there is room for them.
-    fn trim(&mut self, ctx: &mut Context<Self>) {
-        // A missing file would end the node, whose memory may be the last copy. A later trim catches up.
-        if self.needless <= self.trimmed || self.view.shared.is_directory_lost() {
-            return;
-        }
-        let bytes = self.store.bytes();
-        let through = match bytes <= self.catch_up_bytes && self.view.space.has_plenty(bytes) {
-            true => self.view.findings.lock().archives.may_trim(self.needless, self.trimmed),
-            false => self.needless,
-        };
-        if through > self.trimmed {
-            self.trimmed = through;
-            self.store.trim(through).unwrap_or_else(|error| fail(&error));
-            self.begin_to_reclaim(ctx);
-        }
-    }
-
-    fn begin_to_reclaim(&mut self, ctx: &mut Context<Self>) {
-        if !std::mem::replace(&mut self.reclaims, true) {
-            ctx.notify(Reclaim);
-        }
-    }
-
     fn measure(&self, took: Duration) {
         self.view.pulses.syncs.beat(self.view.clock.now(), took);
         self.metrics.record_sync(took);
@@ -248,14 +221,6 @@ impl Handler<Peers> for LogStoreActor {
     }
 }
 
-impl Handler<Trim> for LogStoreActor {
-    type Result = ();
-    fn handle(&mut self, Trim(through): Trim, ctx: &mut Self::Context) {
-        self.needless = through;
-        self.trim(ctx);
-    }
-}
-
 /// Reads run on this thread because only the log store knows where the entries are. One batch takes
 /// a fraction of the time of a sync.
 impl Handler<Fetch> for LogStoreActor {
@@ -278,23 +243,6 @@ impl Handler<ReadLog> for LogStoreActor {
     fn handle(&mut self, read: ReadLog, ctx: &mut Self::Context) -> Self::Result {
         self.sync(ctx);
         excerpt::read(&mut *self.store, read.after, read.applied)
-    }
-}
-
-impl Handler<Reclaim> for LogStoreActor {
-    type Result = ();
-    fn handle(&mut self, _: Reclaim, ctx: &mut Self::Context) {
-        if self.view.shared.is_directory_lost() {
-            self.reclaims = false;
-            return;
-        }
-        let low = self.view.space.lacks_bytes(self.store.bytes());
-        let more = self.store.reclaim(RECLAIM_BYTES, low).unwrap_or_else(|error| fail(&error));
-        self.view.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
-        self.reclaims = more;
-        if more {
-            ctx.notify_later(Reclaim, RECLAIM_PAUSE);
-        }
     }
 }
 

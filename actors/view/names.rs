@@ -1,0 +1,35 @@
+//! The members' names, as etcd's API lists them. They decide nothing, so they are not in the log:
+//! a node sends its own when it connects to a peer, and each remembers what it has heard.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use quorate_core::types::NodeId;
+
+/// The header in which a dialler sends its name. Older versions ignore it.
+pub const HEADER: &str = "x-quorate-name";
+const NAME_BYTES: usize = 255;
+
+/// The name of each member that has one, by its id.
+#[derive(Debug, Default)]
+pub struct Names(Mutex<BTreeMap<u64, String>>);
+
+impl Names {
+    /// Records the header of an authenticated peer.
+    pub fn learn(&self, node: NodeId, header: Option<&[u8]>) {
+        let name = header.filter(|name| (1..=NAME_BYTES).contains(&name.len()));
+        match name.and_then(|name| str::from_utf8(name).ok()) {
+            Some(name) => self.lock().insert(node.0, name.to_owned()),
+            None => self.lock().remove(&node.0),
+        };
+    }
+
+    /// A member without a name is called after its id.
+    pub fn of(&self, node: NodeId) -> String {
+        self.lock().get(&node.0).cloned().unwrap_or_else(|| format!("n{node}"))
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

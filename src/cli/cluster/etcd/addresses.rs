@@ -1,0 +1,138 @@
+//! etcd's lists of URLs: which address a node listens on first, and which one it advertises.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+
+use tokio::net::TcpSocket;
+
+use super::given::Given;
+use super::refused;
+use crate::cli::shared::output::{Failed, escape};
+use crate::config::address_of;
+use crate::config::machines::{host_of, is_local};
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Url {
+    pub(super) has_tls: bool,
+    host: String,
+    port: u16,
+}
+
+impl Url {
+    pub(super) fn parse(flag: &str, text: &str) -> Result<Self, Failed> {
+        let wrong = |why: &str| {
+            let text =
+                if text.contains('@') { "a URL".to_owned() } else { escape(text.as_bytes()) };
+            refused(format!("--{flag} has {text}, which {why}"))
+        };
+        let (has_tls, address) = match text.trim().split_once("://") {
+            Some(("http", address)) => (false, address),
+            Some(("https", address)) => (true, address),
+            _ if text.starts_with("unix") => {
+                return Err(wrong("is refused: Quorate has no Unix sockets"));
+            }
+            _ => return Err(wrong("does not begin with http:// or https://")),
+        };
+        let (host, port) =
+            address.trim_end_matches('/').rsplit_once(':').ok_or_else(|| wrong("has no port"))?;
+        let host = if host.is_empty() { "0.0.0.0" } else { host };
+        address_of(&format!("{host}:1")).map_err(wrong)?;
+        let port = port.parse().map_err(|_| wrong("has no valid port, or has a path"))?;
+        Ok(Self { has_tls, host: host.to_ascii_lowercase(), port })
+    }
+
+    pub(super) fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
+    pub(super) fn text(&self) -> String {
+        format!("{}://{}", if self.has_tls { "https" } else { "http" }, self.address())
+    }
+
+    pub(super) fn is_local(&self) -> bool {
+        is_local(&host_of(&self.address()))
+    }
+
+    /// Whether both lead to one socket, as etcd compares them.
+    pub(super) fn leads_to(&self, address: &str) -> bool {
+        let resolved =
+            |address: &str| address.to_socket_addrs().into_iter().flatten().collect::<Vec<_>>();
+        address.eq_ignore_ascii_case(&self.address()) || {
+            let own = resolved(&self.address());
+            resolved(address).iter().any(|it| own.contains(it))
+        }
+    }
+
+    /// Binds a free port without listening. The system then gives it to nobody else, but the node
+    /// may bind it too (SO_REUSEADDR in socket(7)).
+    fn reserve(&mut self) -> std::io::Result<TcpSocket> {
+        let address =
+            self.address().to_socket_addrs()?.next().ok_or(std::io::ErrorKind::NotFound)?;
+        let socket = if let SocketAddr::V4(_) = address {
+            TcpSocket::new_v4()
+        } else {
+            TcpSocket::new_v6()
+        }?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        self.port = socket.local_addr()?.port();
+        Ok(socket)
+    }
+}
+
+pub(super) fn urls(given: &Given, flag: &str) -> Result<Vec<Url>, Failed> {
+    given.list(flag).into_iter().map(|text| Url::parse(flag, text)).collect()
+}
+
+/// The URL that other machines can most likely reach.
+pub(super) fn preferred(urls: &[Url]) -> Option<&Url> {
+    urls.iter().min_by_key(|url| (!url.has_tls, url.is_local()))
+}
+
+/// Where a node listens for one purpose. The first address is its own, and has TLS if any has.
+pub(super) struct Listening {
+    pub(super) urls: Vec<Url>,
+    /// Holds the ports that the system has chosen, until the node listens on them.
+    _reserved: Vec<TcpSocket>,
+}
+
+impl Listening {
+    pub(super) fn on(mut urls: Vec<Url>, advertised: Option<&Url>) -> Result<Self, Failed> {
+        let mut reserved = Vec::new();
+        for url in &mut urls {
+            // Go prefers IPv4 for this name, and takes the other one for both families.
+            match url.host.as_str() {
+                "localhost" => url.host = "127.0.0.1".to_owned(),
+                "0.0.0.0" if advertised.is_some_and(|it| it.host.starts_with('[')) => {
+                    url.host = "[::]".to_owned();
+                }
+                _ => {}
+            }
+            if url.port == 0 {
+                let socket = url.reserve();
+                reserved.push(
+                    socket.map_err(|it| refused(format!("cannot listen on {}: {it}", url.host)))?,
+                );
+            }
+        }
+        urls.sort_by_key(|url| (!url.has_tls, url.is_local(), url.clone()));
+        urls.dedup();
+        Ok(Self { urls, _reserved: reserved })
+    }
+
+    pub(super) fn own(&self) -> &Url {
+        &self.urls[0]
+    }
+
+    /// The address to advertise. Without one of the right scheme, or with port 0, it follows the own.
+    pub(super) fn advertised(&self, wanted: Option<&Url>) -> Url {
+        let own = self.own();
+        match wanted.filter(|url| url.has_tls == own.has_tls) {
+            Some(url) if url.port == 0 => Url { port: own.port, ..url.clone() },
+            Some(url) => url.clone(),
+            None if own.is_local() && !own.host.starts_with("127.") => {
+                Url { host: "localhost".to_owned(), ..own.clone() }
+            }
+            None => own.clone(),
+        }
+    }
+}

@@ -1,0 +1,303 @@
+//! Every flag of etcd 3.4 to 3.7, and what becomes of it. The manual's table is made from this.
+//!
+//! A flag that protects something is translated or refused, never ignored.
+
+use super::table::Fate::{self, Becomes, Ignored, Refused};
+use super::table::Value::{self, Number, Switch, Text, Time};
+
+/// Flags that share a fate, with its explanation.
+pub(super) type Group = (Fate, &'static str, &'static [(&'static str, Value)]);
+
+pub(super) const GROUPS: &[Group] = &[
+    (Becomes, "`etcd.name`", &[("name", Text)]),
+    (Becomes, "the node's `data_dir`", &[("data-dir", Text)]),
+    (
+        Becomes,
+        "the node's `client`, and `listen.clients`",
+        &[("listen-client-urls", Text), ("listen-client-http-urls", Text)],
+    ),
+    (Becomes, "the node's `peer`, and `listen.peers`", &[("listen-peer-urls", Text)]),
+    (Becomes, "`listen.probes`", &[("listen-metrics-urls", Text)]),
+    (
+        Becomes,
+        "`client_advertise`, `peer_advertise`: the first URL that is not loopback",
+        &[("advertise-client-urls", Text), ("initial-advertise-peer-urls", Text)],
+    ),
+    (Becomes, "`cluster.peers`; read only at the first start", &[("initial-cluster", Text)]),
+    (Becomes, "`cluster.name`; read only at the first start", &[("initial-cluster-token", Text)]),
+    (Becomes, "`existing` joins the cluster", &[("initial-cluster-state", Text)]),
+    (Becomes, "the other flags are read from it", &[("config-file", Text)]),
+    (
+        Becomes,
+        "`raft.heartbeat_ms`, `raft.election_timeout_ms`",
+        &[("heartbeat-interval", Number), ("election-timeout", Number)],
+    ),
+    (
+        Becomes,
+        "`raft.snapshot_entries` (at least 1,000), `raft.trailing_entries`",
+        &[("snapshot-count", Number), ("snapshot-catchup-entries", Number)],
+    ),
+    (Becomes, "`storage.quota_bytes`", &[("quota-backend-bytes", Number)]),
+    (Becomes, "`limits.value_bytes` and `limits.request_bytes`", &[("max-request-bytes", Number)]),
+    (Becomes, "`limits.txn_ops`", &[("max-txn-ops", Number)]),
+    (Becomes, "`etcd.streams`", &[("max-concurrent-streams", Number)]),
+    (
+        Becomes,
+        "`storage.history_ms`, up to a day. A number of revisions is ignored",
+        &[("auto-compaction-mode", Text), ("auto-compaction-retention", Text)],
+    ),
+    (Becomes, "`etcd.progress_ms`", &[("watch-progress-notify-interval", Time)]),
+    (Becomes, "`tls.client_cert`, `tls.client_key`", &[("cert-file", Text), ("key-file", Text)]),
+    (Becomes, "`tls.ca` and `tls.client_certificates`", &[("trusted-ca-file", Text)]),
+    (
+        Becomes,
+        "`tls.certificate_logins`; it needs `--trusted-ca-file`",
+        &[("client-cert-auth", Switch)],
+    ),
+    (
+        Becomes,
+        "`tls.client_crl`, `tls.client_hosts`",
+        &[("client-crl-file", Text), ("client-cert-allowed-hostname", Text)],
+    ),
+    (
+        Becomes,
+        "`tls.peer_cert`, `tls.peer_key`, `tls.peer_ca`; all three are needed",
+        &[("peer-cert-file", Text), ("peer-key-file", Text), ("peer-trusted-ca-file", Text)],
+    ),
+    (Becomes, "peers with certificates always show them", &[("peer-client-cert-auth", Switch)]),
+    (
+        Becomes,
+        "`tls.peer_crl`, `tls.peer_names`, `tls.peer_hosts`",
+        &[
+            ("peer-crl-file", Text),
+            ("peer-cert-allowed-cn", Text),
+            ("peer-cert-allowed-hostname", Text),
+        ],
+    ),
+    (
+        Becomes,
+        "new certificates at each start. They encrypt, and prove nothing",
+        &[("auto-tls", Switch), ("peer-auto-tls", Switch), ("self-signed-cert-validity", Number)],
+    ),
+    (
+        Becomes,
+        "`tls.versions`, `tls.cipher_suites`",
+        &[("tls-min-version", Text), ("tls-max-version", Text), ("cipher-suites", Text)],
+    ),
+    (
+        Becomes,
+        "`http.allowed_origins`, `http.allowed_hosts`; `*` allows no further ones",
+        &[("cors", Text), ("host-whitelist", Text)],
+    ),
+    (
+        Becomes,
+        "`log.level`, `log.format`",
+        &[("log-level", Text), ("debug", Switch), ("log-format", Text)],
+    ),
+    (
+        Becomes,
+        "a node always checks its checksums and the hash of its state when it starts",
+        &[("initial-corrupt-check", Switch)],
+    ),
+    (
+        Becomes,
+        "a change that would lose the quorum is always refused",
+        &[("strict-reconfig-check", Switch)],
+    ),
+    (
+        Becomes,
+        "`CompactHashCheck` and unknown gates are refused; the others change nothing",
+        &[("feature-gates", Text)],
+    ),
+    (
+        Becomes,
+        "`simple` is served. `jwt` is refused, because logins do not expire here",
+        &[("auth-token", Text)],
+    ),
+    (
+        Becomes,
+        "passwords are hashed with Argon2id. A cost above 10 is refused",
+        &[("bcrypt-cost", Number)],
+    ),
+    (
+        Becomes,
+        "print this table, the versions, or the equal config.toml",
+        &[("help", Switch), ("h", Switch), ("version", Switch), ("print-config", Switch)],
+    ),
+    (
+        Refused,
+        "logins do not expire here, but end when the password changes",
+        &[("auth-token-ttl", Number)],
+    ),
+    (
+        Refused,
+        "nodes do not compare their states by themselves: `quorate status` and `quorate doctor` \
+         do, so run one of them regularly",
+        &[("corrupt-check-time", Time), ("compact-hash-check-enabled", Switch)],
+    ),
+    (
+        Refused,
+        "a node has one peer certificate for both directions: give `--peer-cert-file` both uses",
+        &[("peer-client-cert-file", Text), ("peer-client-key-file", Text)],
+    ),
+    (
+        Refused,
+        "`quorate recover` makes a backup from one member, and `quorate restore` a new cluster \
+         from that",
+        &[("force-new-cluster", Switch)],
+    ),
+    (
+        Refused,
+        "members are not discovered: list them in `--initial-cluster`",
+        &[("discovery", Text), ("discovery-srv", Text), ("discovery-endpoints", Text)],
+    ),
+    (
+        Refused,
+        "version 2 of the API is not served",
+        &[("enable-v2", Switch), ("enable-v2v3", Text), ("proxy", Text)],
+    ),
+    (
+        Ignored,
+        "members are not discovered",
+        &[
+            ("discovery-fallback", Text),
+            ("discovery-proxy", Text),
+            ("discovery-srv-name", Text),
+            ("discovery-token", Text),
+            ("discovery-cacert", Text),
+            ("discovery-cert", Text),
+            ("discovery-key", Text),
+            ("discovery-user", Text),
+            ("discovery-password", Text),
+            ("discovery-dial-timeout", Time),
+            ("discovery-request-timeout", Time),
+            ("discovery-keepalive-time", Time),
+            ("discovery-keepalive-timeout", Time),
+            ("discovery-insecure-transport", Switch),
+            ("discovery-insecure-skip-tls-verify", Switch),
+        ],
+    ),
+    (
+        Ignored,
+        "version 2 of the API is not served",
+        &[
+            ("v2-deprecation", Text),
+            ("proxy-dial-timeout", Number),
+            ("proxy-failure-wait", Number),
+            ("proxy-read-timeout", Number),
+            ("proxy-refresh-interval", Number),
+            ("proxy-write-timeout", Number),
+        ],
+    ),
+    (
+        Ignored,
+        "the log is in the data directory, and is always synced",
+        &[
+            ("wal-dir", Text),
+            ("max-wals", Number),
+            ("max-snapshots", Number),
+            ("unsafe-no-fsync", Switch),
+        ],
+    ),
+    (
+        Ignored,
+        "there is no bbolt file to tune, compact or defragment",
+        &[
+            ("backend-batch-interval", Time),
+            ("backend-batch-limit", Number),
+            ("backend-bbolt-freelist-type", Text),
+            ("bootstrap-defrag-threshold-megabytes", Number),
+            ("compaction-batch-limit", Number),
+            ("compaction-sleep-interval", Time),
+            ("compact-hash-check-time", Time),
+            ("memory-mlock", Switch),
+            ("stop-grpc-service-on-defrag", Switch),
+            ("txn-mode-write-with-shared-buffer", Switch),
+        ],
+    ),
+    (
+        Ignored,
+        "leases keep their remaining time across elections",
+        &[("enable-lease-checkpoint", Switch), ("enable-lease-checkpoint-persist", Switch)],
+    ),
+    (
+        Ignored,
+        "elections always begin with a pre-vote, and any number of learners may join",
+        &[
+            ("pre-vote", Switch),
+            ("initial-election-tick-advance", Switch),
+            ("max-learners", Number),
+            ("wait-cluster-ready-timeout", Time),
+            ("downgrade-check-time", Time),
+        ],
+    ),
+    (
+        Ignored,
+        "connections have Quorate's own pings, timeouts and socket options",
+        &[
+            ("grpc-keepalive-interval", Time),
+            ("grpc-keepalive-min-time", Time),
+            ("grpc-keepalive-timeout", Time),
+            ("raft-read-timeout", Time),
+            ("raft-write-timeout", Time),
+            ("socket-reuse-address", Switch),
+            ("socket-reuse-port", Switch),
+            ("set-member-localaddr", Switch),
+        ],
+    ),
+    (
+        Ignored,
+        "a peer's certificate must name the host of its peer URL, wherever it connects from",
+        &[("peer-skip-client-san-verification", Switch)],
+    ),
+    (
+        Ignored,
+        "JSON is always served, with the same rights as gRPC",
+        &[("enable-grpc-gateway", Switch), ("client-cert-file", Text), ("client-key-file", Text)],
+    ),
+    (
+        Ignored,
+        "the node logs to standard error, in its own words",
+        &[
+            ("logger", Text),
+            ("log-outputs", Text),
+            ("log-package-levels", Text),
+            ("enable-log-rotation", Switch),
+            ("log-rotation-config-json", Text),
+            ("warning-apply-duration", Time),
+            ("warning-unary-request-duration", Time),
+        ],
+    ),
+    (
+        Ignored,
+        "there is one set of metrics, and no profiler or tracing",
+        &[
+            ("metrics", Text),
+            ("enable-pprof", Switch),
+            ("enable-distributed-tracing", Switch),
+            ("distributed-tracing-address", Text),
+            ("distributed-tracing-instance-id", Text),
+            ("distributed-tracing-sampling-rate", Number),
+            ("distributed-tracing-service-name", Text),
+        ],
+    ),
+    (
+        Ignored,
+        "etcd ignores it too",
+        &[
+            ("cluster-active-size", Text),
+            ("cluster-remove-delay", Text),
+            ("cluster-sync-interval", Text),
+            ("config", Text),
+            ("force", Switch),
+            ("max-result-buffer", Text),
+            ("max-retry-attempts", Text),
+            ("peer-heartbeat-interval", Text),
+            ("peer-election-timeout", Text),
+            ("retry-interval", Text),
+            ("snapshot", Switch),
+            ("v", Switch),
+            ("vv", Switch),
+        ],
+    ),
+];

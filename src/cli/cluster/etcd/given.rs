@@ -1,0 +1,186 @@
+//! Reads the flags as Go's package `flag` does, and then the variables or the file as etcd does
+//! (`etcd:server/etcdmain/config.go`).
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use super::table::{self, Value};
+use super::{refused, yaml};
+use crate::cli::shared::output::{Failed, escape};
+use crate::config::keys::nearest;
+
+/// The flags that have a value, by their names in the table.
+#[derive(Debug, Default)]
+pub(super) struct Given {
+    pub(super) values: BTreeMap<&'static str, String>,
+    /// What was given, and is not a flag.
+    pub(super) notes: Vec<String>,
+}
+
+/// The variables that begin with `ETCD_`, and are not empty.
+pub(super) fn environment() -> Result<BTreeMap<String, String>, Failed> {
+    let all = std::env::vars_os().map(|(name, value)| (name.to_string_lossy().into_owned(), value));
+    let ours = all.filter(|(name, value)| name.starts_with("ETCD_") && !value.is_empty());
+    let as_text = |(name, value): (String, std::ffi::OsString)| match value.into_string() {
+        Ok(value) => Ok((name, value)),
+        Err(_) => Err(refused(format!("{name} is not UTF-8"))),
+    };
+    ours.map(as_text).collect()
+}
+
+impl Given {
+    pub(super) fn of_line(words: &[String]) -> Result<Self, Failed> {
+        let mut given = Self::default();
+        let mut words = words.iter().filter(|word| *word != "--");
+        while let Some(word) = words.next() {
+            let Some(flag) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else {
+                return Err(Failed::usage(match word.as_str() {
+                    "gateway" | "grpc-proxy" => {
+                        format!("Quorate has no {word}: run etcd's, in front of Quorate")
+                    }
+                    _ => "an argument is not a flag. Write a switch's value as in --debug=false"
+                        .to_owned(),
+                }));
+            };
+            let (name, value) =
+                flag.split_once('=').map_or((flag, None), |(it, value)| (it, Some(value)));
+            let row = table::find(name).ok_or_else(|| unknown(name))?;
+            let value = match (value, row.1) {
+                (None, Value::Switch) => "true",
+                (Some(value), _) => value,
+                (None, _) => {
+                    words.next().ok_or_else(|| Failed::usage(format!("--{name} needs a value")))?
+                }
+            };
+            given.set(name, value)?;
+        }
+        Ok(given)
+    }
+
+    /// Checks a value, and replaces an earlier one. Returns whether there is such a flag.
+    pub(super) fn set(&mut self, name: &str, value: &str) -> Result<bool, Failed> {
+        let Some((flag, kind, _)) = table::find(name) else { return Ok(false) };
+        let wanted = match kind {
+            Value::Switch => switch(value).is_none().then_some("true or false"),
+            Value::Number => number(value).is_none().then_some("a whole number"),
+            Value::Time => duration(value).is_none().then_some("a time such as 5s"),
+            // Files with Windows' line ends would name other directories.
+            Value::Text => value.contains(char::is_control).then_some("one line of text"),
+        };
+        if let Some(wanted) = wanted {
+            return Err(Failed::usage(format!("--{name} takes {wanted}")));
+        }
+        // Only this flag adds to its earlier values.
+        let earlier = self.text(flag).filter(|_| *flag == "feature-gates");
+        let value = earlier.map_or(value.to_owned(), |earlier| format!("{earlier},{value}"));
+        self.values.insert(flag, value);
+        Ok(true)
+    }
+
+    /// A file replaces all else. Otherwise a variable sets a flag, but must not compete with one.
+    pub(super) fn with_environment(
+        mut self,
+        env: &BTreeMap<String, String>,
+    ) -> Result<Self, Failed> {
+        if let Some(file) =
+            self.text("config-file").or(env.get("ETCD_CONFIG_FILE").map(String::as_str))
+        {
+            let mut given = yaml::read(Path::new(file))?;
+            given.notes.push(format!(
+                "{file} has the settings; as in etcd, other flags and variables are not read"
+            ));
+            return Ok(given);
+        }
+        let flags: Vec<&str> = self.values.keys().copied().collect();
+        for (variable, value) in env {
+            let name = variable["ETCD_".len()..].to_ascii_lowercase().replace('_', "-");
+            if name.starts_with("root-password") {
+                return Err(refused(
+                    "ETCD_ROOT_PASSWORD belongs to the scripts of Bitnami's image, so nothing would ask \
+                     for it: unset it, and run `etcdctl user add root` and `etcdctl auth enable`",
+                ));
+            }
+            // Kubernetes sets these for a service named etcd, and images the others.
+            if ["port", "service"].iter().any(|it| name.split('-').any(|word| word == *it))
+                && table::find(&name).is_none()
+                || ["version", "unsupported-arch"].contains(&name.as_str())
+            {
+                continue;
+            }
+            if table::find(&name).is_some_and(|row| flags.contains(&row.0)) {
+                return Err(Failed::usage(format!(
+                    "{variable} and --{name} are both set: remove one"
+                )));
+            }
+            let named = |failed: Failed| Failed::usage(format!("{variable}: {failed}"));
+            if !self.set(&name, value).map_err(named)? {
+                self.notes.push(format!(
+                    "{} is not read: etcd has no such flag",
+                    escape(variable.as_bytes())
+                ));
+            }
+        }
+        Ok(self)
+    }
+
+    /// An empty value counts as none.
+    pub(super) fn text(&self, name: &str) -> Option<&str> {
+        debug_assert!(table::find(name).is_some_and(|row| row.0 == name), "{name}");
+        self.values.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn list(&self, name: &str) -> Vec<&str> {
+        let items = self.text(name).unwrap_or_default().split(',').map(str::trim);
+        items.filter(|item| !item.is_empty()).collect()
+    }
+
+    pub(super) fn is_on(&self, name: &str) -> bool {
+        self.text(name).and_then(switch).unwrap_or(false)
+    }
+
+    /// Zero and negative numbers stand for defaults.
+    pub(super) fn number(&self, name: &str) -> Option<u64> {
+        self.text(name).and_then(number).filter(|number| *number > 0)
+    }
+
+    pub(super) fn duration(&self, name: &str) -> Option<Duration> {
+        self.text(name).and_then(duration).filter(|time| !time.is_zero())
+    }
+}
+
+fn unknown(name: &str) -> Failed {
+    let hint = nearest(name, table::FLAGS.iter().map(|row| row.0))
+        .map(|it| format!(": did you mean --{it}?"));
+    Failed::usage(format!(
+        "etcd has no flag --{}{}",
+        escape(name.as_bytes()),
+        hint.unwrap_or_default()
+    ))
+}
+
+/// As Go's `strconv.ParseBool`.
+pub(super) fn switch(word: &str) -> Option<bool> {
+    match word {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
+        _ => None,
+    }
+}
+
+/// As Go's `strconv.ParseInt` with base 0. A negative number gives 0.
+fn number(word: &str) -> Option<u64> {
+    let digits = word.trim_start_matches(['-', '+']).replace('_', "").to_ascii_lowercase();
+    let prefixes = [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)];
+    let prefixed = prefixes.iter().find_map(|(it, base)| Some((digits.strip_prefix(it)?, *base)));
+    let (digits, base) = prefixed.filter(|_| digits != "0").unwrap_or((&digits, 10));
+    u64::from_str_radix(digits, base)
+        .ok()
+        .map(|number| if word.starts_with('-') { 0 } else { number })
+}
+
+/// As Go's `time.ParseDuration`, which jiff's format includes.
+pub(super) fn duration(word: &str) -> Option<Duration> {
+    let time = if word == "0" { jiff::SignedDuration::ZERO } else { word.parse().ok()? };
+    Some(time.try_into().unwrap_or_default())
+}

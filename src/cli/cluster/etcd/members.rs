@@ -1,0 +1,186 @@
+//! Finds a node's id and its cluster: in its directory, in `--initial-cluster`, or at the members of a
+//! running cluster.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use quorate_actors::lifecycle::is_announced;
+use quorate_core::types::{ClusterId, NodeId};
+use quorate_core::wire::client::MemberInfo;
+use serde::Deserialize;
+use ureq::Agent;
+
+use super::addresses::{Url, preferred};
+use super::given::Given;
+use super::refused;
+use crate::cli::shared::config_file::LOCAL_CONFIG;
+use crate::cli::shared::connect::refusal::plain;
+use crate::cli::shared::output::{Failed, exit};
+use crate::store::data_dir::DataDir;
+use crate::store::first_start::FirstStartFile;
+
+/// The others may be starting, or may not have applied the change that adds this member.
+const JOIN_TIME: Duration = Duration::from_secs(60);
+const NEWS_TIME: Duration = Duration::from_secs(5);
+const ANSWER_TIME: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// A node's place in its cluster.
+pub(super) struct Place {
+    pub(super) cluster: String,
+    pub(super) id: NodeId,
+    /// `cluster.peers`, for a node that founds a cluster.
+    pub(super) peers: Vec<String>,
+    /// The id and the client addresses of the cluster that a new node joins.
+    pub(super) joins: Option<ClusterId>,
+    pub(super) join: Vec<String>,
+}
+
+/// The members of `--initial-cluster` by name, each with the URL that all of them choose.
+pub(super) fn listed(given: &Given) -> Result<BTreeMap<String, Url>, Failed> {
+    let mut all = BTreeMap::<&str, Vec<Url>>::new();
+    for entry in given.list("initial-cluster") {
+        let (name, url) = entry
+            .split_once('=')
+            .ok_or_else(|| refused("--initial-cluster takes NAME=URL,NAME=URL"))?;
+        all.entry(name).or_default().push(Url::parse("initial-cluster", url)?);
+    }
+    let choose = |(name, mut urls): (&str, Vec<Url>)| {
+        urls.sort();
+        Some((name.to_owned(), preferred(&urls)?.clone()))
+    };
+    Ok(all.into_iter().filter_map(choose).collect())
+}
+
+impl Place {
+    fn new(cluster: String, id: NodeId) -> Self {
+        Self { cluster, id, peers: Vec::new(), joins: None, join: Vec::new() }
+    }
+
+    /// The place of a node that has taken part in a cluster. As in etcd, the flags no longer count.
+    pub(super) fn stored(data_dir: &Path) -> Result<Option<Self>, Failed> {
+        let owner = DataDir::owner(data_dir);
+        let owner =
+            owner.map_err(|it| Failed::new(it.exit_code(), "data_directory", it.to_string()))?;
+        let has_begun = !FirstStartFile::of(data_dir).exists() && data_dir.join("log").exists();
+        let Some((cluster, id)) = owner.filter(|_| has_begun) else { return Ok(None) };
+        // Without the others, the saved file would found or restore a cluster of one node.
+        let saved = std::fs::read_to_string(data_dir.join(LOCAL_CONFIG)).unwrap_or_default();
+        let saved: toml::Table = saved.parse().unwrap_or_default();
+        let list = |key: &str| saved.get("cluster")?.get(key)?.clone().try_into().ok();
+        let [peers, join] = ["peers", "join"].map(|key| list(key).unwrap_or_default());
+        Ok(Some(Self { peers, join, ..Self::new(cluster, id) }))
+    }
+
+    /// All founders number each other in the order of their names.
+    pub(super) fn founding(
+        given: &Given,
+        name: &str,
+        listed: &BTreeMap<String, Url>,
+    ) -> Result<Self, Failed> {
+        let mut place = Self::new(
+            cluster_name(given.text("initial-cluster-token").unwrap_or("etcd-cluster")),
+            NodeId(1),
+        );
+        let mut seen = Vec::new();
+        for ((other, url), id) in listed.iter().zip(1..) {
+            if seen.contains(&url.address()) {
+                return Err(refused(format!("--initial-cluster has {} twice", url.address())));
+            }
+            seen.push(url.address());
+            match other == name {
+                true => place.id = NodeId(id),
+                false => place.peers.push(format!("{id}={}", url.address())),
+            }
+        }
+        Ok(place)
+    }
+
+    /// Asks the other members for the one that was added with the URL `own`.
+    pub(super) fn joining(agent: &Agent, own: &Url, others: &[&Url]) -> Result<Self, Failed> {
+        if others.is_empty() {
+            return Err(refused(
+                "--initial-cluster-state is existing, but --initial-cluster names no other member, and the data directory is empty",
+            ));
+        }
+        let began = Instant::now();
+        loop {
+            let answers: Vec<_> = others.iter().map(|url| ask(agent, url)).collect();
+            let mut lists = answers.iter().flatten();
+            if let Some(place) = lists.find_map(|list| list.place_of(own)) {
+                return place;
+            }
+            if answers.iter().any(Result::is_ok) && began.elapsed() > NEWS_TIME {
+                let text = format!(
+                    "no member has the peer URL {}: run `etcdctl member add` first",
+                    own.text()
+                );
+                return Err(refused(text));
+            }
+            if began.elapsed() > JOIN_TIME {
+                let errors: Vec<String> = answers.into_iter().filter_map(Result::err).collect();
+                let text = format!(
+                    "cannot join: no member of --initial-cluster answers as a node of Quorate ({}). Quorate cannot join a cluster of etcd",
+                    errors.join("; ")
+                );
+                return Err(Failed::new(exit::UNREACHABLE, "unreachable", text));
+            }
+            std::thread::sleep(PAUSE);
+        }
+    }
+}
+
+/// A token that is not a valid name gets a hash, so that different tokens stay different.
+fn cluster_name(token: &str) -> String {
+    let plain = |it: char| if it.is_ascii_alphanumeric() { it.to_ascii_lowercase() } else { '-' };
+    let name: String = token.chars().map(plain).take(55).collect();
+    if name == token {
+        name
+    } else {
+        format!("{name}-{:08x}", xxhash_rust::xxh3::xxh3_64(token.as_bytes()) >> 32)
+    }
+}
+
+/// A member's answer at `/v1/members`.
+#[derive(Deserialize)]
+struct List {
+    cluster: String,
+    cluster_id: ClusterId,
+    members: Vec<MemberInfo>,
+}
+
+fn ask(agent: &Agent, url: &Url) -> Result<List, String> {
+    let request = agent.get(format!("{}/v1/members", url.text())).config().max_redirects(0);
+    let answer = request.timeout_global(Some(ANSWER_TIME)).build().call();
+    let body = answer.and_then(|mut answer| answer.body_mut().read_to_vec());
+    let list = body
+        .map_err(|error| plain(&error))
+        .and_then(|body| serde_json::from_slice(&body).map_err(|it| it.to_string()));
+    list.map_err(|why| format!("{}: {why}", url.address()))
+}
+
+impl List {
+    fn place_of(&self, own: &Url) -> Option<Result<Place, Failed>> {
+        let named = self.members.iter().find(|it| it.peer.eq_ignore_ascii_case(&own.address()));
+        let member = named.or_else(|| self.members.iter().find(|it| own.leads_to(&it.peer)))?;
+        if member.role == "voter" && is_announced(member) {
+            return Some(Err(Failed::new(
+                exit::WRONG_DATA_DIRECTORY,
+                "data_directory",
+                format!(
+                    "the member at {} has run before, but this data directory is empty, so its votes are \
+                 lost: run `etcdctl member remove` and `etcdctl member add`, and start again",
+                    own.address()
+                ),
+            )));
+        }
+        let others = self.members.iter().filter(|it| it.id != member.id);
+        let join = others.map(|it| it.client.clone()).collect();
+        Some(Ok(Place {
+            joins: Some(self.cluster_id),
+            join,
+            ..Place::new(self.cluster.clone(), member.id)
+        }))
+    }
+}

@@ -1,0 +1,129 @@
+//! Translates the flags of TLS. As in etcd, the schemes of the URLs turn it on.
+
+use std::path::{Path, PathBuf};
+
+use super::given::Given;
+use super::settings::Settings;
+use super::translation::absolute;
+use super::{fixtures, refused};
+use crate::cli::shared::output::Failed;
+
+/// The certificate, the key and the CA of one side.
+pub(super) struct Side {
+    pub(super) files: [PathBuf; 3],
+    /// Whether the node must make them.
+    pub(super) is_automatic: bool,
+}
+
+/// `prefix` is empty for clients, and `peer-` for peers.
+pub(super) fn side(given: &Given, prefix: &str, data_dir: &Path) -> Result<Side, Failed> {
+    let file = |name: &str| given.text(&format!("{prefix}{name}")).map(absolute).transpose();
+    let ca = file("trusted-ca-file")?;
+    let proves = given.is_on(&format!("{prefix}client-cert-auth"));
+    let no_ca = || {
+        refused(format!(
+            "--{prefix}trusted-ca-file is needed: the system's authorities sign certificates for anybody"
+        ))
+    };
+    match (file("cert-file")?, file("key-file")?) {
+        (Some(certificate), Some(key)) => {
+            let ca = ca.or((!proves && prefix.is_empty()).then(|| certificate.clone()));
+            Ok(Side { files: [certificate, key, ca.ok_or_else(no_ca)?], is_automatic: false })
+        }
+        (None, None) if given.is_on(&format!("{prefix}auto-tls")) && !proves && ca.is_none() => {
+            let name = if prefix.is_empty() { "client" } else { "peer" };
+            Ok(Side { files: fixtures::paths(data_dir, name), is_automatic: true })
+        }
+        _ => Err(refused(format!(
+            "an https URL needs --{prefix}cert-file and --{prefix}key-file. --{prefix}auto-tls can \
+             replace them only if no certificates are checked"
+        ))),
+    }
+}
+
+/// The flags that decide who is let in. The first of each side names its CA.
+const CLIENT_CHECKS: [&str; 4] =
+    ["trusted-ca-file", "client-cert-auth", "client-crl-file", "client-cert-allowed-hostname"];
+const PEER_CHECKS: [&str; 5] = [
+    "peer-trusted-ca-file",
+    "peer-client-cert-auth",
+    "peer-crl-file",
+    "peer-cert-allowed-cn",
+    "peer-cert-allowed-hostname",
+];
+
+/// Refuses a check that would protect nothing, which etcd only warns of.
+fn refuse_idle(given: &Given, checks: &[&str], side: Option<&Side>) -> Result<(), Failed> {
+    let is_set = |name: &&&str| {
+        if name.ends_with("-auth") { given.is_on(name) } else { given.text(name).is_some() }
+    };
+    // Units often name all files, and choose by the scheme whether to use them.
+    let demand = checks[1..].iter().find(is_set);
+    match (demand, side) {
+        (Some(flag), None) => Err(refused(format!(
+            "--{flag} is refused: no URL that it applies to begins with https://, so it would let everybody in"
+        ))),
+        (Some(flag), Some(_)) if given.text(checks[0]).is_none() => {
+            Err(refused(format!("--{flag} needs --{}, or no certificate is checked", checks[0])))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn translate(
+    given: &Given,
+    [clients, peers]: [Option<&Side>; 2],
+    settings: &mut Settings,
+) -> Result<(), Failed> {
+    refuse_idle(given, &CLIENT_CHECKS, clients)?;
+    refuse_idle(given, &PEER_CHECKS, peers)?;
+    let connections = match (clients, peers) {
+        (None, None) => return Ok(()),
+        (Some(_), Some(_)) => "all",
+        (Some(_), None) => "clients",
+        (None, Some(_)) => "peers",
+    };
+    settings.set("tls.mode", "require");
+    settings.set("tls.connections", connections);
+    if let Some(side) = clients {
+        settings.paths(["tls.client_cert", "tls.client_key", "tls.ca"], &side.files);
+        // etcd asks for a certificate if it has a CA, but takes its name for a user only on request.
+        settings.set("tls.client_certificates", given.text("trusted-ca-file").is_some());
+        settings.set("tls.certificate_logins", given.is_on("client-cert-auth"));
+    }
+    if let Some(side) = peers {
+        settings.paths(["tls.peer_cert", "tls.peer_key", "tls.peer_ca"], &side.files);
+        settings.set("tls.peer_identity", "host");
+    }
+    for (key, flag) in [("tls.client_crl", "client-crl-file"), ("tls.peer_crl", "peer-crl-file")] {
+        if let Some(file) = given.text(flag) {
+            settings.paths([key], &[absolute(file)?]);
+        }
+    }
+    settings.list("tls.client_hosts", given.list("client-cert-allowed-hostname"));
+    settings.list("tls.peer_hosts", given.list("peer-cert-allowed-hostname"));
+    settings.list("tls.peer_names", given.list("peer-cert-allowed-cn"));
+    protocol(given, settings)
+}
+
+fn protocol(given: &Given, settings: &mut Settings) -> Result<(), Failed> {
+    let least = given.text("tls-min-version").unwrap_or("TLS1.2");
+    match (least, given.text("tls-max-version").unwrap_or("TLS1.3")) {
+        ("TLS1.2", "TLS1.3") => {}
+        ("TLS1.2", "TLS1.2") => settings.set("tls.versions", "1.2"),
+        ("TLS1.3", "TLS1.3") => settings.set("tls.versions", "1.3"),
+        _ => {
+            return Err(refused(
+                "--tls-min-version and --tls-max-version take TLS1.2 or TLS1.3, in that order",
+            ));
+        }
+    }
+    let suites = given.list("cipher-suites");
+    if suites.iter().any(|suite| !suite.starts_with("TLS_")) {
+        return Err(refused(
+            "--cipher-suites takes names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+        ));
+    }
+    settings.list("tls.cipher_suites", suites);
+    Ok(())
+}

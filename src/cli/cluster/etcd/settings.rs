@@ -1,0 +1,117 @@
+//! Translates the flags that set limits, timing and the log.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use toml::{Table, Value};
+
+use super::given::{Given, duration};
+use super::refused;
+use crate::cli::shared::output::Failed;
+use crate::config::keys::{Kind, find};
+
+/// What etcd lets a request exceed `--max-request-bytes` by.
+const REQUEST_OVERHEAD: u64 = 512 << 10;
+
+/// The sections of a configuration.
+#[derive(Default)]
+pub(super) struct Settings(pub(super) Table);
+
+impl Settings {
+    pub(super) fn set(&mut self, key: &str, value: impl Into<Value>) {
+        let (section, name) = key.split_once('.').expect("a key has a section");
+        if let Value::Table(keys) = self.0.entry(section).or_insert(Table::new().into()) {
+            keys.insert(name.to_owned(), value.into());
+        }
+    }
+
+    pub(super) fn list(&mut self, key: &str, items: Vec<impl Into<Value>>) {
+        if !items.is_empty() {
+            self.set(key, items);
+        }
+    }
+
+    pub(super) fn paths<const N: usize>(&mut self, keys: [&str; N], paths: &[PathBuf; N]) {
+        keys.iter().zip(paths).for_each(|(key, path)| self.set(key, &*path.to_string_lossy()));
+    }
+
+    /// Sets the nearest number that the key allows, and notes if that is another.
+    fn number(&mut self, key: &str, wanted: u64, notes: &mut Vec<String>) {
+        let Some(Kind::Integer { min, max, .. }) = find(key).map(|key| key.kind) else {
+            unreachable!("{key} is a number")
+        };
+        let number = wanted.clamp(min, max);
+        if number != wanted {
+            notes.push(format!("{key} is {number}, the nearest to {wanted} that it allows"));
+        }
+        self.set(key, i64::try_from(number).unwrap_or(i64::MAX));
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+pub(super) fn translate(
+    given: &Given,
+    settings: &mut Settings,
+    notes: &mut Vec<String>,
+) -> Result<(), Failed> {
+    let heartbeat = given.number("heartbeat-interval").map(|ms| ms.max(10));
+    // etcd's defaults go together, and Quorate's election timeout is shorter.
+    let election = given.number("election-timeout").or(heartbeat.map(|_| 1_000));
+    let request = given.number("max-request-bytes");
+    for (key, number) in [
+        ("raft.heartbeat_ms", heartbeat),
+        ("raft.election_timeout_ms", election),
+        ("session.ttl_ms", election.map(|ms| ms.saturating_mul(10)).filter(|ms| *ms > 60_000)),
+        ("raft.snapshot_entries", given.number("snapshot-count")),
+        ("raft.trailing_entries", given.number("snapshot-catchup-entries")),
+        ("storage.quota_bytes", given.number("quota-backend-bytes")),
+        ("storage.history_ms", retention(given, notes)?.map(millis)),
+        ("limits.value_bytes", request),
+        ("limits.request_bytes", request.map(|bytes| bytes.min(64 << 20) + REQUEST_OVERHEAD)),
+        ("limits.txn_ops", given.number("max-txn-ops")),
+        ("etcd.streams", given.number("max-concurrent-streams")),
+        ("etcd.progress_ms", given.duration("watch-progress-notify-interval").map(millis)),
+    ] {
+        number.into_iter().for_each(|number| settings.number(key, number, notes));
+    }
+    for (key, flag) in [("http.allowed_origins", "cors"), ("http.allowed_hosts", "host-whitelist")]
+    {
+        let (any, named): (Vec<&str>, _) = given.list(flag).into_iter().partition(|it| *it == "*");
+        if !any.is_empty() {
+            notes.push(format!("--{flag} has *, which lets no web page in: name each"));
+        }
+        settings.list(key, named);
+    }
+    match given.text("log-level").filter(|_| !given.is_on("debug")) {
+        Some("dpanic" | "panic" | "fatal") => settings.set("log.level", "error"),
+        Some(level) => settings.set("log.level", level.to_ascii_lowercase()),
+        None if given.is_on("debug") => settings.set("log.level", "debug"),
+        None => {}
+    }
+    if let Some(format) = given.text("log-format") {
+        settings.set("log.format", if format == "console" { "text" } else { format });
+    }
+    Ok(())
+}
+
+fn retention(given: &Given, notes: &mut Vec<String>) -> Result<Option<Duration>, Failed> {
+    let Some(word) = given.text("auto-compaction-retention") else { return Ok(None) };
+    match given.text("auto-compaction-mode").unwrap_or("periodic") {
+        "periodic" => {}
+        "revision" => {
+            notes.push(
+                "--auto-compaction-retention is ignored: the history is kept by time".to_owned(),
+            );
+            return Ok(None);
+        }
+        _ => return Err(refused("--auto-compaction-mode takes periodic or revision")),
+    }
+    let hours = word.parse::<u32>().ok().map(|hours| Duration::from_secs(3_600) * hours);
+    let time = hours.or_else(|| duration(word));
+    let time = time
+        .ok_or_else(|| refused("--auto-compaction-retention takes hours, or a time such as 30m"))?;
+    Ok(Some(time).filter(|time| !time.is_zero()))
+}

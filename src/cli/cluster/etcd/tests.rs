@@ -1,0 +1,148 @@
+//! etcd's spellings and precedence, and the table in the manual.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use super::flags::GROUPS;
+use super::given::Given;
+use super::translation::Translation;
+use super::{table, yaml};
+use crate::config::Config;
+
+fn given(line: &str, env: &[(&str, &str)]) -> Result<Given, String> {
+    let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+    let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    Given::of_line(&words).and_then(|it| it.with_environment(&env)).map_err(|it| it.message)
+}
+
+fn translated(given: &Given) -> Result<Config, String> {
+    let mut notes = table::judge(given).map_err(|it| it.message)?;
+    let text = Translation::of(given, true, &mut notes).map_err(|it| it.message)?.text();
+    let parsed = Config::parse("flags", &text, Path::new(""), &BTreeMap::new(), &[], None);
+    parsed.map(|(config, _)| config).map_err(|errors| errors.to_string())
+}
+
+fn config(line: &str) -> Result<Config, String> {
+    translated(&given(line, &[])?)
+}
+
+#[test]
+fn flags_and_variables_are_read_as_etcd_reads_them() {
+    let line = "-name a --name=b --debug=F --max-txn-ops 0x10 -experimental-watch-progress-notify-interval=1m2.5s";
+    let env = [("ETCD_SNAPSHOT_COUNT", "5"), ("ETCD_PORT", "tcp://x"), ("ETCD_NAMES", "secret")];
+    let given_ = given(line, &env).unwrap();
+    assert_eq!(given_.notes, ["ETCD_NAMES is not read: etcd has no such flag"]);
+    let config = translated(&given_).unwrap();
+    assert_eq!((&*config.etcd.name, &*config.log.level), ("b", "info"));
+    assert_eq!(
+        [config.limits.txn_ops, config.etcd.progress_ms, config.raft.snapshot_entries],
+        [16, 62_500, 1_000]
+    );
+    assert!(config.nodes[0].data_dir.ends_with("b.etcd"));
+    for (line, variable, why) in [
+        ("--name a", ("ETCD_NAME", "b"), "both set"),
+        ("", ("ETCD_DATA_DIR", "/var/lib/etcd\r"), "one line"),
+        ("", ("ETCD_CLIENT_CERT_AUTH", "yes"), "true or false"),
+        ("", ("ETCD_ROOT_PASSWORD", "x"), "auth enable"),
+        ("--debug false", ("ETCD_NAME", "b"), "not a flag"),
+        ("--data-dri x", ("ETCD_NAME", "b"), "--data-dir?"),
+    ] {
+        assert!(given(line, &[variable]).unwrap_err().contains(why), "{line} {variable:?}");
+    }
+}
+
+#[test]
+fn a_file_is_read_as_people_save_it() {
+    let text = "\u{feff}name: 1\r\nwal-dir:\r\nwatch-progress-notify-interval: 2000000000\r\n\
+        listen-client-urls: http://localhost:1,\r\n  https://10.0.0.1:1\r\n\
+        auto-compaction-retention: \"2\"\r\ncipher-suites: [TLS_A,\r\n  TLS_B]\r\n\
+        client-transport-security: {cert-file: /c, key-file: /k, trusted-ca-file: /ca, client-cert-auth: yes}\r\n\
+        peer-transport-security:\r\n  auto-tls: false\r\n  allowed-cn:\r\n";
+    let config = translated(&yaml::parse(text).unwrap()).unwrap();
+    assert_eq!([config.etcd.progress_ms, config.storage.history_ms], [2_000, 7_200_000]);
+    assert_eq!(
+        (&*config.nodes[0].client, &*config.listen.clients[0]),
+        ("10.0.0.1:1", "http://127.0.0.1:1")
+    );
+    let tls = config.tls;
+    assert!(tls.client_certificates && tls.certificate_logins && tls.peer_mode() == "off");
+    assert_eq!(tls.cipher_suites, ["TLS_A", "TLS_B"]);
+    for wrong in [
+        "a: [",
+        "- name",
+        "name: a\nname: b",
+        "debug: [true]",
+        "<<: {debug: true}",
+        "client-transport-security: {allowed-cn: a}",
+    ] {
+        assert!(yaml::parse(wrong).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn a_flag_that_protects_something_is_honoured_or_refused() {
+    let https = "--listen-client-urls https://a:1 --cert-file c --key-file k";
+    for (line, why) in [
+        ("--client-cert-auth --trusted-ca-file ca", "would let everybody in"),
+        ("--peer-cert-allowed-cn a", "would let everybody in"),
+        (&format!("{https} --client-cert-auth"), "--trusted-ca-file is needed"),
+        (&format!("{https} --client-crl-file crl"), "needs --trusted-ca-file"),
+        (
+            "--listen-peer-urls https://a:1 --peer-auto-tls --peer-client-cert-auth",
+            "only if no certificates",
+        ),
+        ("--listen-peer-urls https://a:1,http://b:1 --peer-auto-tls", "must all begin"),
+        ("--listen-metrics-urls https://a:1", "needs tls.mode"),
+        ("--auth-token jwt,ttl=5m", "do not expire"),
+        ("--auth-token-ttl 60", "do not expire"),
+        ("--bcrypt-cost 12", "above 10"),
+        ("--feature-gates InitialCorruptCheck=true,CompactHashCheck=true", "quorate status"),
+        (
+            "--feature-gates CompactHashCheck=true --feature-gates LeaseCheckpoint=true",
+            "quorate status",
+        ),
+        (
+            "--name a --initial-cluster a=http://127.0.0.1:1 --initial-advertise-peer-urls http://127.0.0.1:2",
+            "check --name",
+        ),
+        ("--force-new-cluster", "quorate recover"),
+    ] {
+        assert!(config(line).unwrap_err().contains(why), "{line}");
+    }
+    config("--force-new-cluster=false --enable-v2=false --proxy off --corrupt-check-time 0s --auth-token simple").unwrap();
+    let tls =
+        config(&format!("{https} --trusted-ca-file ca --tls-min-version TLS1.3")).unwrap().tls;
+    assert!(tls.client_certificates && !tls.certificate_logins && tls.versions == "1.3");
+}
+
+#[test]
+fn founders_agree_on_their_cluster_in_whatever_order_they_list_it() {
+    let id = |name: &str, list: &str, token: &str| {
+        let line = format!(
+            "--name {name} --initial-cluster {list} --initial-cluster-token {token} --listen-client-urls http://{name}:1"
+        );
+        let config = config(&line).unwrap();
+        let members = quorate_node::settings::membership(&config);
+        quorate_node::settings::cluster_id(&config.cluster.name, &members)
+    };
+    let first = id("a", "a=http://a:2,b=http://b:2,b=http://localhost:2", "Ours_1");
+    assert_eq!(first, id("b", "b=http://localhost:2,b=http://B:2,a=http://a:2", "Ours_1"));
+    assert_ne!(first, id("b", "a=http://a:2,b=http://b:2", "Ours.1"));
+}
+
+#[test]
+fn the_manual_has_the_table() {
+    let mut table = "| flags | here |\n|---|---|\n".to_owned();
+    for (fate, text, flags) in GROUPS {
+        let names: Vec<String> = flags.iter().map(|(name, _)| format!("`{name}`")).collect();
+        table += &format!("| {} | {}{text} |\n", names.join(", "), fate.prefix());
+    }
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/coming-from.md");
+    let page = std::fs::read_to_string(path).unwrap();
+    let (before, rest) = page.split_once("| flags | here |").unwrap();
+    let wanted = format!("{before}{table}\n{}", rest.split_once("\n\n").unwrap().1);
+    if std::env::var_os("QUORATE_REWRITE").is_some() {
+        std::fs::write(path, &wanted).unwrap();
+    }
+    assert!(std::fs::read_to_string(path).unwrap() == wanted, "run with QUORATE_REWRITE=1");
+}

@@ -1,0 +1,214 @@
+//! Puts a node's configuration together from etcd's flags.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use quorate_net::tls::{Files, Keyring, Pair, Role};
+use toml::{Table, Value};
+use ureq::Agent;
+use ureq::tls::TlsConfig;
+
+use super::addresses::{Listening, Url, preferred, urls};
+use super::given::Given;
+use super::members::{self, Place};
+use super::security::{self, Side};
+use super::settings::{self, Settings};
+use super::{fixtures, refused};
+use crate::cli::shared::access::http_tls_of;
+use crate::cli::shared::connect::agent_with;
+use crate::cli::shared::output::{Failed, escape};
+
+/// etcd begins as soon as a majority runs. This leaves a slower member the time to show its data.
+const FIRST_START_WAIT_MS: i64 = 5_000;
+
+pub(super) struct Translation {
+    pub(super) data_dir: PathBuf,
+    pub(super) place: Place,
+    settings: Settings,
+    addresses: Addresses,
+}
+
+struct Addresses {
+    clients: Listening,
+    peers: Listening,
+    probes: Listening,
+    client: Url,
+    peer: Url,
+}
+
+fn name(given: &Given) -> &str {
+    given.text("name").unwrap_or("default")
+}
+
+pub(super) fn absolute(path: &str) -> Result<PathBuf, Failed> {
+    std::path::absolute(path).map_err(|error| Failed::file(path, &error))
+}
+
+pub(super) fn data_dir(given: &Given) -> Result<PathBuf, Failed> {
+    if given.text("data-dir").is_none() && std::path::Path::new("/bitnami/etcd").is_dir() {
+        return Err(refused(
+            "/bitnami/etcd is mounted, but only Bitnami's scripts use it unasked: set \
+             ETCD_DATA_DIR=/bitnami/etcd/data and ETCD_LISTEN_CLIENT_URLS",
+        ));
+    }
+    absolute(given.text("data-dir").unwrap_or(&format!("{}.etcd", name(given))))
+}
+
+impl Addresses {
+    /// `listed` is the node's URL in `--initial-cluster`, by which the others know it.
+    fn of(given: &Given, listed: Option<&Url>) -> Result<Self, Failed> {
+        let or_usual = |flag, usual| match urls(given, flag)? {
+            none if none.is_empty() => Url::parse(flag, usual).map(|url| vec![url]),
+            urls => Ok(urls),
+        };
+        let wanted = urls(given, "advertise-client-urls")?;
+        let wanted = preferred(&wanted);
+        let for_clients = [
+            or_usual("listen-client-urls", "http://localhost:2379")?,
+            urls(given, "listen-client-http-urls")?,
+        ];
+        let clients = Listening::on(for_clients.concat(), wanted)?;
+        let probes = Listening::on(urls(given, "listen-metrics-urls")?, wanted)?;
+        let of_peer = urls(given, "initial-advertise-peer-urls")?;
+        let of_peer = listed.or(preferred(&of_peer));
+        let peers = Listening::on(or_usual("listen-peer-urls", "http://localhost:2380")?, of_peer)?;
+        if peers.urls.iter().chain(of_peer).any(|url| url.has_tls != peers.own().has_tls) {
+            return Err(mixed_peers());
+        }
+        let (client, peer) = (clients.advertised(wanted), peers.advertised(of_peer));
+        Ok(Self { clients, peers, probes, client, peer })
+    }
+}
+
+/// A unit that was copied without its name would take the place of another member.
+fn check_own_entry(given: &Given, listed: Option<&Url>) -> Result<(), Failed> {
+    let name = escape(name(given).as_bytes());
+    let advertised = urls(given, "initial-advertise-peer-urls")?;
+    let is_own = |listed: &Url| {
+        advertised.is_empty() || advertised.iter().any(|url| url.leads_to(&listed.address()))
+    };
+    match listed {
+        Some(url) if is_own(url) => Ok(()),
+        Some(url) => Err(refused(format!(
+            "--initial-cluster has {name} at {}, which is not in --initial-advertise-peer-urls: check --name",
+            url.text()
+        ))),
+        None => Err(refused(format!("--initial-cluster has no member named {name}: check --name"))),
+    }
+}
+
+fn mixed_peers() -> Failed {
+    refused("the peer URLs must all begin with http://, or all with https://")
+}
+
+impl Translation {
+    /// Writes nothing if it only `prints`. A new member asks the others for its id in any case.
+    pub(super) fn of(given: &Given, prints: bool, notes: &mut Vec<String>) -> Result<Self, Failed> {
+        let (name, data_dir) = (name(given), data_dir(given)?);
+        let stored = Place::stored(&data_dir)?;
+        let listed = members::listed(given)?;
+        if stored.is_none() && !listed.is_empty() {
+            check_own_entry(given, listed.get(name))?;
+        }
+        let is_moved = stored.is_some() && given.text("initial-advertise-peer-urls").is_some();
+        let addresses = Addresses::of(given, listed.get(name).filter(|_| !is_moved))?;
+        let side = |url: &Url, prefix| {
+            url.has_tls.then(|| security::side(given, prefix, &data_dir)).transpose()
+        };
+        let sides = [side(&addresses.client, "")?, side(&addresses.peer, "peer-")?];
+        let mut settings = Settings::default();
+        settings::translate(given, &mut settings, notes)?;
+        security::translate(given, sides.each_ref().map(Option::as_ref), &mut settings)?;
+        let place = match stored {
+            Some(place) => place,
+            None => first_place(given, &listed, &addresses.peer, sides[1].as_ref())?,
+        };
+        let [clients, peers] =
+            [(&addresses.clients, &addresses.client), (&addresses.peers, &addresses.peer)]
+                .map(|(listening, own)| [&listening.urls[..], std::slice::from_ref(own)].concat());
+        for ((purpose, urls), side) in [("client", clients), ("peer", peers)].iter().zip(&sides) {
+            if !prints && side.as_ref().is_some_and(|side| side.is_automatic) {
+                fixtures::write(
+                    &data_dir,
+                    purpose,
+                    urls,
+                    given.number("self-signed-cert-validity").unwrap_or(1),
+                )?;
+            }
+        }
+        settings.set("etcd.name", name);
+        let mut translation = Self { data_dir, place, settings, addresses };
+        translation.add_cluster_and_node();
+        Ok(translation)
+    }
+
+    fn add_cluster_and_node(&mut self) {
+        let Self { data_dir, place, settings, addresses } = self;
+        let Addresses { clients, peers, probes, client, peer } = addresses;
+        settings.set("cluster.name", &*place.cluster);
+        settings.list("cluster.join", place.join.clone());
+        // A member may have moved to the address at which another one began.
+        place.peers.retain(|other| !other.ends_with(&format!("={}", peer.address())));
+        settings.list("cluster.peers", place.peers.clone());
+        if !place.peers.is_empty() {
+            settings.set("cluster.first_start_wait_ms", FIRST_START_WAIT_MS);
+        }
+        settings.list("listen.clients", clients.urls[1..].iter().map(Url::text).collect());
+        settings.list("listen.peers", peers.urls[1..].iter().map(Url::address).collect());
+        settings.list("listen.probes", probes.urls.iter().map(Url::text).collect());
+        let node = [
+            ("id", Value::from(place.id.0.cast_signed())),
+            ("client", clients.own().address().into()),
+            ("client_advertise", client.address().into()),
+            ("peer", peers.own().address().into()),
+            ("peer_advertise", peer.address().into()),
+            ("data_dir", (*data_dir.to_string_lossy()).into()),
+            // The flags have asked for each address in so many words.
+            ("insecure_listen", true.into()),
+        ];
+        let node: Table = node.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
+        settings.0.insert("node".to_owned(), vec![node].into());
+    }
+
+    pub(super) fn text(&self) -> String {
+        format!(
+            "# Made from etcd's flags. A node that is started with them does not read this file.\n\n{}",
+            self.settings.0
+        )
+    }
+}
+
+fn first_place(
+    given: &Given,
+    listed: &BTreeMap<String, Url>,
+    own: &Url,
+    tls: Option<&Side>,
+) -> Result<Place, Failed> {
+    if listed.values().any(|url| url.has_tls != own.has_tls) {
+        return Err(mixed_peers());
+    }
+    match given.text("initial-cluster-state").unwrap_or("new") {
+        "new" => Place::founding(given, name(given), listed),
+        "existing" => {
+            let others = listed.iter().filter(|(other, _)| *other != name(given));
+            Place::joining(&agent(tls, own)?, own, &others.map(|(_, url)| url).collect::<Vec<_>>())
+        }
+        _ => Err(refused("--initial-cluster-state takes new or existing")),
+    }
+}
+
+/// A client for the peer addresses of the other members.
+fn agent(tls: Option<&Side>, own: &Url) -> Result<Agent, Failed> {
+    let Some(side) = tls else { return Ok(agent_with(TlsConfig::default(), false)) };
+    // The node's own files are made only once it is known to start.
+    let scratch = side.is_automatic.then(tempfile::tempdir).transpose();
+    let scratch = scratch.map_err(|error| Failed::file("a temporary directory", &error))?;
+    scratch
+        .iter()
+        .try_for_each(|dir| fixtures::write(dir.path(), "peer", std::slice::from_ref(own), 1))?;
+    let [certificate, key, ca] =
+        scratch.as_ref().map_or(side.files.clone(), |it| fixtures::paths(it.path(), "peer"));
+    let keyring = Keyring::open(Files { ca, own: Some(Pair { certificate, key }) }, Role::Client)
+        .map_err(refused)?;
+    Ok(agent_with(http_tls_of(keyring.files()), true))
+}

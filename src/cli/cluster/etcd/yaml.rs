@@ -1,0 +1,101 @@
+//! Reads etcd's configuration file, whose keys are the flags' names, apart from a few sections.
+
+use std::path::Path;
+
+use yaml_rust2::{Yaml, YamlLoader};
+
+use super::given::Given;
+use super::refused;
+use super::table::{self, Value};
+use crate::cli::shared::connect::read_bounded;
+use crate::cli::shared::output::{Failed, escape};
+use crate::cli::shared::records::start::is_utf16;
+
+const FILE_BYTES: u64 = 1 << 20;
+
+pub(super) fn read(path: &Path) -> Result<Given, Failed> {
+    let name = path.display();
+    let bytes = std::fs::File::open(path).and_then(|file| read_bounded(file, FILE_BYTES));
+    let bytes = bytes.map_err(|error| refused(format!("cannot read {name}: {error}")))?;
+    let text = str::from_utf8(&bytes)
+        .ok()
+        .filter(|_| !is_utf16(&bytes) && bytes.len() as u64 <= FILE_BYTES);
+    let text = text.ok_or_else(|| refused(format!("{name} must be UTF-8, of at most 1 MiB")))?;
+    parse(text).map_err(|why| refused(format!("{name}: {why}")))
+}
+
+pub(super) fn parse(text: &str) -> Result<Given, String> {
+    let documents = YamlLoader::load_from_str(text.trim_start_matches('\u{feff}'));
+    let documents = documents
+        .map_err(|error| format!("line {} is not YAML, or repeats a key", error.marker().line()))?;
+    let mut given = Given::default();
+    match documents.first() {
+        None | Some(Yaml::Null) => {}
+        Some(document) => add(&mut given, "", document)?,
+    }
+    Ok(given)
+}
+
+fn add(given: &mut Given, section: &str, keys: &Yaml) -> Result<(), String> {
+    let keys = keys.as_hash().ok_or("it must have keys with values, such as `name: default`")?;
+    for (key, value) in keys.iter().filter(|(_, value)| !value.is_null()) {
+        // Go matches the keys in any case.
+        let key = key.as_str().unwrap_or_default().to_ascii_lowercase();
+        let name = flag_of(section, &key);
+        if key == "<<" {
+            return Err("merge keys (<<) are not read: write the keys out".to_owned());
+        } else if name == "allowed-cn" && word(value, Value::Text).is_none_or(|it| !it.is_empty()) {
+            return Err(
+                "allowed-cn is refused for clients: use allowed-hostname, or users".to_owned()
+            );
+        } else if value.as_hash().is_some() {
+            add(given, &key, value)?;
+        } else if let Some((_, kind, _)) = table::find(&name) {
+            let word =
+                word(value, *kind).ok_or_else(|| format!("{key} has a value of the wrong type"))?;
+            given.set(&name, &word).map_err(|failed| failed.message)?;
+        } else {
+            given.notes.push(format!(
+                "the key {} is not read: etcd has none such",
+                escape(key.as_bytes())
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn flag_of(section: &str, key: &str) -> String {
+    match (section, key) {
+        ("client-transport-security", "allowed-hostname") => {
+            "client-cert-allowed-hostname".to_owned()
+        }
+        ("peer-transport-security", "allowed-cn" | "allowed-hostname") => {
+            format!("peer-cert-{key}")
+        }
+        ("peer-transport-security", _) => format!("peer-{key}"),
+        ("discovery-config", _) => format!("discovery-{}", key.trim_start_matches("discovery-")),
+        ("socket-options", _) => format!("socket-{key}"),
+        ("" | "client-transport-security", _) => key.replace("catch-up", "catchup"),
+        _ => format!("{section}.{key}"),
+    }
+}
+
+/// A value as its flag would have it.
+fn word(value: &Yaml, kind: Value) -> Option<String> {
+    Some(match (value, kind) {
+        (Yaml::Integer(nanoseconds), Value::Time) => format!("{nanoseconds}ns"),
+        // etcd reads YAML 1.1.
+        (Yaml::String(word), Value::Switch) => match word.to_ascii_lowercase().as_str() {
+            "y" | "yes" | "on" => "true".to_owned(),
+            "n" | "no" | "off" => "false".to_owned(),
+            _ => word.clone(),
+        },
+        (Yaml::String(word) | Yaml::Real(word), _) => word.trim().replace('\n', " "),
+        (Yaml::Integer(number), _) => number.to_string(),
+        (Yaml::Boolean(is_on), _) => is_on.to_string(),
+        (Yaml::Array(items), Value::Text) => {
+            items.iter().map(|item| word(item, kind)).collect::<Option<Vec<_>>>()?.join(",")
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,101 @@
+//! What a keyring demands beyond a trusted CA: versions, cipher suites, names, and no revocation.
+
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+
+use super::certificate::{common_name, names_host, serial};
+
+const LIST_BYTES: u64 = 64 << 20;
+
+/// The rules of one keyring. The default allows all that its CAs have signed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rules {
+    /// A file of revocation lists.
+    pub revoked: Option<PathBuf>,
+    /// The other side's certificate must have one of these common names, if there are any.
+    pub names: Vec<String>,
+    /// It must be valid for one of these hosts, if there are any.
+    pub hosts: Vec<String>,
+    /// The suites of TLS 1.2, by IANA's names; empty for all.
+    pub suites: Vec<String>,
+    /// Whether TLS 1.2 is off.
+    pub refuses_1_2: bool,
+    /// Whether TLS 1.3 is off.
+    pub refuses_1_3: bool,
+}
+
+/// The serial numbers of revoked certificates.
+pub(super) type Revoked = BTreeSet<Vec<u8>>;
+
+impl Rules {
+    /// Leaves out the suites that are not allowed. A version without suites is not spoken.
+    pub(super) fn restrict(&self, provider: &mut CryptoProvider) {
+        provider.cipher_suites.retain(|suite| {
+            let name = suite.suite().as_str().unwrap_or_default();
+            // Go also writes the suites of ChaCha20 without their hash.
+            let is_named = |it: &String| *it == name || format!("{it}_SHA256") == name;
+            match suite.tls13() {
+                Some(_) => !self.refuses_1_3,
+                None => {
+                    !self.refuses_1_2
+                        && (self.suites.is_empty() || self.suites.iter().any(is_named))
+                }
+            }
+        });
+    }
+
+    /// Checks a chain of certificates that a trusted CA has signed.
+    pub(super) fn judge(
+        &self,
+        chain: &[CertificateDer<'_>],
+        revoked: &Revoked,
+    ) -> Result<(), String> {
+        let Some(own) = chain.first() else { return Ok(()) };
+        if !revoked.is_empty()
+            && chain.iter().any(|it| serial(it).is_none_or(|it| revoked.contains(&it)))
+        {
+            return Err("its certificate is revoked".to_owned());
+        }
+        if !self.names.is_empty() && !common_name(own).is_some_and(|it| self.names.contains(&it)) {
+            return Err("the common name of its certificate is not an allowed one".to_owned());
+        }
+        if !self.hosts.is_empty()
+            && !self.hosts.iter().any(|it| names_host(own, &format!("{it}:0")))
+        {
+            return Err("its certificate names none of the allowed hosts".to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// Reads lists in PEM, or one in DER. As in etcd, a serial number counts whoever has signed the list:
+/// a list can only refuse certificates. webpki would not read OpenSSL's lists of version 1.
+pub(super) fn read_revoked(file: &Path) -> Result<Revoked, String> {
+    let name = file.display();
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(file).and_then(|it| it.take(LIST_BYTES).read_to_end(&mut bytes));
+    read.map_err(|error| format!("{name}: {error}"))?;
+    let unreadable = || format!("{name} is not a revocation list in PEM or DER");
+    let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes);
+    let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(text).collect();
+    let mut lists = lists.map_err(|_| unreadable())?;
+    // A list whose first line is damaged would be skipped, and its certificates admitted.
+    let ends = text.windows(8).filter(|it| it == b"X509 CRL").count();
+    if ends != 2 * lists.len() {
+        return Err(unreadable());
+    }
+    if lists.is_empty() {
+        lists.push(bytes.into());
+    }
+    let mut revoked = Revoked::new();
+    for list in &lists {
+        let (_, list) = x509_parser::parse_x509_crl(list).map_err(|_| unreadable())?;
+        revoked.extend(list.iter_revoked_certificates().map(|it| it.serial().to_bytes_be()));
+    }
+    Ok(revoked)
+}

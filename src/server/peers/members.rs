@@ -1,0 +1,26 @@
+//! Lists the members for a node that joins as etcd's do: it knows only the peer addresses, and
+//! finds its id by its own.
+
+use actix_web::{HttpResponse, web};
+use serde_json::json;
+
+use super::Acceptor;
+
+pub(crate) async fn list(acceptor: web::Data<Acceptor>) -> HttpResponse {
+    let Acceptor { settings, view, .. } = &**acceptor;
+    let refuse = |mut response: actix_web::HttpResponseBuilder, message: &str| {
+        response.json(json!({"code": "permission_denied", "message": message}))
+    };
+    if settings.secrets.own().is_some() || !settings.web.etcd {
+        return refuse(
+            HttpResponse::Forbidden(),
+            "this cluster is joined with `quorate node --join`",
+        );
+    }
+    if let Some(why) = view.first_start.why_waiting() {
+        return refuse(HttpResponse::ServiceUnavailable(), &why);
+    }
+    HttpResponse::Ok().json(json!({
+        "cluster": view.cluster(), "cluster_id": view.cluster_id(), "members": view.members(),
+    }))
+}

@@ -1,0 +1,78 @@
+//! Opens the sockets on which a node listens.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
+
+use quorate_actors::settings::{FurtherAddress, Web};
+use socket2::{Domain, Socket, Type};
+
+use crate::run::NodeError;
+
+/// The sockets of a node's own two addresses.
+#[derive(Debug)]
+pub struct Listeners {
+    /// For clients.
+    pub clients: TcpListener,
+    /// For the other nodes.
+    pub peers: TcpListener,
+}
+
+impl Listeners {
+    /// Listens on both addresses. With port 0, the system chooses a free port.
+    ///
+    /// # Errors
+    /// If an address is in use, or does not belong to this machine.
+    pub fn bind(client: &str, peer: &str) -> Result<Self, NodeError> {
+        Ok(Self { clients: listen("node.client", client)?, peers: listen("node.peer", peer)? })
+    }
+}
+
+/// A socket, and whether it has no TLS whatever `tls.mode` is.
+pub(crate) type Listener = (TcpListener, bool);
+
+/// All sockets of a node.
+pub(crate) struct Sockets {
+    pub(crate) clients: Vec<Listener>,
+    pub(crate) peers: Vec<Listener>,
+    pub(crate) probes: Vec<Listener>,
+}
+
+impl Sockets {
+    /// Opens the further addresses.
+    pub(crate) fn open(
+        Listeners { clients, peers }: Listeners,
+        web: &Web,
+    ) -> Result<Self, NodeError> {
+        let all = |own: Option<TcpListener>, further: &[FurtherAddress]| {
+            let further = further.iter().map(|it| Ok((listen(it.key, &it.address)?, it.is_plain)));
+            own.map(|own| Ok((own, false))).into_iter().chain(further).collect::<Result<_, _>>()
+        };
+        Ok(Self {
+            clients: all(Some(clients), &web.client_addresses)?,
+            peers: all(Some(peers), &web.peer_addresses)?,
+            probes: all(None, &web.probe_addresses)?,
+        })
+    }
+}
+
+fn listen(what: &'static str, address: &str) -> Result<TcpListener, NodeError> {
+    let failed = |error| NodeError::Bind { what, address: address.to_owned(), error };
+    let mut last = io::Error::other("the name has no address");
+    for address in address.to_socket_addrs().map_err(failed)? {
+        match bind(address) {
+            Ok(listener) => return Ok(listener),
+            Err(error) => last = error,
+        }
+    }
+    Err(failed(last))
+}
+
+/// Binds so that a node can be started again at once, while old connections still linger.
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(1_024)?;
+    Ok(socket.into())
+}
