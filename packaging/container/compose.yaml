@@ -4,6 +4,8 @@ name: quorate
 x-node: &node
   image: quorate
   pull_policy: never
+  # The quota follows this limit.
+  mem_limit: 256m
   read_only: true
   cap_drop: [ALL]
   restart: unless-stopped

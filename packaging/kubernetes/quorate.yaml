@@ -35,6 +35,17 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
+  name: quorate-name
+  namespace: quorate
+  # Like the volumes, the name outlives the release.
+  annotations: {helm.sh/resource-policy: keep}
+data:
+  name: "quorate"
+---
+# Source: quorate/templates/config.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
   name: quorate
   namespace: quorate
 data:
@@ -125,6 +136,7 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: quorate}
+      annotations: {}
     spec:
       automountServiceAccountToken: false
       # A service named quorate-node would set variables that Quorate reads as configuration.
@@ -136,6 +148,8 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - {"labelSelector":{"matchLabels":{"app.kubernetes.io/name":"quorate"}},"maxSkew":1,"topologyKey":"topology.kubernetes.io/zone","whenUnsatisfiable":"ScheduleAnyway"}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -145,15 +159,13 @@ spec:
       containers:
         - name: quorate
           image: "registry.example/quorate:VERSION"
+          env:
+            - {name: QUORATE_CONFIG, value: /etc/quorate/config.toml}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          env:
-            - {name: QUORATE_CONFIG, value: /etc/quorate/config.toml}
-          command:
-            - quorate
-            - node
+          command: [quorate, node]
           # Allows half an hour for loading the state and the log.
           startupProbe:
             httpGet: {path: /healthz, port: probes}

@@ -84,6 +84,11 @@ pub(crate) const SYSTEM_TOOLS: Need = Need {
     probe: "hash systemd-nspawn dbus-daemon dpkg-shlibdeps ip pgrep yq openssl curl",
     remedy: Remedy::Apt("systemd-container dbus dpkg-dev iproute2 procps yq openssl curl"),
 };
+pub(crate) const ENGINE: Need = Need {
+    name: "programs that build and run images",
+    probe: "hash buildah podman runc strip; [ -e /etc/ssl/certs/ca-certificates.crt ]",
+    remedy: Remedy::Apt("buildah podman runc binutils ca-certificates"),
+};
 pub(crate) const MICROMAMBA: Need = Need {
     name: "micromamba",
     probe: "hash micromamba",

@@ -103,7 +103,7 @@ pub(crate) static CI: [Step; 11] = [
     },
     Step {
         name: "kubernetes",
-        summary: "the Helm chart, and a control plane through failovers and a move from etcd",
+        summary: "the Helm chart, kubeadm, and a control plane through failovers and a move from etcd",
         needs: &[
             needs::ROOT,
             needs::C,
@@ -112,6 +112,7 @@ pub(crate) static CI: [Step; 11] = [
             needs::CLIENT_TOOLS,
             needs::ETCD,
             needs::SYSTEM_TOOLS,
+            needs::ENGINE,
             needs::MICROMAMBA,
             needs::KUBERNETES,
         ],
@@ -119,14 +120,21 @@ pub(crate) static CI: [Step; 11] = [
     },
     Step {
         name: "packages",
-        summary: "the crates and the files of a release, from a debug build: installed and used",
+        summary: "the crates, the files of a release and the image, from a debug build: installed and used",
         needs: PACKAGING,
         work: Work::Line(".ci/packages"),
     },
 ];
 
-const PACKAGING: &[Need] =
-    &[needs::ROOT, needs::C, needs::NODE, needs::PYTHON, needs::CLIENT_TOOLS, needs::SYSTEM_TOOLS];
+const PACKAGING: &[Need] = &[
+    needs::ROOT,
+    needs::C,
+    needs::NODE,
+    needs::PYTHON,
+    needs::CLIENT_TOOLS,
+    needs::SYSTEM_TOOLS,
+    needs::ENGINE,
+];
 
 /// A release runs the first of these, then all of [`CI`], then the others.
 pub(crate) static RELEASE: [Step; 3] = [

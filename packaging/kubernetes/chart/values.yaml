@@ -3,6 +3,8 @@
 # The number of pods. Changing it does not change the members: use `quorate member` first.
 size: 3
 image: registry.example/quorate:VERSION
+# Empty keeps the name of an existing installation, and gives a new one its own.
+clusterName: ""
 # The quota follows the memory limit, or the machine's memory without one.
 resources:
   requests: {cpu: 500m, memory: 1Gi}
@@ -14,6 +16,16 @@ storage:
 settings: {}
 # The pods mount their volumes and start no node, so that a backup can be restored.
 maintenance: false
+
+# These apply to all pods.
+imagePullSecrets: []
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+# For the nodes. One without a labelSelector gets that of the nodes.
+topologySpreadConstraints:
+  - {topologyKey: topology.kubernetes.io/zone, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway}
 
 certManager:
   # With a name, all connections use TLS. The issuer must put its CA in ca.crt, and sign for nobody
@@ -27,6 +39,19 @@ backup:
   keepDays: 7
   size: 50Gi
   className: ""
+  # Has sh, ls and cat, to read the backups during maintenance.
+  toolsImage: docker.io/library/busybox:1.37
+
+archive:
+  # Runs `quorate backup follow` into s3://BUCKET/PATH. Empty for no archive.
+  destination: ""
+  # The name of a secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and other such variables.
+  secret: ""
+  keep: 7d
+  # Public keys of age.
+  encryptTo: []
+  resources:
+    requests: {cpu: 50m, memory: 128Mi}
 
 monitoring:
   # Creates a PodMonitor and the alerts, for the Prometheus operator.

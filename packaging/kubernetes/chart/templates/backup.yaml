@@ -21,20 +21,14 @@ spec:
       template:
         metadata:
           labels: {app.kubernetes.io/name: quorate-backup}
+          {{- include "quorate.annotations" . | nindent 10 }}
         spec:
           {{- include "quorate.pod" . | nindent 10 }}
           restartPolicy: OnFailure
           containers:
             - name: backup
               {{- include "quorate.container" . | nindent 14 }}
-              # Old backups are deleted only after a new one is saved.
-              command:
-                - sh
-                - -ec
-                - |
-                  [ ! -e /etc/quorate/backup.token ] || export QUORATE_TOKEN_FILE=/etc/quorate/backup.token
-                  quorate --config /etc/quorate/config.toml backup save "/mnt/$(date -u +%Y%m%dT%H%M%SZ).backup"
-                  find /mnt/*.backup -mtime +{{ sub .Values.backup.keepDays 1 }} -delete
+              command: [quorate, backup, save, /mnt, --keep={{ .Values.backup.keepDays }}d]
               volumeMounts:
                 - {name: config, mountPath: /etc/quorate, readOnly: true}
                 - {name: backups, mountPath: /mnt}
@@ -49,11 +43,13 @@ kind: Pod
 metadata:
   name: backups
   namespace: {{ .Release.Namespace }}
+  {{- include "quorate.annotations" . | nindent 2 }}
 spec:
   {{- include "quorate.pod" . | nindent 2 }}
   containers:
     - name: backups
-      {{- include "quorate.container" . | nindent 6 }}
+      image: {{ required "backup.toolsImage is missing: upgrade with --reset-then-reuse-values" .Values.backup.toolsImage | quote }}
+      {{- include "quorate.restricted" . | nindent 6 }}
       command: [sh, -c, 'trap "exit 0" TERM; sleep infinity & wait']
       volumeMounts:
         - {name: backups, mountPath: /mnt, readOnly: true}

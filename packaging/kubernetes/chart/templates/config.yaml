@@ -1,4 +1,15 @@
 {{- $namespace := .Release.Namespace }}
+{{- $name := include "quorate.clusterName" . }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: quorate-name
+  namespace: {{ $namespace }}
+  # Like the volumes, the name outlives the release.
+  annotations: {helm.sh/resource-policy: keep}
+data:
+  name: {{ quote $name }}
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -8,7 +19,7 @@ data:
   # a new cluster only together with all of them.
   config.toml: |
     [cluster]
-    name = "quorate"
+    name = {{ quote $name }}
     secret_file = "peer.secret"
     first_start = "all"
 

@@ -12,7 +12,7 @@ spec:
     - from:
         - namespaceSelector:
             matchLabels: {quorate-client: "true"}
-        {{- if .Values.backup.schedule }}
+        {{- if or .Values.backup.schedule (.Values.archive).destination }}
         - podSelector:
             matchLabels: {app.kubernetes.io/name: quorate-backup}
         {{- end }}

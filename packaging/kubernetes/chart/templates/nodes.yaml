@@ -14,8 +14,14 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: quorate}
+      {{- include "quorate.annotations" . | nindent 6 }}
     spec:
       {{- include "quorate.pod" . | nindent 6 }}
+      {{- $nodes := dict "labelSelector" (dict "matchLabels" (dict "app.kubernetes.io/name" "quorate")) }}
+      topologySpreadConstraints:
+        {{- range .Values.topologySpreadConstraints }}
+        - {{ toJson (ternary . (merge (deepCopy .) $nodes) (hasKey . "labelSelector")) }}
+        {{- end }}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -25,17 +31,13 @@ spec:
       containers:
         - name: quorate
           {{- include "quorate.container" . | nindent 10 }}
-          env:
-            - {name: QUORATE_CONFIG, value: /etc/quorate/config.toml}
           {{- if .Values.maintenance }}
-          command: [sh, -c, 'trap "exit 0" TERM; sleep infinity & wait']
+          command: [quorate, node, --maintenance]
+          {{- if (.Values.archive).destination }}
+          {{- include "quorate.archiveCredentials" . | nindent 10 }}
+          {{- end }}
           {{- else }}
-          command:
-            - quorate
-            {{- range $key, $value := .Values.settings }}
-            - {{ printf "--set=%s=%s" $key $value | quote }}
-            {{- end }}
-            - node
+          command: [quorate, node]
           # Allows half an hour for loading the state and the log.
           startupProbe:
             httpGet: {path: /healthz, port: probes}
