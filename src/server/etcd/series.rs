@@ -198,6 +198,11 @@ impl Api {
         for (name, help, value) in [
             ("server_has_leader", "1 if a leader is known", u64::from(status.leader.is_some())),
             ("server_is_leader", "1 on the leader", u64::from(status.role == "leader")),
+            (
+                "server_is_learner",
+                "1 on a member without a vote",
+                u64::from(status.role == "learner"),
+            ),
             ("server_proposals_pending", "Entries that are not committed yet", pending),
             ("server_quota_backend_bytes", "The quota", status.quota_bytes),
             ("mvcc_db_total_size_in_bytes", "The size of the data", status.size_bytes),
