@@ -66,8 +66,8 @@ fn bench(words: &[&str]) -> Result<(), String> {
 }
 
 fn release(words: &[&str]) -> Result<(), String> {
-    let [versions, hunt, files] = &RELEASE;
-    let steps: Vec<&Step> = [versions].into_iter().chain(&CI).chain([hunt, files]).collect();
+    let [versions, costs, hunt, files] = &RELEASE;
+    let steps: Vec<&Step> = [versions].into_iter().chain(&CI).chain([costs, hunt, files]).collect();
     run_steps(&steps, words)
 }
 

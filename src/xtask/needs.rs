@@ -33,6 +33,8 @@ pub(crate) const C: Need = Need {
     probe: "hash cc make xz",
     remedy: Remedy::Apt("gcc libc6-dev make xz-utils"),
 };
+pub(crate) const VALGRIND: Need =
+    Need { name: "Valgrind", probe: "hash valgrind kill", remedy: Remedy::Apt("valgrind procps") };
 pub(crate) const CLIPPY: Need = Need {
     name: "rustfmt and clippy",
     probe: "cargo fmt --version; cargo clippy --version",

@@ -137,12 +137,18 @@ const PACKAGING: &[Need] = &[
 ];
 
 /// A release runs the first of these, then all of [`CI`], then the others.
-pub(crate) static RELEASE: [Step; 3] = [
+pub(crate) static RELEASE: [Step; 4] = [
     Step {
         name: "versions",
         summary: "everything is committed, and the packages, the changelog and the tag agree",
         needs: &[],
         work: Work::Function(versions::check),
+    },
+    Step {
+        name: "costs",
+        summary: "a put, a get and an event take no more instructions than are recorded",
+        needs: &[needs::C, needs::VALGRIND],
+        work: Work::Last("cargo bench --features jemalloc --bench operations -- costs"),
     },
     Step {
         name: "hunt",
