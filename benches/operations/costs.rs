@@ -87,7 +87,12 @@ async fn instructions(work: Work) -> u64 {
     Command::new("kill").arg(node.id().to_string()).status().expect("the node can be stopped");
     assert!(node.wait().expect("it ends").success(), "the node has failed");
     let counts = std::fs::read_to_string(counts).expect("valgrind has written its counts");
-    counts.lines().find_map(|it| it.strip_prefix("summary: ")?.parse().ok()).expect("a total")
+    // The threads of sled spin here at a start, for as long as the scheduler lets them.
+    let functions = counts.split("\nfn=").skip(1).filter(|it| !it.starts_with("<sled::lazy::Lazy"));
+    let lines = functions
+        .flat_map(str::lines)
+        .filter(|it| it.starts_with(|first: char| first.is_ascii_digit()));
+    lines.filter_map(|it| it.split_once(' ')?.1.parse::<u64>().ok()).sum()
 }
 
 async fn perform(work: Work, address: &str) {

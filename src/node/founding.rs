@@ -19,12 +19,11 @@ use crate::settings::{cluster_id, membership};
 use crate::{Error, ErrorKind};
 
 /// What a volume holds after a first start.
-const OWN_FILES: [&str; 17] = [
+const OWN_FILES: [&str; 16] = [
     "applied",
-    "config.toml",
     "fixtures",
-    "notes",
-    "notes.new",
+    "last-heard",
+    "last-heard.new",
     "events",
     "events.new",
     "LOCK",
@@ -38,6 +37,16 @@ const OWN_FILES: [&str; 17] = [
     "reserve-inodes",
     "state",
 ];
+
+/// The first line of the `config.toml` that a node with etcd's flags saves in its directory.
+pub const FROM_FLAGS: &str =
+    "# Made from etcd's flags. A node that is started with them does not read this file.";
+
+/// Whether a node has written this configuration, and not a person.
+#[must_use]
+pub fn is_from_flags(file: &Path) -> bool {
+    std::fs::read_to_string(file).is_ok_and(|text| text.starts_with(FROM_FLAGS))
+}
 
 /// Clears what an unfinished first start has left, if this start is meant for another cluster.
 ///
@@ -114,7 +123,10 @@ pub fn lock_if_unused(node: &Node) -> Option<DataDir> {
         return None;
     }
     let data = DataDir::look(&node.data_dir).ok()?;
-    let is_ours = |entry: DirEntry| OWN_FILES.iter().any(|name| entry.file_name() == *name);
+    let is_ours = |entry: DirEntry| {
+        OWN_FILES.iter().any(|name| entry.file_name() == *name)
+            || entry.file_name() == "config.toml" && is_from_flags(&entry.path())
+    };
     let has_only_ours = node.data_dir.read_dir().ok()?.all(|entry| entry.is_ok_and(is_ours));
     (has_only_ours && data.node() == node.id && is_unused(node, &data)).then_some(data)
 }

@@ -41,15 +41,15 @@ impl Inspector for Files {
 
     /// The file is never synced, and may be damaged: no data depends on it.
     fn load_notes(&self) -> Notes {
-        let bytes = std::fs::read(self.node.data_dir.join("notes")).unwrap_or_default();
+        let bytes = std::fs::read(self.node.data_dir.join("last-heard")).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
     }
 
     fn save_notes(&self, notes: &Notes) -> bool {
-        let new = self.node.data_dir.join("notes.new");
+        let new = self.node.data_dir.join("last-heard.new");
         let save = || {
             std::fs::write(&new, serde_json::to_vec(notes)?)?;
-            std::fs::rename(&new, self.node.data_dir.join("notes"))
+            std::fs::rename(&new, self.node.data_dir.join("last-heard"))
         };
         save().inspect_err(|error| log::debug!("notes: not saved: {error}")).is_ok()
     }

@@ -6,7 +6,7 @@
 //! data/n1/identity.toml   cluster, node, incarnation, format
 //! data/n1/peers.toml      the incarnations of the other members
 //! data/n1/events          the node's timeline, for `quorate events`
-//! data/n1/notes           the archives' progress and the members' names, as last heard
+//! data/n1/last-heard      the archives' progress and the members' names, as last heard
 //! data/n1/level           the level that all members are known to have
 //! data/n1/applied         the last entry that the node has applied
 //! data/n1/first-start     only until the node has taken part in a cluster

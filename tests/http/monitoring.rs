@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_core::wire::client::{Op, Watch, WatchOp, Watched};
 use quorate_harness::bare::{Socket, http};
 use quorate_harness::disk::Shim;
-use quorate_harness::{Cluster, Setup, run, run_with_input, split, wait_for, wait_until};
+use quorate_harness::{Cluster, Running, Setup, run, run_with_input, split, wait_for, wait_until};
 use serde_json::Value;
 
 use super::quorate;
@@ -68,7 +68,7 @@ async fn prometheus_accepts_the_alerts_its_configuration_and_the_metrics() {
     run_with_input(promtool("check metrics"), metrics_of_a_leader().await.as_bytes()).success();
 }
 
-/// The metrics of a leader that has a peer and a certificate.
+/// The metrics of a leader that has a peer, a certificate and an archive.
 async fn metrics_of_a_leader() -> String {
     let mut cluster = Setup::new(quorate(), 2).more("[tls]\nmode = \"accept\"\n").prepare();
     cluster.quorate(&split("certs init")).success();
@@ -78,11 +78,15 @@ async fn metrics_of_a_leader() -> String {
     cluster.leader().await;
     cluster.quorate(&split("put a 1")).success();
     cluster.quorate(&split("quota set a 1MB")).success();
+    let archive = cluster.log_of(1).with_extension("archive");
+    let _follower =
+        Running::start(cluster.command(&split("-q backup follow --within 1s")).arg(archive));
     let mut text = String::new();
     wait_until("a leader that has measured a round trip", || {
         let mut all = [1, 2].into_iter().map(|id| metrics(&cluster, id));
         text = all.find(|text| text.contains("\nquorate_raft_is_leader 1")).unwrap_or_default();
         text.contains("\nquorate_peer_round_trip_seconds{")
+            && text.contains("\nquorate_archive_lag_seconds{")
     });
     text
 }

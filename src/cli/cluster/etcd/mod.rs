@@ -46,6 +46,12 @@ impl FromFlags {
         if std::fs::read_to_string(&path).is_ok_and(|saved| saved == self.text) {
             return;
         }
+        if path.exists() && !quorate_node::founding::is_from_flags(&path) {
+            return log::warn!(
+                "node: {} is not from etcd's flags, and is left alone",
+                path.display()
+            );
+        }
         if let Err(error) = OutFile::replace(&path, self.text.as_bytes()) {
             log::warn!("node: cannot save {} for other commands: {error}", path.display());
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use quorate_net::tls::{Files, Keyring, Pair, Role};
+use quorate_node::founding::FROM_FLAGS;
 use toml::{Table, Value};
 use ureq::Agent;
 use ureq::tls::TlsConfig;
@@ -171,10 +172,7 @@ impl Translation {
     }
 
     pub(super) fn text(&self) -> String {
-        format!(
-            "# Made from etcd's flags. A node that is started with them does not read this file.\n\n{}",
-            self.settings.0
-        )
+        format!("{FROM_FLAGS}\n\n{}", self.settings.0)
     }
 }
 

@@ -23,6 +23,9 @@ impl NodeLog {
         log::set_max_level(logger.filter());
         let handle = Self(Arc::new(RwLock::new(logger)));
         log::set_boxed_logger(Box::new(handle.clone())).expect("a node has no other logger");
+        if chosen_filters().is_none() {
+            super::libraries::log_only_warnings();
+        }
         handle
     }
 
@@ -52,12 +55,15 @@ impl Log for NodeLog {
     }
 }
 
+/// Many containers pass an unset variable as an empty string.
+fn chosen_filters() -> Option<String> {
+    std::env::var("RUST_LOG").ok().filter(|filters| !filters.trim().is_empty())
+}
+
 fn build(config: &Config, verbose: bool) -> Logger {
     let level = if verbose { "debug" } else { config.log.level.as_str() };
     let quiet = "actix_server=warn,actix_web=warn,actix_http=warn,tungstenite=warn";
-    // Many containers pass an unset variable as an empty string.
-    let env = std::env::var("RUST_LOG").ok().filter(|filters| !filters.trim().is_empty());
-    let env = env.unwrap_or_else(|| format!("{quiet},{level}"));
+    let env = chosen_filters().unwrap_or_else(|| format!("{quiet},{level}"));
     let mut builder = env_logger::Builder::new();
     // h2 logs every frame, and headers carry tokens.
     builder.parse_filters("h2=warn,tracing::span=warn");

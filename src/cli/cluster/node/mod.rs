@@ -27,6 +27,7 @@ use reload::Reloads;
 mod allocator;
 mod check;
 mod late;
+mod libraries;
 mod logging;
 mod reload;
 pub mod staged;
