@@ -49,6 +49,10 @@ voters_up 3
 for host in db1 db2 db3; do [ "$(grep -c 'recovered in' "$SCRATCH/$host.log")" = 2 ]; done
 follow Backup
 [ -z "$(env -i PATH=/usr/bin:/bin /etc/cron.daily/quorate-backup 2>&1)" ]
+# The follower does not end, so it runs beside the changes of members. tests/backup has the restores.
+sed -i -e "s|/mnt/backups/prod|$SCRATCH/archive|" -e '1s/#.*/\& follower=$!/; 2,3s/^/eventually /; 4,$d' \
+    "$SCRATCH/sections/A continuous backup"
+follow "A continuous backup"
 follow "Add a member"
 voters_up 4
 follow "Remove a member"
@@ -78,6 +82,8 @@ prints db5:7201 quorate members
 touch "$SCRATCH/stop"
 wait $loader
 count=$(cat "$SCRATCH/count")
+eventually prints "\"value\":\"$count\"" quorate export --from "$SCRATCH/archive" app/count
+kill $follower
 
 # Node 3 is now on db5, so a reader would use that name.
 sed -i s/db3/db5/g "$SCRATCH/sections/Restore a backup"
