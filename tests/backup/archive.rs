@@ -294,12 +294,15 @@ async fn old_files_are_removed_and_the_kept_time_stays_covered() {
     let first = archive.files("base").remove(0);
     let follower = archive.follow(&cluster, "--keep 2s");
     let began = std::time::Instant::now();
+    let mut revision = 0;
     while first.exists() {
-        archive.await_put(&cluster, "again").await;
+        revision = archive.await_put(&cluster, "again").await;
         assert!(began.elapsed() < Duration::from_secs(60), "{}", archive.said());
     }
     drop(follower);
-    let [span] = &archive.spans(&cluster)[..] else { panic!("{}", archive.said()) };
+    // A base that was written just before the kill may be ahead of the log, as a second span.
+    let span = &archive.spans(&cluster)[0];
+    assert!(span["to"]["revision"].as_u64() >= Some(revision) && span["gap"].is_null(), "{span}");
     let kept_since = jiff::Timestamp::now().as_millisecond() - 2_000;
     assert!(span["from"]["time_ms"].as_i64().unwrap() <= kept_since, "{span}");
     run(archive.command(&cluster, "backup verify DEST")).success();

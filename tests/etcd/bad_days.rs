@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_core::wire::client::Status;
 use quorate_harness::disk::Shim;
 use quorate_harness::json::{Gateway, b64};
-use quorate_harness::{Cluster, Setup, wait_until};
+use quorate_harness::{Cluster, Setup, wait_for, wait_until};
 use serde_json::{Value, json};
 
 use crate::etcd::chunks::Chunks;
@@ -75,9 +76,22 @@ async fn writes_go_on_when_every_sync_takes_a_second_and_after_the_leader_is_los
 async fn a_write_outlasts_the_usual_deadline_when_every_sync_takes_three_seconds() {
     let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();
     cluster.ids().into_iter().for_each(|id| gateway(&cluster, id).wait_until_healthy());
+    let (follower, others) = follower_and_others(&cluster).await;
+    // A node that still syncs an entry which the others have would rightly count as the slow one.
+    let client = cluster.client().await;
+    client.put("first", "").await.unwrap();
+    let is_synced = |it: &Status| {
+        it.role == "leader" && it.peers.iter().all(|peer| peer.match_index == it.last_index)
+    };
+    wait_for("an idle log", Duration::from_secs(20), async || {
+        cluster.statuses().await.into_iter().find(is_synced)
+    })
+    .await;
     cluster.ids().into_iter().for_each(|id| cluster.disk(id).delay_us(3_000_000));
-    // Each node opens its session first, so a write waits for two syncs at least.
-    write_at(&cluster, &[1, 2, 3]);
+    // Each node opens its session first, so a write waits for two syncs at least. The first slow write
+    // comes alone: docs/raft.md has the limit for several at once.
+    write_at(&cluster, &[follower]);
+    write_at(&cluster, &others);
 }
 
 #[tokio::test]
