@@ -22,6 +22,7 @@ mod http;
 mod listen;
 mod native;
 mod peers;
+mod preface;
 mod probe;
 mod routes;
 pub mod run;

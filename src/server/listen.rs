@@ -26,22 +26,21 @@ use quorate_actors::census::Census;
 use quorate_actors::runtime::tasks::guarded;
 use quorate_actors::settings::{PROBE_CONNECTIONS, Settings};
 use quorate_net::Stream;
-use tokio::io::AsyncWriteExt;
-use tokio::time::timeout;
 
 use crate::accept::Connections;
 use crate::accept::door::Door;
 use crate::accept::hangup::Observed;
-use crate::etcd::grpc::{self, WebServer};
+use crate::etcd::grpc::WebServer;
 use crate::etcd::{Api, json};
 use crate::http::{Shortcut, Web, middleware};
+use crate::preface::serve_http2;
 use crate::routes::{Address, Parts, Routes, configure};
 use crate::sockets::Sockets;
 
 /// How long a connection may take to shut down.
 const DISCONNECT: Duration = Duration::from_secs(1);
 /// The timeout for the headers of a connection's first request.
-const REQUEST: Duration = Duration::from_secs(5);
+pub(crate) const REQUEST: Duration = Duration::from_secs(5);
 /// How long an idle client connection stays open. Balancers and Go programs reuse theirs for up to
 /// 90 s, and a request fails if the server closes the connection just then.
 const IDLE: Duration = Duration::from_secs(100);
@@ -258,35 +257,4 @@ fn http<A: Routing>(
             kept.extend(observed.data.take());
         })
         .finish(map_config(app, |()| AppConfig::default()))
-}
-
-/// The start of HTTP/2's preface (RFC 9113 §3.4).
-const PREFACE: &[u8] = b"PRI ";
-/// The web server's answer to a connection that sends no request.
-const TIMED_OUT: &[u8] =
-    b"HTTP/1.1 408 Request Timeout\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
-
-/// Serves an HTTP/2 connection to its end. Returns any other connection, for the web server.
-async fn serve_http2(
-    api: Rc<Api>,
-    web: WebServer,
-    mut socket: Observed,
-    from: Option<SocketAddr>,
-    stops: &GracefulShutdownSignal,
-) -> io::Result<Option<Observed>> {
-    let is_http2 = tokio::select! {
-        biased;
-        is_http2 = timeout(REQUEST, socket.starts_with(PREFACE)) => is_http2,
-        () = stops.notified() => return Ok(None),
-    };
-    let Ok(is_http2) = is_http2 else {
-        socket.write_all(TIMED_OUT).await?;
-        return socket.shutdown().await.map(|()| None);
-    };
-    if !is_http2? {
-        return Ok(Some(socket));
-    }
-    // Boxed, so that other connections do not pay for its size.
-    Box::pin(grpc::serve(api, web, socket, from)).await;
-    Ok(None)
 }

@@ -1,7 +1,7 @@
 //! Passes the warnings of libraries that use `tracing` on to the node's log.
 //!
-//! Without a subscriber, `tracing` offers every span of h2 to the logger (`if_log_enabled` in its
-//! macros.rs), which takes an eighth of the instructions of a gRPC call.
+//! Without a subscriber, `tracing` offers every span of h2 to the logger (its macro
+//! `if_log_enabled`), which takes an eighth of the instructions of a gRPC call.
 
 use std::fmt::{Debug, Write};
 
