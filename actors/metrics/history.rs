@@ -15,7 +15,7 @@ const RESOLUTION: Duration = Duration::from_millis(500);
 const KEPT: usize = 1_024;
 
 /// The log's last index at past moments, as far back as some follower lacks entries.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct LogGrowth(Vec<(Index, Moment)>);
 
 impl LogGrowth {
@@ -51,7 +51,7 @@ const STRIDES: [u64; 6] = [1, HASH_STRIDE, 1 << 14, 1 << 18, 1 << 22, 1 << 26];
 const EXACT_BITS: u64 = (1 << 52) - 1;
 
 /// The latest index and hash for each stride.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Hashes(pub(super) BTreeMap<u64, (Index, u64)>);
 
 impl Hashes {

@@ -80,7 +80,7 @@ pub struct Metrics {
 }
 
 /// What scrapes need to know about the past.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct History {
     recent: recent::Recent,
     growth: history::LogGrowth,
@@ -225,7 +225,9 @@ impl Metrics {
         own.register_collector(Box::new(HealthGauges(assess(&[status]))));
         own.register_collector(Box::new(Ends(view.tls.clone())));
         let sample = self.sample(view);
-        Scrape { registry: own, status, view, history: &self.history() }.register(&sample);
+        // A copy: a scrape waits for the state, and the state machine locks the history meanwhile.
+        let history = self.history().clone();
+        Scrape { registry: own, status, view, history: &history }.register(&sample);
         now.register_collector(Box::new(process));
         encode(&mut out, &now).expect("writes into memory cannot fail");
         out

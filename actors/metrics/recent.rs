@@ -34,7 +34,7 @@ pub(super) struct Sample {
 }
 
 /// The samples of the long window, oldest first.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Recent(VecDeque<Sample>);
 
 impl Recent {
