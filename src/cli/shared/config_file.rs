@@ -29,8 +29,8 @@ fn of_etcd() -> Option<PathBuf> {
 }
 
 impl Common {
-    /// Takes a directory for the file in it. If there is no other configuration, a command that
-    /// `only_connects` takes that of a node that runs with etcd's flags.
+    /// A directory stands for its `config.toml`. Without any configuration, a command that
+    /// `only_connects` uses the file that `quorate etcd` has saved.
     pub(crate) fn find_config(&mut self, only_connects: bool) {
         if let Some(path) = self.config.as_mut() {
             if path.join(LOCAL_CONFIG).is_file() {

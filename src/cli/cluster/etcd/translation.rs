@@ -164,7 +164,7 @@ impl Translation {
             ("peer", peers.own().address().into()),
             ("peer_advertise", peer.address().into()),
             ("data_dir", (*data_dir.to_string_lossy()).into()),
-            // The flags have asked for each address in so many words.
+            // The flags name each address, so none is exposed by accident.
             ("insecure_listen", true.into()),
         ];
         let node: Table = node.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
