@@ -88,9 +88,10 @@ impl Node {
         if let Some((_, since)) = self.slowness.timed.take_if(|(index, _)| *index <= ready) {
             self.set_write_delay(now.since(since));
         }
-        // An older entry may be part of a sync that is about to end.
+        // An older entry may be part of a sync that is about to end. A later one may be in the
+        // quorum's next sync, so the delay would be known only after the first writes have timed out.
         if last > earlier_last {
-            self.slowness.timed.get_or_insert((last, now));
+            self.slowness.timed.get_or_insert((earlier_last.next(), now));
         }
         self.disk.note_stored_elsewhere(now, self.stored_elsewhere());
         if absent {

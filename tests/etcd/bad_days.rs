@@ -76,7 +76,6 @@ async fn writes_go_on_when_every_sync_takes_a_second_and_after_the_leader_is_los
 async fn a_write_outlasts_the_usual_deadline_when_every_sync_takes_three_seconds() {
     let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();
     cluster.ids().into_iter().for_each(|id| gateway(&cluster, id).wait_until_healthy());
-    let (follower, others) = follower_and_others(&cluster).await;
     // A node that still syncs an entry which the others have would rightly count as the slow one.
     let client = cluster.client().await;
     client.put("first", "").await.unwrap();
@@ -88,10 +87,8 @@ async fn a_write_outlasts_the_usual_deadline_when_every_sync_takes_three_seconds
     })
     .await;
     cluster.ids().into_iter().for_each(|id| cluster.disk(id).delay_us(3_000_000));
-    // Each node opens its session first, so a write waits for two syncs at least. The first slow write
-    // comes alone: docs/raft.md has the limit for several at once.
-    write_at(&cluster, &[follower]);
-    write_at(&cluster, &others);
+    // Each node opens its session first, so a write waits for two syncs at least.
+    write_at(&cluster, &[1, 2, 3]);
 }
 
 #[tokio::test]

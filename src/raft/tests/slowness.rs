@@ -45,6 +45,24 @@ fn a_leader_stays_when_all_disks_become_slow() {
 }
 
 #[test]
+fn a_follower_learns_the_delay_from_the_first_entry_of_a_batch() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect_node(1);
+    cluster.run(200);
+    slow_down(&mut cluster, &[1, 2, 3], 3_000);
+    cluster.hold(1, 3);
+    cluster.propose(1);
+    cluster.run(5);
+    // The second entry waits for the first one's sync, except at the node that gets both at once.
+    [1, 2].into_iter().for_each(|id| cluster.machine(id).disk.delay = Some(6_000));
+    cluster.propose(1);
+    cluster.faults.lazy = 100;
+    cluster.release();
+    cluster.run(3_500);
+    assert!(cluster.node(3).status().write_delay >= Duration::from_secs(3));
+}
+
+#[test]
 fn a_leader_is_elected_although_votes_take_longer_than_the_timeout() {
     for (size, slow) in [(3, &[1, 2, 3][..]), (3, &[2, 3]), (5, &[1, 2, 3, 4, 5])] {
         for (seed, ms) in (0..12).zip(DELAYS_MS.into_iter().cycle()) {
