@@ -143,7 +143,27 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// If the input is truncated or not valid MessagePack.
+    #[inline]
     pub fn token(&mut self) -> Result<Token<'a>, ScanError> {
+        self.short_text().map_or_else(|| self.any_token(), |text| Ok(Token::Str(text)))
+    }
+
+    /// Consumes a string of under 32 bytes, as every name in the protocol is.
+    #[inline]
+    fn short_text(&mut self) -> Option<&'a [u8]> {
+        let (tag @ 0xa0..=0xbf, rest) = self.rest.split_first()? else { return None };
+        let (text, rest) = rest.split_at_checked(usize::from(tag & 0x1f))?;
+        self.rest = rest;
+        Some(text)
+    }
+
+    fn any_token(&mut self) -> Result<Token<'a>, ScanError> {
+        self.read_token()
+    }
+
+    /// Inlined, so that a caller that only skips the token does not build it.
+    #[inline(always)]
+    fn read_token(&mut self) -> Result<Token<'a>, ScanError> {
         let tag = self.byte()?;
         Ok(match tag {
             0x00..=0x7f => Token::Uint(tag.into()),
@@ -184,18 +204,29 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// If the value is truncated, nested too deeply, or not valid MessagePack.
     pub fn skip(&mut self, max_depth: usize) -> Result<(), ScanError> {
-        let elements = if let token @ (Token::Array(count) | Token::Map(count)) = self.token()? {
-            if matches!(token, Token::Map(_)) { count.saturating_mul(2) } else { count }
-        } else {
-            return Ok(());
-        };
+        self.skip_head()?.map_or(Ok(()), |elements| self.skip_elements(elements, max_depth))
+    }
+
+    /// Skips a scalar, or the head of an array or map. Returns how many values belong to that head.
+    #[inline(always)]
+    fn skip_head(&mut self) -> Result<Option<usize>, ScanError> {
+        let token = self.read_token()?;
+        let (Token::Array(count) | Token::Map(count)) = token else { return Ok(None) };
+        Ok(Some(if matches!(token, Token::Map(_)) { count.saturating_mul(2) } else { count }))
+    }
+
+    fn skip_elements(&mut self, elements: usize, max_depth: usize) -> Result<(), ScanError> {
         let depth = max_depth.checked_sub(1).ok_or(ScanError::TooDeep)?;
         // An element takes at least one byte, so an impossible length is caught before the loop.
         if elements > self.rest.len() {
             return Err(ScanError::Truncated);
         }
         for _ in 0..elements {
-            self.skip(depth)?;
+            if self.short_text().is_none()
+                && let Some(inner) = self.skip_head()?
+            {
+                self.skip_elements(inner, depth)?;
+            }
         }
         Ok(())
     }
@@ -204,6 +235,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// See [`Reader::skip`].
+    #[inline]
     pub fn raw(&mut self, max_depth: usize) -> Result<&'a [u8], ScanError> {
         self.take(value_len(self.rest, max_depth)?)
     }
@@ -235,7 +267,10 @@ impl<'a> Reader<'a> {
         let mut found = [None; N];
         let mut other = None;
         for _ in 0..pairs {
-            let name = Reader::new(self.raw(max_depth)?).token()?.bytes();
+            let name = match self.short_text() {
+                None => Reader::new(self.raw(max_depth)?).token()?.bytes(),
+                short => short,
+            };
             let value = self.raw(max_depth)?;
             let slot =
                 names.iter().zip(&mut found).find(|(wanted, _)| name == Some(wanted.as_bytes()));
