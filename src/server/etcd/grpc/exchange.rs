@@ -1,7 +1,7 @@
 //! Serves one call, from its headers to its status.
 
-use std::future::{pending, poll_fn};
-use std::pin::pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
 
@@ -13,7 +13,7 @@ use http::Request;
 use quorate_actors::gateway;
 use quorate_actors::metrics::Timer;
 use quorate_etcd::{Code, Error};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, timeout_at};
 
 use super::backlog::Backlog;
 use super::elsewhere::Elsewhere;
@@ -50,9 +50,8 @@ impl Client {
     /// Runs what precedes a call's slot. Only so many calls may wait there, since no budget counts them.
     async fn among_few(
         &self,
-        work: impl Future<Output = Result<Call, Error>>,
+        mut work: Pin<&mut impl Future<Output = Result<Call, Error>>>,
     ) -> Result<Call, Error> {
-        let mut work = pin!(work);
         if let Poll::Ready(result) = poll_fn(|context| Poll::Ready(work.poll_unpin(context))).await
         {
             return result;
@@ -100,11 +99,7 @@ pub(super) async fn exchange(
             // A caller with an `Idempotency-Key` repeats its calls by itself.
             let may_send_on = metadata.is_from_go && metadata.credentials.idempotency.is_none();
             let mut handled = method.count(&client.api, metadata.credentials.version);
-            let mut result = tokio::select! {
-                biased;
-                result = exchange.answer(metadata, body) => result,
-                error = expiry(deadline) => Err(error),
-            };
+            let mut result = until(deadline, pin!(exchange.answer(metadata, body))).await;
             if let Err(error) = &mut result
                 && *error == Error::NO_LEADER
                 && may_send_on
@@ -144,12 +139,14 @@ impl Exchange<'_> {
         self.timer = Some(method.start(api));
         let mut requests = Requests::new(&self.client.intake, method, takes_gzip, body);
         let client = self.client;
-        let admitted = async {
-            let call = client.authenticate(method, credentials).await?;
-            client.backlog.room().await;
-            Ok(call)
+        let call = {
+            let admitted = pin!(async {
+                let call = client.authenticate(method, credentials).await?;
+                client.backlog.room().await;
+                Ok(call)
+            });
+            self.responses.unless_canceled(client.among_few(admitted)).await?
         };
-        let call = self.responses.unless_canceled(client.among_few(admitted)).await?;
         self.has_begun = true;
         let handler = match method.handler {
             Handler::Unary(handler) => handler,
@@ -205,8 +202,11 @@ impl Exchange<'_> {
     }
 }
 
-async fn expiry(deadline: Option<Instant>) -> Error {
-    let Some(deadline) = deadline else { return pending().await };
-    sleep_until(deadline).await;
-    Error::DEADLINE_EXCEEDED
+/// Runs `work` until the call's deadline. It comes pinned, so that its large state is not copied.
+async fn until(
+    deadline: Option<Instant>,
+    work: Pin<&mut impl Future<Output = Result<(), Error>>>,
+) -> Result<(), Error> {
+    let Some(deadline) = deadline else { return work.await };
+    timeout_at(deadline, work).await.unwrap_or(Err(Error::DEADLINE_EXCEEDED))
 }

@@ -3,7 +3,9 @@
 use std::fmt::Write;
 use std::future::poll_fn;
 use std::io::Cursor;
+use std::pin::Pin;
 use std::rc::Rc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::buf::Chain;
@@ -12,6 +14,7 @@ use h2::server::SendResponse;
 use h2::{Reason, SendStream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use pin_project_lite::pin_project;
 use quorate_etcd::{Code, Error};
 
 use super::backlog::{Backlog, Queued};
@@ -108,19 +111,11 @@ impl<'a> Responses<'a> {
     }
 
     /// Runs `work` until the client cancels the call or the connection ends.
-    pub(super) async fn unless_canceled<T>(
+    pub(super) fn unless_canceled<T, F: Future<Output = Result<T, Error>>>(
         &mut self,
-        work: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, Error> {
-        let canceled = poll_fn(|context| match &mut self.stream {
-            Some(stream) => stream.poll_reset(context),
-            None => self.respond.poll_reset(context),
-        });
-        tokio::select! {
-            biased;
-            _ = canceled => Err(Error::CANCELED),
-            result = work => result,
-        }
+        work: F,
+    ) -> UnlessCanceled<'_, 'a, F> {
+        UnlessCanceled { responses: self, work }
     }
 
     /// Ends the call with its status. Sending fails only if the client is gone.
@@ -166,6 +161,28 @@ impl<'a> Responses<'a> {
         let mut response = Response::new(());
         *response.status_mut() = status;
         drop(self.respond.send_response(response, true));
+    }
+}
+
+pin_project! {
+    /// An `async fn` would hold `work` twice, and every call's state would be that much larger.
+    pub(super) struct UnlessCanceled<'r, 'a, F> {
+        responses: &'r mut Responses<'a>,
+        #[pin]
+        work: F,
+    }
+}
+
+impl<T, F: Future<Output = Result<T, Error>>> Future for UnlessCanceled<'_, '_, F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let this = self.project();
+        let reset = match &mut this.responses.stream {
+            Some(stream) => stream.poll_reset(context),
+            None => this.responses.respond.poll_reset(context),
+        };
+        if reset.is_ready() { Poll::Ready(Err(Error::CANCELED)) } else { this.work.poll(context) }
     }
 }
 
