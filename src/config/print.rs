@@ -1,6 +1,6 @@
 //! Generates the output of `config explain` and `config print`, and the shipped config.toml.
 
-use super::keys::{KEYS, Key, NODE_KEYS, find, underscored};
+use super::keys::{INTERNAL, KEYS, Key, NODE_KEYS, find, underscored};
 use super::read::Value;
 use super::{Config, Node};
 
@@ -86,10 +86,11 @@ pub fn shipped(data: &str) -> String {
         "# Quorate: three nodes on this machine. The same file serves every node; --id picks one.\n\
          # Every key that is commented out shows its default. Units are in the names, values are integers.\n\
          # `quorate config check` says what is wrong, `quorate config explain KEY` what a key means.\n\
-         # Override a key with a variable (QUORATE__RAFT__HEARTBEAT_MS=50) or a flag (--set raft.heartbeat_ms=50).\n",
+         # Override a key with a variable (QUORATE__RAFT__HEARTBEAT_MS=50) or a flag (--set raft.heartbeat_ms=50).\n\
+         # `quorate config print` also lists a few internal keys that this file leaves out.\n",
     );
     let mut section = "";
-    for key in KEYS {
+    for key in KEYS.iter().filter(|key| !INTERNAL.contains(&key.name)) {
         let (part, name) = key.name.split_once('.').unwrap_or(("", key.name));
         if part != section {
             if section == "cluster" {

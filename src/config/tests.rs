@@ -71,6 +71,17 @@ fn the_shipped_file_holds_the_defaults_also_when_all_is_uncommented() {
     assert_eq!((all.http, all.log, all.storage), (minimal.http, minimal.log, minimal.storage));
 }
 
+#[test]
+fn an_internal_key_is_not_in_the_shipped_file_but_is_accepted_and_explained() {
+    for name in keys::INTERNAL {
+        let (section, key) = name.split_once('.').unwrap();
+        let line = format!("{key} = {}", keys::find(name).unwrap().kind.default_text().unwrap());
+        assert!(!shipped("data").contains(&format!("# {line}\n")), "{name}");
+        let (_, warnings) = parse(&format!("{GOOD}\n[{section}]\n{line}\n")).unwrap();
+        assert!(warnings.is_empty() && explain(name).is_some(), "{name}");
+    }
+}
+
 /// A field without a key would be 0, and a key without a field accepted and ignored.
 #[test]
 fn every_key_has_a_field_and_every_field_a_key() {

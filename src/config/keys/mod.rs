@@ -72,6 +72,23 @@ pub const NODE_KEYS: &[(&str, &str)] = &[
     ),
 ];
 
+/// Keys that tune the node's own queues and files. They are accepted and explained like all others,
+/// but config.toml leaves them out, because an operator has no reason to change them.
+pub const INTERNAL: [&str; 12] = [
+    "raft.memory_bytes",
+    "raft.batch_entries",
+    "raft.batch_bytes",
+    "raft.inflight_batches",
+    "raft.inflight_bytes",
+    "raft.apply_bytes",
+    "storage.segment_bytes",
+    "storage.preallocate_bytes",
+    "storage.sled_cache_bytes",
+    "limits.batch",
+    "limits.peer_queue_bytes",
+    "runtime.state_machine",
+];
+
 /// Sections and keys reserved for later versions. They get their own error, unlike typos.
 pub const LATER: &[&str] = &[
     "auth",
