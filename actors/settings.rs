@@ -27,6 +27,8 @@ pub struct Settings {
     pub restored_history: Option<u64>,
     /// The incarnation of this node's disk.
     pub incarnation: u64,
+    /// The level that a version needed to open the data directory, when this node started.
+    pub directory_level: u64,
     /// Whether the node joined an existing cluster.
     pub joined: bool,
     /// The version of the binary.

@@ -3,6 +3,15 @@
 //! Raft's status may be a few milliseconds old here, so use it only for decisions that the replica
 //! checks again. The tokens and the store are exact: each is published before anything is answered
 //! that depends on it.
+//!
+//! A thread takes locks only from left to right, and none twice, not even the state's to read:
+//!
+//! ```text
+//!   state ─► the metrics' history ─► Raft's status ─► levels, capacities or the mark
+//!   the saving of levels ─► incarnations ─► levels, findings or conflicts
+//! ```
+//!
+//! So the closures that `Shared` runs under a lock must not call the view.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -127,6 +136,7 @@ struct Identity {
     cluster: String,
     cluster_id: ClusterId,
     version: String,
+    directory_level: u64,
     memory: MemoryGauge,
 }
 
@@ -154,6 +164,7 @@ impl View {
                 cluster: settings.cluster.clone(),
                 cluster_id: settings.cluster_id,
                 version: settings.version.clone(),
+                directory_level: settings.directory_level,
                 memory: MemoryGauge::new(settings.room),
             },
         }

@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_core::health::{report, widest_difference};
 use quorate_core::kv::copy::{CopyState, Stage};
+use quorate_core::levels::V0_5;
 use quorate_core::replica::Mark;
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{self, CopyStatus, PeerStatus, StateHash};
@@ -48,9 +49,16 @@ impl View {
         }
     }
 
+    /// See [`client::Status::data_level`].
+    fn data_level(&self, mark: &Mark) -> u64 {
+        let for_lost_values = if self.findings.lock().stores_lost_value { V0_5 } else { 0 };
+        let for_entries = self.identity.directory_level.max(mark.used_level);
+        for_entries.max(mark.stored_level).max(for_lost_values)
+    }
+
     /// The complete answer to `status`.
     pub fn status(&self) -> client::Status {
-        let Mark { summary, history, copy, .. } = self.shared.mark();
+        let mark @ Mark { summary, history, copy, .. } = self.shared.mark();
         let mut raft = report(&self.raft(), self.clock.now());
         self.show_snapshots(&mut raft.peers);
         raft.disconnected.extend(self.peers.round_trips.silent());
@@ -67,6 +75,7 @@ impl View {
         let archives = self.findings.lock().archives.rows(super::timeline::unix_ms());
         client::Status {
             archives,
+            data_level: Some(self.data_level(&mark)),
             cluster: self.cluster().to_owned(),
             cluster_id: self.cluster_id().0,
             store: self.store().0,

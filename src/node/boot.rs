@@ -80,7 +80,7 @@ fn load(
     }
     let mut settings = settings(config, node, &data);
     // Times are held back only to keep the way back to 0.3.0 open, and a restore has closed it.
-    settings.queues.history_times |= data.requires_level(quorate_core::levels::V0_4);
+    settings.queues.history_times |= data.required_level() >= quorate_core::levels::V0_4;
     let keep = Keep { after: opened.1.applied(), bytes: settings.raft.piece_bytes() };
     let log_files = Arc::new(Disk::new(&node.data_dir));
     let (log_store, boot) =

@@ -61,6 +61,7 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         cluster_id: data.cluster_id(),
         restored_history: data.restored_history(),
         incarnation: data.incarnation(),
+        directory_level: data.required_level(),
         joined: data.joined(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         client_address: node.client.clone(),

@@ -232,10 +232,10 @@ impl DataDir {
         Box::new(move || write(&path, "level", &format!("{level}\n")))
     }
 
-    /// Whether versions below this level refuse the directory.
+    /// Versions below this level refuse the directory.
     #[must_use]
-    pub fn requires_level(&self, level: u64) -> bool {
-        self.identity.format >= level
+    pub fn required_level(&self) -> u64 {
+        self.identity.format
     }
 
     /// Returns the write that makes versions below this level refuse the directory.

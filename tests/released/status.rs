@@ -1,4 +1,4 @@
-//! What `status` says about stopping a node and about distance, after its released lines.
+//! What `status` says about stopping a node, going back and distance, after its released lines.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ fn setup() -> Setup {
     Setup::new(env!("CARGO_BIN_EXE_quorate").as_ref(), 3)
 }
 
-fn status_with(cluster: &Cluster, parts: &[&str]) -> String {
+pub(super) fn status_with(cluster: &Cluster, parts: &[&str]) -> String {
     let mut text = String::new();
     wait_until(&parts.join(", "), || {
         text = cluster.quorate(&["status"]).out;
@@ -36,6 +36,26 @@ fn released_lines_keep_their_places_and_searches_find_no_new_line() {
     for word in ["n1", "n2", "n3", "leader", "follower", "voters", "cluster", "*", "!"] {
         assert!(!lines[6..].concat().contains(word), "{word}: {text}");
     }
+}
+
+#[test]
+fn the_way_back_closes_with_the_first_quota_and_stays_closed_without_it() {
+    let mut cluster = setup().start();
+    status_with(&cluster, &["way back  open to 0.4.0, until"]);
+    cluster.kill(3);
+    status_with(&cluster, &["way back  unknown: no answer from node 3"]);
+    cluster.start_node(3);
+    cluster.quorate(&split("quota set tenant/ 1MiB")).success();
+    status_with(&cluster, &["way back  closed"]);
+    cluster.quorate(&split("quota remove tenant/")).success();
+    let identity = |id| cluster.dir.path().join(format!("n{id}/identity.toml"));
+    let is_marked = |id| std::fs::read_to_string(identity(id)).unwrap().contains("format = 4");
+    wait_until("marked directories", || (1..=3).all(is_marked));
+    cluster.quorate(&["snapshot"]).success();
+    cluster.restart_all();
+    status_with(&cluster, &["way back  closed", "safe to stop one of nodes 1, 2, 3"]);
+    let status: Value = serde_json::from_str(&cluster.quorate(&["status", "--json"]).out).unwrap();
+    assert_eq!(status["way_back"], json!({"state": "closed"}));
 }
 
 #[test]

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::etcd_load::{EtcdLoad, lock_and_unlock};
 use super::path;
+use super::status::status_with;
 
 /// The released commits. A commit's position is its level.
 const COMMITS: [&str; 4] = ["764dd5a", "e00ce1b", "327b7e1", "d37b82d"];
@@ -180,7 +181,7 @@ async fn no_write_fails_in_upgrading_0_4_0_under_leaders_of_both_versions() {
         }
         upgrade.check_level().await;
     }
-    // The way back is open while one member is old.
+    status_with(&upgrade.cluster, &["way back  open to 0.4.0, while a member runs"]);
     upgrade.cluster.quorate(&["snapshot"]).success();
     upgrade.replace(2, VERSION_0_4_0).await;
     upgrade.replace(2, TODAY).await;
@@ -247,6 +248,7 @@ async fn nodes_go_back_before_the_level_is_used() {
             upgrade.cluster.quorate(&["put", "brief", "x", "--ttl", "1h"]).success();
         }
         upgrade.cluster.quorate(&["snapshot"]).success();
+        status_with(&upgrade.cluster, &[&format!("way back  open to 0.{}.0", level + 1)]);
         for id in upgraded {
             upgrade.stop(id).await;
             if id == 2 && level == 1 {
@@ -267,6 +269,7 @@ async fn old_versions_refuse_the_directory_after_the_level_is_used() {
         upgrade.replace(id, TODAY).await;
     }
     upgrade.use_level_2().await;
+    status_with(&upgrade.cluster, &["way back  open to 0.3.0, until"]);
     for id in 1..=3 {
         let identity = upgrade.cluster.dir.path().join(format!("n{id}/identity.toml"));
         let is_marked = || std::fs::read_to_string(&identity).unwrap().contains("format = 2");

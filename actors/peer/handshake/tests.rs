@@ -32,6 +32,7 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         cluster_id: ClusterId(7),
         restored_history: None,
         incarnation: 100 + id,
+        directory_level: 1,
         joined: false,
         version: "0".into(),
         client_address: "127.0.0.1:1".into(),

@@ -36,6 +36,8 @@ pub struct Mark {
     pub awaits_revision: bool,
     /// See [`StateMachine::used_level`].
     pub used_level: u64,
+    /// See [`StateMachine::stored_level`].
+    pub stored_level: u64,
     /// Whether the state has reached the node's floor.
     pub is_above_floor: bool,
 }
@@ -52,6 +54,7 @@ impl Mark {
             answerable: state.answerable(),
             awaits_revision: state.awaits_revision(),
             used_level: state.used_level(),
+            stored_level: state.stored_level(),
             is_above_floor: floor.is_reached_by(state.position()),
         }
     }

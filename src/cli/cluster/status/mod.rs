@@ -21,11 +21,13 @@ mod lifesign;
 mod placement;
 mod stopping;
 mod survey;
+mod way_back;
 
 use level::Level;
 use stopping::Stop;
 pub use stopping::safe_to_stop;
 pub use survey::{Survey, ask_endpoints};
+use way_back::WayBack;
 
 /// One node's answer to a status request.
 pub struct Answer {
@@ -253,6 +255,7 @@ pub fn as_json(survey: &Survey) -> Value {
         "level": Level::of(survey),
         "nodes": nodes,
         "safe_to_stop": Stop::all(survey),
+        "way_back": WayBack::of(survey),
     })
 }
 
@@ -292,7 +295,8 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
     print_line(Level::of(survey).line())?;
     let placement = placement::round_trips(survey).into_iter().chain(placement::priorities(survey));
     let last = stopping::lines(survey).into_iter().chain(space(survey)).chain(archives(survey));
-    placement.chain(last).try_for_each(print_line)
+    let way_back = WayBack::of(survey).map(|it| it.line());
+    placement.chain(last).chain(way_back).try_for_each(print_line)
 }
 
 /// The lag of each archive, by the node with the newest report of it.

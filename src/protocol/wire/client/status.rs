@@ -152,6 +152,9 @@ pub struct Status {
     pub not_ready: Option<String>,
     /// The feature level that the node knows or assumes for each member.
     pub levels: Vec<MemberLevel>,
+    /// The level that a version needs to run on this node's data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_level: Option<u64>,
     /// The round trips to the peers that answer.
     pub round_trips: Vec<RoundTrip>,
     /// The node's `node.priority`.

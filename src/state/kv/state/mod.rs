@@ -15,7 +15,7 @@ use super::sessions::Sessions;
 use super::sessions::request_hash::RequestHash;
 use super::sessions::session::Request;
 use super::value::spill::Replaced;
-use crate::levels::of_command;
+use crate::levels::{V0_2, V0_3, V0_4, V0_5, of_command};
 use crate::types::{Entry, Index, Membership, Payload, Position, StoreId, WriteId};
 use crate::wire::client::{ErrorCode, Failure, OpResult, Success};
 
@@ -114,6 +114,21 @@ impl StateMachine {
     #[must_use]
     pub fn used_level(&self) -> u64 {
         self.used_level
+    }
+
+    /// The level that a version needs to read a checkpoint of this state. The entries that made it so
+    /// may be gone, for example after a snapshot.
+    #[must_use]
+    pub fn stored_level(&self) -> u64 {
+        let history = self.history();
+        let has_limits = self.sessions.reply_limit() != 0 || !self.data.quotas().is_empty();
+        let needs = [
+            (has_limits || history.stores_lost_value(), V0_5),
+            (history.retention().is_some() || history.time_ms().is_some(), V0_4),
+            (self.copy().is_some(), V0_4),
+            (!self.access.users().is_unused(), V0_3),
+        ];
+        needs.into_iter().find(|(is_used, _)| *is_used).map_or(V0_2, |(_, level)| level)
     }
 
     /// Applies the next entry. Returns its command's result, or `None` if it has no command.

@@ -1,0 +1,119 @@
+//! Whether the nodes can go back to an older version.
+
+use quorate_core::levels::{LEVEL, V0_2};
+use quorate_core::types::NodeId;
+use serde::Serialize;
+
+use super::level::level_of;
+use super::{Survey, nodes};
+
+/// The first version of each level below this program's.
+const OLDER_VERSIONS: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+const _: () = assert!(OLDER_VERSIONS.len() as u64 == LEVEL);
+
+/// The `way_back` object of `status --json`.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub(super) enum WayBack {
+    /// Every member can run the version `to`, and later ones.
+    Open {
+        to: &'static str,
+        /// Whether an old member keeps the store from using a newer level.
+        is_held: bool,
+    },
+    Closed,
+    /// The data of these members, or an entry that waits for a leader, may need a newer version.
+    Unknown {
+        silent: Vec<NodeId>,
+    },
+}
+
+/// What is known of one member.
+#[derive(Clone, Copy)]
+enum Member {
+    Silent(NodeId),
+    /// An older version of this level, which does not say what its data needs.
+    Old(u64),
+    /// Its data needs this level.
+    Needs(u64),
+}
+
+impl WayBack {
+    /// `None` while no member is known to be upgraded.
+    pub(super) fn of(survey: &Survey) -> Option<Self> {
+        let member = |id| match survey.report_of(id).map(|report| report.data_level) {
+            None => Member::Silent(id),
+            Some(None) => Member::Old(level_of(id, survey).unwrap_or(LEVEL)),
+            Some(Some(level)) => Member::Needs(level),
+        };
+        let members: Vec<_> = survey.health.members.iter().map(|it| member(it.member.id)).collect();
+        Self::for_members(&members, survey.leader().is_some()).filter(|_| survey.health.split.is_none())
+    }
+
+    fn for_members(members: &[Member], has_leader: bool) -> Option<Self> {
+        let mut needed = None;
+        let mut old = Vec::new();
+        let mut silent = Vec::new();
+        for member in members {
+            match *member {
+                Member::Silent(id) => silent.push(id),
+                Member::Old(level) => old.push(level),
+                Member::Needs(level) => needed = needed.max(Some(level)),
+            }
+        }
+        // No node can tell whether 0.1.0 would read its data, unless a member still runs it.
+        let needed = Some(needed?).filter(|level| *level > V0_2 || old.is_empty());
+        let level = old.iter().copied().chain(needed).max()?;
+        let version = usize::try_from(level).ok().and_then(|level| OLDER_VERSIONS.get(level));
+        Some(match version {
+            None => Self::Closed,
+            Some(_) if !silent.is_empty() || !has_leader => Self::Unknown { silent },
+            Some(to) => Self::Open { to, is_held: old.contains(&level) },
+        })
+    }
+
+    pub(super) fn line(&self) -> String {
+        match self {
+            Self::Open { to, is_held: true } => {
+                format!("way back  open to {to}, while a member runs that version")
+            }
+            Self::Open { to, is_held: false } => {
+                format!("way back  open to {to}, until the store uses a newer feature")
+            }
+            Self::Closed => "way back  closed: older versions cannot read the data".to_owned(),
+            Self::Unknown { silent } if silent.is_empty() => {
+                "way back  unknown: no node leads".to_owned()
+            }
+            Self::Unknown { silent } => {
+                format!("way back  unknown: no answer from {}", nodes(silent))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Member::{Needs, Old, Silent};
+    use super::*;
+
+    #[test]
+    fn the_way_back_is_open_only_to_a_version_that_every_member_can_run() {
+        let open = |to, is_held| Some(WayBack::Open { to, is_held });
+        let silent = Silent(NodeId(3));
+        for (members, expected) in [
+            ([Old(3), Old(3), silent], None),
+            ([Needs(1), Needs(1), Needs(1)], open("0.2.0", false)),
+            ([Needs(1), Needs(1), Old(0)], open("0.1.0", true)),
+            ([Needs(1), Needs(3), Needs(1)], open("0.4.0", false)),
+            // The old node may have applied an entry of level 3 that the others still lack.
+            ([Needs(1), Needs(1), Old(3)], open("0.4.0", true)),
+            ([Needs(3), Needs(3), silent], Some(WayBack::Unknown { silent: vec![NodeId(3)] })),
+            ([Needs(3), Needs(4), silent], Some(WayBack::Closed)),
+            ([Needs(3), Needs(4), Old(3)], Some(WayBack::Closed)),
+        ] {
+            assert_eq!(WayBack::for_members(&members, true), expected);
+        }
+        let leaderless = WayBack::for_members(&[Needs(3); 3], false);
+        assert_eq!(leaderless, Some(WayBack::Unknown { silent: vec![] }));
+    }
+}
