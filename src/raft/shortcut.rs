@@ -1,7 +1,8 @@
 //! Followers that count a majority themselves, and save a round trip. `docs/raft.md` has the argument.
 //!
 //! For writes, the leader reports what its disk has, and followers count the copies. They never
-//! commit beyond that report, so the leader knows how far its reads must reach.
+//! commit beyond that report, so the leader knows how far its reads must reach. It reports only
+//! entries that it has sent to a majority, so a read waits at most for a follower's sync.
 //!
 //! A follower confirms its reads while the leader's read index is on its way. A majority that is
 //! still in this term after the read arrived shows that no later leader was elected before it.

@@ -51,7 +51,8 @@ impl View {
     pub(super) fn measure_memory(&self) {
         let gauge = &self.identity.memory;
         let Some(measure) = gauge.room.measure else { return };
-        let (node, own) = (self.node(), self.shared.capacities().own());
+        let node = self.node();
+        let own = self.shared.capacities().own();
         let (own, limit) = gauge.follow(own, measure());
         self.shared.capacities().learn(node, own);
         self.findings.lock().low_memory_of = own.lacks_memory.then_some(limit);

@@ -239,7 +239,8 @@ impl View {
 
     fn measure_values(&self) {
         let history_disk_bytes = self.space.history_room(self.shared.mark().summary.state_bytes);
-        let (node, own) = (self.node(), self.shared.capacities().own());
+        let node = self.node();
+        let own = self.shared.capacities().own();
         self.shared.capacities().learn(node, Capacity { history_disk_bytes, ..own });
         self.space.wants_checkpoint.store(self.space.values.wants_checkpoint(), Ordering::Relaxed);
     }

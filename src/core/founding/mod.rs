@@ -7,6 +7,9 @@
 //! **A node begins without a listed peer only if that peer has never refused it. In addition, the
 //! peer must have been silent for the whole wait, or the cluster must already be running.** This
 //! cannot protect a peer that is silent for longer, or that none of the new nodes lists.
+//!
+//! An empty node has promised nothing, so its log can be discarded. While it waits, it records no
+//! peer's incarnation, so it cannot later refuse the node with the data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
