@@ -14,8 +14,8 @@ pub use crate::kv::in_words;
 use crate::kv::{Reach, Retention};
 use crate::types::{Membership, NodeId};
 
-/// A store whose data and history are smaller than this has no use for a retention, unless its
-/// history is short. Until it has one, its nodes can go back to version 0.3.0.
+/// A store whose data and history are smaller than this needs no retention, unless its history is
+/// short. Without a retention, its nodes can go back to version 0.3.0.
 const SMALL_STORE_BYTES: u64 = 16 << 20;
 
 /// The most memory for the history of a store that no client compacts.
@@ -53,8 +53,8 @@ impl Capacity {
     };
 
     /// The default for a node with this much memory. The data gets half, because a node that receives
-    /// a snapshot holds two states for a while. The history and what is in passing share the rest
-    /// with the allocator's waste.
+    /// a snapshot holds two states for a while. The rest is for the history, temporary data and the
+    /// allocator's overhead.
     #[must_use]
     pub fn of_memory(bytes: u64) -> Self {
         Self {
@@ -106,7 +106,7 @@ impl Capacity {
 /// A node's settings for the quota and the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// Whether an operator has chosen the quota. It then rises although a member is silent.
+    /// Whether an operator has chosen the quota. Such a quota can rise even if a member is silent.
     pub has_own_quota: bool,
     /// Whether an operator has chosen the history's size, which then is its only limit.
     pub has_own_history: bool,
@@ -198,7 +198,7 @@ impl Capacities {
         }
     }
 
-    /// A client that compacts relies on all that it has not compacted, so it gets larger limits.
+    /// The limits are larger if a client compacts, because it expects all later revisions to stay.
     fn retention(&self, least: Capacity, is_compacted: bool) -> Retention {
         let Capacity { quota_bytes, history_memory_bytes, history_disk_bytes, .. } = least;
         let Policy { has_own_quota, has_own_history, recent_ms, .. } = self.policy;

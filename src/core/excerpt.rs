@@ -59,8 +59,8 @@ pub struct Excerpt {
     pub entries: Vec<Entry>,
 }
 
-/// Tells an entry from another one at its index, which a cluster writes after all its disks were
-/// put back to an earlier time.
+/// A hash that distinguishes two entries with the same index. A cluster reuses indexes if all its
+/// disks were rolled back to an earlier time.
 #[must_use]
 pub fn fingerprint(entry: &Entry) -> u32 {
     let mut bytes = Vec::new();
@@ -155,7 +155,7 @@ pub fn read(log: &mut dyn LogStore, after: Index, applied: Position) -> Result<F
     if log.last_index() < applied.index {
         return Ok(Found::NotYet);
     }
-    // If the applied entry is in the log, so are exactly the committed ones before it (Raft §5.3).
+    // If the log has the applied entry, all entries before it are the committed ones (Raft §5.3).
     match entry_at(log, applied.index)? {
         None => return Ok(Found::Gone),
         Some(entry) if entry.term != applied.term => return Ok(Found::NotYet),

@@ -6,7 +6,8 @@
 use crate::kv::{Account, Growth, in_words, reserve_bytes};
 use crate::types::NodeId;
 
-/// What changes of tokens and users may add beyond the reserve, so that no client can lock an operator out.
+/// Extra bytes beyond the reserve for changes to tokens and users, so that no client can lock an
+/// operator out.
 const ACCESS_BYTES: u64 = 64 << 10;
 
 /// Why a store is full, and how large it is.

@@ -27,7 +27,7 @@ pub struct Config {
     pub inflight_batches: usize,
     /// The most bytes in flight to one follower.
     pub inflight_bytes: usize,
-    /// From this many bytes in flight to a follower, it also gets fast heartbeats.
+    /// A follower with at least this many bytes in flight also gets fast heartbeats.
     pub backlog_bytes: usize,
     /// Proposals are refused while at least this many bytes of entries are uncommitted.
     pub uncommitted_bytes: usize,

@@ -32,7 +32,7 @@ pub enum Input {
     },
     /// Commands to append, each with its request's ticket. If one is refused, so are all after it.
     Propose(Vec<(Ticket, Bytes)>),
-    /// Like `Propose`, but a write that this leader has appended before ends in `repeats`.
+    /// Like `Propose`, but a write that this leader has already appended is returned in `repeats`.
     ProposeOnce(Vec<Proposal>),
     /// Linearizable reads, identified by their tickets.
     Read(Vec<Ticket>),

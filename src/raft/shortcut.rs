@@ -76,14 +76,14 @@ impl Node {
         self.commit >= leader.term_start && !self.change_under_way()
     }
 
-    /// Whether these two nodes need no third for a quorum.
+    /// Whether these two nodes alone form a quorum.
     pub(super) fn are_a_quorum(&self, pair: [NodeId; 2]) -> bool {
         self.membership.reached(|id| pair.contains(&id))
     }
 }
 
-/// Nothing is reported while more is uncommitted. Reads wait for reported entries, and on a narrow
-/// link that would take far longer than the round trip that is saved.
+/// Nothing is reported while more than this many bytes are uncommitted. Reads wait for reported
+/// entries, and on a narrow link that would take far longer than the saved round trip.
 const BACKLOG_BYTES: usize = 256 << 10;
 
 /// The reports of stored entries. Those of earlier terms mean nothing.
@@ -103,9 +103,9 @@ impl Node {
         self.commit.max(self.reported_by(self.config.id))
     }
 
-    /// Has the leader report its present entries once they are durable.
+    /// Makes the leader report its current entries to the followers once they are durable.
     pub(crate) fn expedite(&mut self) {
-        // A read under the read lease cannot wait for a commit without losing its purpose.
+        // Not with read leases: their reads would have to wait for a commit, and so gain nothing.
         if matches!(self.role, Role::Leader(_)) && !self.config.lease_reads {
             self.reports.wanted = self.log.last();
         }

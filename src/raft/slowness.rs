@@ -24,13 +24,13 @@ const LONGEST_WRITE_DELAY: Duration = Duration::from_secs(6);
 /// it, and a new segment takes a second sync.
 const FASTER_BY: u32 = 4;
 
-/// By how many election timeouts their range may be widened.
+/// The most that the random range of election timeouts is widened, in election timeouts.
 const WIDEST_SPREAD: u32 = 8;
 
 /// The shortest silence of a disk that counts as a hang.
 pub(super) const HANGS: Duration = Duration::from_secs(1);
 
-/// How long a node waits for a leader or a snapshot before it sends its clients on.
+/// How long a node waits for a leader or a snapshot before it sends its clients to other nodes.
 const SHORT_OUTAGE: Duration = Duration::from_millis(2_500);
 
 /// Why a node cannot serve its clients, although other nodes may.
@@ -75,7 +75,7 @@ impl Slowness {
 }
 
 impl Node {
-    /// Takes the measurements of one drain. `absent` says that this process has stood still.
+    /// Takes the measurements of one drain. `absent` means that this process was paused.
     pub(super) fn measure_delays(&mut self, now: Moment, absent: bool) {
         let last = self.log.last().index;
         let current = (self.term(), last);
@@ -181,8 +181,8 @@ impl Node {
         self.awaits_state() || self.expects_state(now)
     }
 
-    /// Why this node cannot serve now. A node that the others cannot do without keeps its clients.
-    /// So does a leader, which would have stepped down for a better node.
+    /// Why this node cannot serve now. A node that is needed for a quorum keeps its clients. A
+    /// leader keeps them too: if a better node existed, it would have stepped down.
     pub(super) fn inability(&self, now: Moment) -> Option<Inability> {
         if matches!(self.role, Role::Leader(_)) {
             return None;

@@ -269,7 +269,7 @@ pub enum Fact<'a> {
         stored: Option<usize>,
         /// Whether the command is refused because of the quota.
         is_refused: bool,
-        /// If so, the last index that this log had, or that any node had applied, at its arrival.
+        /// For a refused command: the highest index in this log, or applied anywhere, when it arrived.
         reached: Index,
     },
     /// The shared history after an entry was applied for the first time. Only runs with small

@@ -22,7 +22,7 @@ pub struct Ledger {
     pub tortures: Vec<Torture>,
 }
 
-/// How many campaigns stay apart, besides all those of the newest commit.
+/// How many campaigns of older commits are listed separately. Earlier ones are merged into a sum.
 const LISTED: usize = 3;
 
 impl Ledger {

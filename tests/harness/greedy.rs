@@ -89,7 +89,7 @@ async fn read(address: &str) {
     tokio::join!(join_all(watches), lists);
 }
 
-/// They begin at different times, so that each holds other values.
+/// Starts watches and range reads that it never reads, at intervals, so they hold different values.
 async fn never_read(address: &str) {
     let mut unread = Vec::new();
     let mut turns = tokio::time::interval(Duration::from_millis(250));

@@ -100,7 +100,7 @@ impl Recorder {
         self.note(number, &op, answer).await
     }
 
-    /// Records an operation with the outcome that `answer` yields. That must not have started yet.
+    /// Records an operation with the outcome of `answer`. That future must not have started yet.
     pub async fn note(
         &self,
         number: u64,

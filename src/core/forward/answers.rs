@@ -22,7 +22,7 @@ impl<W> Forwarder<W> {
         let is_forgotten =
             failure.code == ErrorCode::StaleRequest && matches!(pending.call, Call::Write { .. });
         match Verdict::of(failure) {
-            // The limit on replies has cut this node's session short, of which the client knows nothing.
+            // The cluster dropped the reply from this node's session, which the client cannot see.
             Verdict::Final if is_forgotten => {
                 let text =
                     "the write may have taken effect, but the cluster no longer has its reply";

@@ -90,7 +90,7 @@ impl<W> Pending<W> {
     pub(super) fn deadline(&self) -> Moment {
         let is_running = matches!(self.call, Call::Admin(_)) && self.unsettled > 0;
         let latest = self.arrived + if is_running { ADMIN_TIMEOUT } else { TIMEOUT };
-        // A former leader answers soon or never.
+        // Once the route has ended, wait only briefly: a former leader answers soon or not at all.
         self.route_ended.map_or(latest, |ended| latest.min(ended + TIMEOUT))
     }
 

@@ -67,8 +67,8 @@ impl<W> Forwarded<W> {
     }
 }
 
-/// Equal bytes must mean the same request, which takes a session's number. A change of rights must
-/// be in force at the leader before it is acknowledged.
+/// Only commands with a session number qualify, because equal bytes must mean the same request.
+/// Changes of rights do not: the leader must apply them before they are acknowledged.
 fn may_answer_early(command: &Command) -> bool {
     if let Command::By { command, .. } = command {
         return may_answer_early(command);

@@ -12,7 +12,7 @@ use crate::types::Membership;
 use crate::wire::client::rights::{Rights, needs};
 use crate::wire::client::{AccessOp, ErrorCode, Failure, Limits, Op};
 
-/// The most transactions within each other. The log's decoder has a depth limit, and an entry
+/// The deepest nesting of transactions. The log's decoder has a depth limit, and an entry
 /// beyond it would stop every replica.
 pub const MAX_NESTING: usize = 24;
 
@@ -23,7 +23,7 @@ pub const VALUE_MARGIN_BYTES: u64 = 16 << 10;
 /// What is known of the members' versions; `None` once they can all read everything.
 pub type Upgrade<'a> = Option<(&'a Levels, &'a Membership)>;
 
-/// A reason to refuse a write. `tests/gateway` tries each by every [`Way`].
+/// A reason to refuse a write. `tests/gateway` tests each rule with every [`Way`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     /// The caller lacks a right.
@@ -109,7 +109,7 @@ pub fn check_size(what: &str, bytes: &[u8], limit: u64) -> Result<(), Failure> {
 }
 
 /// Checks what a write would store. The decoders of the native protocol and of HTTP also refuse a
-/// long key that is only named; etcd's clients expect that such a key is simply not found.
+/// long key that is only looked up; etcd's clients expect that such a key is simply not found.
 fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failure> {
     let (key, value) = match op {
         WriteOp::Put { key, value, .. }

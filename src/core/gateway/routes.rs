@@ -11,7 +11,7 @@ use crate::types::Moment;
 use crate::wire::client::rights::Rights;
 use crate::wire::client::{Admin, Consistency};
 
-/// A way into a node. `tests/gateway` tries every rule by each.
+/// How a request reaches a node. `tests/gateway` tests every rule with each of these ways.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
     /// A websocket of Quorate's own protocol. A follower redirects its writes.
@@ -74,7 +74,7 @@ pub struct Freshness<'a> {
     pub raft: &'a Status,
     /// Whether it is at its first start, and may not belong to the cluster.
     pub is_founding: bool,
-    /// When the latest confirmed read arrived that it has answered; 0 if there was none.
+    /// The arrival time of the latest confirmed read that the node has answered; 0 for none.
     pub confirmed: Moment,
 }
 

@@ -32,7 +32,7 @@ pub struct Signs<'a> {
     pub findings: &'a Findings,
     /// Whether its disk has too few free bytes.
     pub lacks_bytes: bool,
-    /// If it has too few inodes, all that it is short of, in words that follow "has".
+    /// If it has too few inodes, a description of the shortage, to print after the word "has".
     pub inode_shortage: Option<String>,
     /// Whether the store has reached its quota.
     pub is_full: bool,
@@ -47,10 +47,10 @@ struct Alarm {
     name: &'static str,
     /// Whether the node serves nobody meanwhile.
     disables: bool,
-    /// The rule for a case that the reader of the status explains, with `explain`.
+    /// Raises the alarm without a text. The reader of the status gets the text from `explain`.
     is_raised: fn(&Signs<'_>) -> bool,
     explain: fn(&Status) -> Option<String>,
-    /// The rule for a case that only the node can explain, in words that follow its name.
+    /// Raises the alarm with a cause that only the node knows. It is printed after the node's name.
     cause: fn(&Signs<'_>) -> Option<String>,
 }
 
@@ -72,7 +72,7 @@ const TABLE: [Alarm; 15] = [
         },
         ..Alarm::named(LOW_SPACE)
     },
-    // `quota` explains it, and warns before it.
+    // The function `quota` explains this alarm, and warns before it is raised.
     Alarm { is_raised: |it| it.is_full, ..Alarm::named(QUOTA_REACHED) },
     Alarm {
         cause: |it| {

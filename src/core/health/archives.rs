@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::Index;
 use crate::wire::client::ArchiveStatus;
 
-/// The most archives that a node knows. The one that it has heard of least recently makes room.
+/// The most archives that a node knows. Beyond that, it drops the least recently reported one.
 const MOST: usize = 8;
 
 /// A follower's report.
@@ -24,7 +24,7 @@ pub struct ArchiveReport {
     pub lag_ms: Option<u64>,
     /// A longer lag raises the alarm.
     pub patience_ms: u64,
-    /// What holds the follower up.
+    /// The problem that delays the follower, if any.
     pub trouble: Option<String>,
 }
 
@@ -46,7 +46,7 @@ pub struct Archives {
 }
 
 impl Archives {
-    /// The archives that a node has saved, at its next start.
+    /// Prepares the saved archives for use after the node restarts.
     #[must_use]
     pub fn resumed(self, now_ms: u64) -> Self {
         Self { started_ms: now_ms, ..self }

@@ -117,7 +117,7 @@ mod tests {
         Offset::measured(1_000_000, 1_000_000 + there + ahead, 1_000_000 + there + back)
     }
 
-    /// What a node says whose peers, from n2 on, are so far ahead.
+    /// The alarm's cause on a node whose peers n2, n3, .. are ahead by these amounts.
     fn cause(peers: &[i64]) -> String {
         let offsets = (2..).zip(peers).map(|(id, ahead)| (NodeId(id), measure(*ahead, 1, 1)));
         differing_clocks(&offsets.collect()).unwrap_or_default()

@@ -58,7 +58,7 @@ impl Findings {
         self.slow_at.is_some_and(|at| now.since(at) < time)
     }
 
-    /// How far the node is from being a good leader.
+    /// How serious the problems are that make this node a poor leader.
     #[must_use]
     pub fn trouble(&self, now: Moment, is_low_on_space: bool) -> Trouble {
         let has_bad_files =

@@ -33,7 +33,7 @@ impl<H: Host> Admission<H> {
         Self { doubts: Doubts::new(held_bytes), reserve: Reserve::default() }
     }
 
-    /// Forgets the reserve of an earlier term as the leader. Call it at each tick.
+    /// Resets the reserve if this node no longer leads. Call it at each tick.
     pub(super) fn follow_role(&mut self, raft: &Consensus<H>) {
         if !raft.node.leads() {
             self.reserve = Reserve::default();

@@ -9,7 +9,7 @@ use crate::levels::{V0_3, V0_4};
 use crate::raft::{Input, Surroundings, Trouble};
 use crate::types::NodeId;
 
-/// To which voters a leader hands over unasked.
+/// The voters to which a leader hands over leadership automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Yielding {
     /// To none.
@@ -30,7 +30,7 @@ pub struct Conditions {
     pub wants_checkpoint: bool,
     /// Whether the process is about to stop.
     pub is_stopping: bool,
-    /// How far the node is from being a good leader.
+    /// How serious the problems are that make this node a poor leader.
     pub trouble: Trouble,
     /// What the operator allows.
     pub yielding: Yielding,
@@ -73,7 +73,7 @@ impl Reported {
         self.report(surroundings, raft);
     }
 
-    /// Keeps the node from bidding for leadership, before the next tick can.
+    /// Stops the node from bidding for leadership at once, without waiting for the next tick.
     pub(super) fn announce_stop<H: Host>(&mut self, raft: &mut Consensus<H>) {
         self.report(Surroundings { is_stopping: true, ..self.surroundings.clone() }, raft);
     }

@@ -1,7 +1,7 @@
 //! Raft together with the requests that wait in it: gives each a ticket, and pairs it with its result.
 //!
-//! A node whose data directory is lost could keep no promise, so it is *secluded*. To Raft that is a
-//! cut network and a disk that hangs, both of which may end at any time.
+//! A node whose data directory is lost could keep no promise, so it is *secluded*. To Raft this
+//! looks like a cut network and a hung disk, which may both recover at any time.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(super) struct Consensus<H: Host> {
     pub(super) host: H,
     /// The time of the current step or drain.
     pub(super) now: Moment,
-    /// Whether the levels take this node for a current leader, once the store has its number.
+    /// The last `is_current` that was reported to the levels; `None` until the store has its number.
     followed: Option<bool>,
     /// The writes that wait for the directory; `None` while the node takes part.
     secluded: Option<Vec<Persist>>,

@@ -150,7 +150,7 @@ pub enum Input<H: Host> {
         /// How long the next checkpoint may wait.
         rest: Duration,
     },
-    /// What a peer or a disk reports. Inputs with tickets are for the replica alone to give.
+    /// What a peer or a disk reports. Only the replica itself may create inputs with tickets.
     Raft(raft::Input),
 }
 

@@ -14,10 +14,10 @@ use crate::types::{Index, Moment, StoreId};
 /// How long a proposed limit may take to be applied before it is proposed again.
 const LIMIT_PATIENCE: Duration = Duration::from_secs(1);
 
-/// The time is left out if Raft has less room, or it would crowd out the change that it is for.
+/// The time is proposed only if Raft has this many bytes free, so that the change itself still fits.
 const ROOM_FOR_TIME: usize = 256;
 
-/// What this node has proposed, and what it would.
+/// Tracks which of these entries this node has proposed, and which it should propose.
 pub(super) struct OwnEntries {
     config: Config,
     /// Whether this node started without a log, so that no unapplied entries hide old data.
@@ -66,7 +66,7 @@ impl OwnEntries {
     pub(super) fn propose_retention<H: Host>(&mut self, raft: &mut Consensus<H>) {
         let is_awaited =
             self.retention_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_PATIENCE);
-        // Until then, the recorded retention may be newer than the one that is applied here.
+        // Until earlier terms are applied, the log may have a newer retention than the state.
         let is_current = raft.node.has_applied_earlier_terms();
         if !self.config.retains || is_awaited || !is_current {
             return;
@@ -79,8 +79,8 @@ impl OwnEntries {
         }
     }
 
-    /// Proposes the limit on replies. A store gets its first only when they exceed it, because version
-    /// 0.4.0 cannot read the store from then on.
+    /// Proposes the limit on replies. A store gets its first limit only when the replies exceed it,
+    /// because version 0.4.0 cannot read a store that has one.
     pub(super) fn propose_reply_limit<H: Host>(&mut self, raft: &mut Consensus<H>) {
         let is_awaited =
             self.reply_limit_proposed.is_some_and(|at| raft.now.since(at) < LIMIT_PATIENCE);
@@ -110,8 +110,8 @@ impl OwnEntries {
         }
     }
 
-    /// Version 0.3.0 cannot read times. So a store that it has written gets none unasked, as long
-    /// as its nodes could go back to that version.
+    /// Version 0.3.0 cannot read times. While a store's nodes could still go back to that version,
+    /// times are recorded only if the operator asks for them.
     fn records_times<H: Host>(&self, raft: &Consensus<H>) -> bool {
         let mark = raft.shared.mark();
         let is_new = mark.summary.revision == 1

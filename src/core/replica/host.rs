@@ -41,7 +41,7 @@ pub trait Host: Sized {
     fn observe(&mut self, observation: Observation<'_, Self::Reply>);
 }
 
-/// Something that a replica does. Nothing that it decides depends on who looks.
+/// Something that a replica does. Observing it does not affect any decision.
 pub enum Observation<'a, R> {
     /// It gives this input to Raft.
     Steps(&'a raft::Input),

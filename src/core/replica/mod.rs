@@ -64,7 +64,7 @@ pub struct Config {
     pub clock_interval: Duration,
     /// The most bytes of writes that are held until they are looked up.
     pub held_bytes: usize,
-    /// Raft's limit on the entries between checkpoints. That on their time follows from it.
+    /// Raft's limit on the entries between checkpoints. The limit on replay time is derived from it.
     pub snapshot_entries: u64,
     /// Tickets are numbered from the one after this.
     pub tickets_after: u64,
@@ -288,8 +288,8 @@ impl<H: Host> Replica<H> {
         self.out.answers.push((reply, Outcome { index: Index(0), result }));
     }
 
-    /// On the leader, advances the cluster's clock while something depends on it. Another node
-    /// refuses what has waited for that.
+    /// On the leader, advances the cluster's clock while something depends on it. A node that does
+    /// not lead refuses the requests that were waiting for an advance.
     fn advance_clock(&mut self) {
         let Self { raft, admission, advances, entries, out, .. } = self;
         advances.propose_if_due(raft, entries, &mut admission.doubts);

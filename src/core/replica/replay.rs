@@ -1,14 +1,14 @@
-//! Asks for a checkpoint by the time that a start would need to apply the log again. Raft counts
-//! entries and bytes, but one transaction may cost as much as thousands of puts.
+//! Asks for a checkpoint when applying the log again after a restart would take too long. Raft
+//! counts entries and bytes, but one transaction may cost as much as thousands of puts.
 
 use std::time::Duration;
 
 use super::Applied;
 use crate::types::{Index, Moment};
 
-/// What an entry is taken to cost, to convert the limit on entries to one on time.
+/// The assumed time to apply one entry. It converts the entry limit to a time limit.
 const ENTRY_TIME: Duration = Duration::from_micros(20);
-/// A low limit on entries does not lower the one on time below this.
+/// The time limit is never below this, however low the entry limit is.
 const LEAST_LIMIT: Duration = Duration::from_secs(2);
 /// An idle node makes a checkpoint at this fraction of the limit.
 const IDLE_DIVISOR: u32 = 20;

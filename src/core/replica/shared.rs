@@ -180,8 +180,8 @@ impl Shared {
         self.read_index.store(index.0, Ordering::Release);
     }
 
-    /// What a leader at this `revision` must apply before it may say that a later one does not
-    /// exist. The client may have that from a follower that committed it first.
+    /// The index that a leader at `revision` must apply before it reports a later revision as
+    /// missing. The client may have seen that revision at a follower that committed it first.
     pub fn index_for(&self, read: &ReadOp, revision: u64) -> Index {
         let waits = read.min_revision().max(read.revision()) > revision && self.leads();
         Index(if waits { self.read_index.load(Ordering::Acquire) } else { 0 })
@@ -256,11 +256,11 @@ impl Shared {
         self.with_upgrade(|it| it.is_none_or(|(known, all)| known.numbers_sessions(leads, all)))
     }
 
-    /// Refuses to mark a lease while the store can still go back to 0.3.0. Clients send that write
-    /// unasked with every key that has a time to live, and do without it.
+    /// Refuses `lease_end_when_empty` while the store can still go back to 0.3.0. Clients send it
+    /// automatically for every key that has a time to live, and also work without it.
     ///
     /// # Errors
-    /// If the write would end the way back.
+    /// If version 0.3.0 could not read the store after this write.
     pub fn keep_way_back(&self, op: &WriteOp) -> Result<(), Failure> {
         if !matches!(op, WriteOp::EndLeaseWhenEmpty { .. }) || self.mark().needs_0_4() {
             return Ok(());

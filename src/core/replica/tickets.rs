@@ -15,7 +15,7 @@ use crate::wire::client::{ErrorCode, Failure};
 
 /// What waits under a ticket.
 pub(super) enum Waiting<H: Host> {
-    /// A command. That of a websocket has a place, because its client resends it if it is refused.
+    /// A command. It has a place if it came from a websocket, whose client resends refused writes.
     Write(H::Reply, Option<Place>),
     /// The reads that arrived in one input.
     Reads(Vec<H::Question>),
@@ -139,7 +139,7 @@ impl<H: Host> Tickets<H> {
         }
     }
 
-    /// The first denied write that an admitted write passes, unless the client has acknowledged it.
+    /// The first denied write that this admitted write would overtake. Acknowledged ones are ignored.
     pub(super) fn denial_before(&mut self, proposal: &Proposal<H::Reply>) -> Option<WriteId> {
         let place = proposal.place?;
         let denied = self.denied(proposal)?;

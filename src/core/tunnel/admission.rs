@@ -15,8 +15,8 @@ pub struct Situation {
     pub node: NodeId,
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// The round trip to the leader; `None` if it is too short to matter. During an election, that
-    /// to the farthest member.
+    /// The round trip to the leader; `None` if it is too short to matter. During an election, the
+    /// round trip to the farthest member.
     pub distance: Option<Duration>,
     /// Whether the leader's version accepts relayed requests, this node has not lagged lately, and
     /// the store has its number. Before that, nodes may disagree on what all members can read.
@@ -42,7 +42,7 @@ impl Situation {
     /// Decides on a client with the given round trip to this node, whose `hello` has `waited`.
     #[must_use]
     pub fn admit(&self, wish: Relay, round_trip: Duration, waited: Duration) -> Admission {
-        // A client beside the leader is as far away as the leader. The margin is for jitter.
+        // A client near the leader has about the leader's round trip. The margin allows for jitter.
         let is_near = self.distance.is_some_and(|distance| round_trip < distance * 3 / 4);
         let may_wait = waited < LONGEST_WAIT;
         match (self.leader, self.tunnel) {

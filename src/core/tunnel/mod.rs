@@ -30,9 +30,9 @@ pub use signs::SignsOfLife;
 
 /// A follower that applies an entry this much later than the leader only slows its clients down.
 const LONGEST_LAG: Duration = Duration::from_secs(1);
-/// A link that carries less counts as broken.
+/// A link that is slower than this counts as broken.
 const SLOWEST_BYTES_PER_MS: u64 = 32;
-/// The most time that is allowed for the size of requests.
+/// The upper limit of the extra time that large requests get for their transfer.
 const LONGEST_TRANSFER: Duration = Duration::from_secs(30);
 
 /// How long this many bytes may take on a link that works.

@@ -132,7 +132,7 @@ impl Dialing {
         self.opening = dial.opening(winner, now.since(began));
         let is_fallback = |(address, delay): &_| address == winner && *delay >= FALLBACK_DELAY;
         if dial.others.iter().any(is_fallback) {
-            // All better addresses have had their turn.
+            // An address that failed before has won, so all better ones have been tried.
             if self.failed.contains(winner) {
                 self.failed.clear();
             }
@@ -166,7 +166,7 @@ impl Session {
         self.link.address().is_some_and(|address| self.dialing.opening > near_within(address))
     }
 
-    /// What `hello` asks of a follower. Without a wish, the client neither races nor probes.
+    /// The relay option to send in `hello`. With `None`, the client neither races nor probes.
     pub(super) fn wish(&self) -> Option<Relay> {
         let wish = self.config.relay.filter(|_| !self.config.pinned)?;
         // A second handshake as slow as this one could use up the deadline.

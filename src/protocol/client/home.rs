@@ -14,8 +14,8 @@
 //! * At an address that is not listed, the node must also have the client's store:
 //!   see [`Home::judge_store`].
 //!
-//! Only a given name reveals a wrong node that alone answers when a client starts, or one that
-//! counts all listed addresses among its members although some now belong to another cluster.
+//! Two kinds of wrong node are detected only if the user gives the name: the only node that answers
+//! at the start, and a node whose outdated member list contains all listed addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,7 +26,7 @@ use crate::wire::client::{ErrorCode, Failure, Introduction};
 
 /// The longest wait for the names of other nodes.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The same once most of the list agrees, so that the others cannot be the intended cluster.
+/// The longest wait once most listed nodes agree. The rest cannot be the intended cluster.
 const SHORT_PATIENCE: Duration = Duration::from_millis(250);
 
 /// What to do with a reply to `hello`.
@@ -190,13 +190,13 @@ impl Home {
         self.name.is_some() && self.named.get(address) == self.name.as_ref()
     }
 
-    /// Whether a refusal from an address of unknown name counts, after these answers of the others.
+    /// Whether the other nodes' answers confirm a refusal from a node whose cluster is unknown.
     fn is_confirmed(&self, reply: &Introduction, answers: &[Introduction]) -> bool {
         let is_first_contact = !self.named.keys().any(|address| self.is_own(address));
         if reply.refusal == Some(ErrorCode::SessionExpired) {
             return is_first_contact;
         }
-        // While the cluster is away, one wrong address must not speak for it.
+        // While the cluster is unreachable, a refusal from one wrong address must not count.
         let is_enough = |others| is_first_contact || 2 * (1 + others) >= self.listed.len();
         self.refusals_in(answers).is_some_and(is_enough)
     }
@@ -215,8 +215,8 @@ impl Home {
         self.listed.iter().filter(move |address| self.name.is_none() && !is_known(address))
     }
 
-    /// Takes the name from the listed nodes. A leader that they point to counts only if they give
-    /// none, because its advertised address may lead elsewhere from here.
+    /// Takes the name from the listed nodes. The leader's answer is used only if none of them gave
+    /// a name, because the leader's advertised address may lead this client elsewhere.
     fn settle(&mut self, reply: &Introduction) {
         let mut named = self.named.iter().filter(|(address, _)| self.listed.contains(*address));
         let Some((first, name)) = named.next() else {

@@ -1,6 +1,6 @@
-//! Keeps a client in its store at the addresses that the program did not give. From here a leader's
-//! or a member's address may lead to another cluster of the same name, as it does beside a port
-//! forward. So only a node at a listed address can introduce a store, also after a restore.
+//! Checks that the nodes at learned addresses have the client's store. Such an address may lead to
+//! another cluster of the same name, for example if the client uses a port forward. So only a node
+//! at a listed address can introduce a store, also after a restore.
 //!
 //! The driver applies this to each reply that [`Home::judge`] has believed: it asks the
 //! [witnesses](Home::witnesses), passes their answers to [`Home::hear`] until
@@ -68,7 +68,7 @@ impl Home {
         both.is_some_and(|(own, theirs)| own != 0 && theirs != 0 && own != theirs)
     }
 
-    /// Believes a reply or passes it over, once the witnesses have had their turn.
+    /// Accepts or ignores a reply. Call this after the witnesses have been asked.
     pub fn judge_store(&mut self, address: &str, reply: &Introduction) -> Verdict {
         match (self.stores.own.unwrap_or(0), self.stores.of(address, reply)) {
             // No node has a store while a member runs 0.1.0.
@@ -84,7 +84,7 @@ impl Home {
     }
 }
 
-/// `None` for a refusal without a store, because its node may have one all the same.
+/// The store that a reply names. `None` if a refusal names none: the node may still have one.
 fn told(reply: &Introduction) -> Option<u64> {
     (reply.store != 0 || reply.refusal.is_none()).then_some(reply.store)
 }

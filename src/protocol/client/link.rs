@@ -246,7 +246,7 @@ impl Session {
         let address = self.link.address().unwrap_or_default();
         let lost = format!("{address}: {reason}");
         if let Some(Trouble::Refused(failure)) = self.trouble.replace(Trouble::Lost(lost.clone())) {
-            // A redirect explains nothing, but what then happened at the leader does.
+            // After a redirect, report the lost connection to the leader as the cause.
             let is_redirect = failure.code == ErrorCode::NotLeader;
             self.cause = Some((self.now, if is_redirect { lost } else { failure.message }));
         }

@@ -9,7 +9,7 @@ use crate::types::Moment;
 
 /// The shortest silence that is suspicious. Nodes send a sign of life every 250 ms.
 const OVERDUE: Duration = Duration::from_millis(400);
-/// For how many times the allowed silence a node may answer pings and nothing else.
+/// How long a node may answer only pings, as a multiple of the allowed silence.
 const PINGED_SILENCES: u32 = 3;
 /// With this many bytes in flight, a ping may be stuck in the queue of a narrow link.
 const LARGE_BYTES: u64 = 64 << 10;
@@ -52,7 +52,7 @@ impl Session {
         let usual = self.config.silence.max(2 * self.limits().longest_transfer());
         let doublings = if self.may_be_congested() { self.patience.doublings } else { 0 };
         let round_trips = match self.link {
-            // Opening takes three. The driver may also hold `hello`'s reply to ask other nodes.
+            // Opening takes three round trips, and the driver may ask other nodes first.
             Link::Idle { .. } | Link::Connecting { .. } | Link::Greeting { .. } => 5,
             Link::Open { .. } => 3,
         };

@@ -146,7 +146,7 @@ impl Session {
         if let Some(leader) = self.dialing.unreachable_leader().filter(|_| is_leaders_turn) {
             self.begin_probe(Purpose::WayToLeader, Dial::race(leader.address.clone(), &[]));
         } else if is_far {
-            // The current node runs too, since it may have seemed far only because it was busy.
+            // The race includes the current node: it may have seemed far only because it was busy.
             let dial = Dial::race(self.here(), self.route.endpoints());
             self.begin_probe(Purpose::NearerNode, dial);
         } else {

@@ -180,7 +180,7 @@ pub enum Payload {
     Membership(Membership),
 }
 
-/// What all copies of a write have in common, and what their sender no longer waits for.
+/// Identifies a write across retries, and says which earlier writes its sender has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WriteId {
     /// The sender's token, or 0.

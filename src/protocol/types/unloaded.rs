@@ -25,7 +25,7 @@ impl Unloaded {
         self.term_ends.last().copied()
     }
 
-    /// The newest entry that a start left on disk and that changes tokens or the access mode.
+    /// The newest change to tokens or the access mode among the entries not loaded at startup.
     #[must_use]
     pub fn newest_access(&self) -> Option<Position> {
         self.access_changes.last().copied()

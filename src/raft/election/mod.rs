@@ -282,8 +282,8 @@ impl Node {
 
     /// Counts a vote. `received` has already dropped replies from other terms.
     ///
-    /// A new answer after the timeout resumes the election. Each election would otherwise be given
-    /// up for the next one, if a vote takes longer than the timeout to be stored or to arrive.
+    /// A new answer after the timeout resumes the election. Otherwise no election would ever finish
+    /// if storing or delivering a vote takes longer than the timeout.
     pub(super) fn vote_answered(&mut self, now: Moment, from: NodeId, granted: bool) {
         let resumed = self.open_ballot.take_if(|votes| !votes.contains_key(&from));
         let is_late = resumed.is_some();

@@ -32,7 +32,7 @@ pub struct Surroundings {
     pub round_trips: BTreeMap<NodeId, Duration>,
 }
 
-/// How far a running node is from being a good leader.
+/// How serious the problems are that make a running node a poor leader.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Hash,
 )]
@@ -150,7 +150,7 @@ impl Node {
         }
     }
 
-    /// This node's trouble, as far as the other members can be informed of it.
+    /// This node's trouble, or `Trouble::None` if some member's version does not understand it.
     pub(crate) fn trouble(&self) -> Trouble {
         if self.priorities.surroundings.allows_trouble { self.any_trouble() } else { Trouble::None }
     }

@@ -2,7 +2,7 @@
 //! the target has its whole log and all pending writes are committed. It then asks the target to
 //! campaign at once. A planned change of leader therefore leaves no write with an unknown outcome.
 //!
-//! A leader chooses its successor unasked for a higher rank, or when a transfer names no target.
+//! The leader picks the successor itself if a voter has a higher rank, or a transfer has no target.
 //! `priority` has the followers' side.
 
 use std::cmp::Reverse;
@@ -180,7 +180,7 @@ const CHOICE_LASTS: u32 = 120;
 pub(crate) struct Bidder {
     bid: Bid,
     heard: Moment,
-    /// Since when its bids have been fit and without a gap, and its trouble has not lessened.
+    /// Since when it has reported itself fit without a gap. Restarts if its trouble decreases.
     fit_since: Moment,
 }
 
@@ -239,7 +239,7 @@ impl Node {
         best.map(|(id, _, wait)| (id, wait))
     }
 
-    /// Among the level voters, the nearest of those with the highest rank.
+    /// Picks from the up-to-date voters: first by the highest rank, then by the shortest distance.
     pub(super) fn nearest_successor(&self, now: Moment) -> Option<NodeId> {
         let failed = self.priorities.failed_target.filter(|(_, until)| now < *until);
         let ranked = self.membership.voters().filter_map(|id| {

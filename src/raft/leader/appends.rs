@@ -171,7 +171,7 @@ const CONGESTED_SILENCE: Duration = Duration::from_secs(2);
 /// What a follower knows about the link from its leader.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Congestion {
-    /// When the last heartbeat arrived that had followed the appends.
+    /// When the last ordinary heartbeat arrived on the connection that carries the appends.
     pub(crate) last_heartbeat: Moment,
     until: Moment,
 }
@@ -220,7 +220,7 @@ impl Node {
 
     /// Handles a fast heartbeat of this term.
     pub(crate) fn fast_heartbeat(&mut self, now: Moment, from: NodeId, commit: Index, round: u64) {
-        // The reply could not show that this node has lost its log.
+        // A blank node does not reply, because a fast reply cannot report that the log is lost.
         if self.is_blank() {
             return;
         }

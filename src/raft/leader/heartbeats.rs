@@ -1,7 +1,7 @@
 //! The leader's rounds of heartbeats and their replies, on which reads and check-quorum rely.
 //!
-//! They do not show that a follower stores what its leader appends, so that is judged separately: they
-//! are answered while a disk hangs, and they pass a network that loses large packets.
+//! Heartbeats are answered even if a disk hangs or the network loses large packets. So the leader
+//! checks separately whether each follower stores the appended entries.
 
 use std::time::Duration;
 
@@ -213,7 +213,7 @@ impl Node {
         for progress in leader.progress.values_mut() {
             progress.keeping_up.sample(now, progress.match_index, ends, longest);
         }
-        // Followers can commit without the leader's disk, which is late only for what they commit.
+        // The leader's own disk counts as late only if it lacks entries that are already committed.
         let committed = Ends { last: self.commit, ..ends };
         leader.own_disk.sample(now, self.log.durable(), committed, longest);
     }

@@ -1,4 +1,4 @@
-//! The way of entries to the disk, back from it, and on to the state machine.
+//! Writes entries to the disk, reads them back, and hands them to the state machine.
 //!
 //! Each drain hands out at most one [`Persist`]. Its entries, term and vote count only once
 //! `Input::Persisted` has come back.
@@ -33,7 +33,7 @@ pub(crate) struct Disk {
     /// The last entry that was handed out.
     pub(crate) handed_last: Index,
     pub(crate) outstanding: VecDeque<Outstanding>,
-    /// When the disk last completed a write, or this process went on after standing still.
+    /// When the disk last completed a write, or this process resumed after a pause.
     pub(crate) answered: Moment,
 }
 
@@ -74,7 +74,7 @@ impl Disk {
         Some(oldest.since.max(self.answered))
     }
 
-    /// For how long that has been so.
+    /// How long the disk has had pending writes without completing one.
     pub(crate) fn silence(&self, now: Moment) -> Duration {
         self.silent_since().map_or(Duration::ZERO, |since| now.since(since))
     }

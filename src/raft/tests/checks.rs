@@ -43,7 +43,7 @@ struct Reached {
 pub(super) struct Checks {
     size: u64,
     /// Every entry that any disk ever held, by index and term: its payload and the term of
-    /// the entry before it. Equal here means equal logs up to there (log matching).
+    /// the entry before it. If these agree, the logs are equal up to that entry (log matching).
     entries: BTreeMap<(Index, Term), (Payload, Term)>,
     leaders: BTreeMap<Term, u64>,
     /// By voter and term.

@@ -41,7 +41,7 @@ fn figure_8_commits_nothing_that_can_be_overwritten() {
     // (b): S1 has an entry of term 2, S5 one of term 3 at the same index.
     let logs = [vec![2], vec![], vec![], vec![], vec![3]];
     let mut cluster = Cluster::from_logs(&logs, 1, |config| config.batch_entries = 1);
-    // (c): S1 leads again and copies the old entry to S2 and S3, its no-op to nobody.
+    // (c): S1 leads again and copies the old entry to S2 and S3. Its no-op reaches no node.
     cluster.isolate(4);
     cluster.isolate(5);
     cluster.campaign(1);

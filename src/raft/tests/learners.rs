@@ -55,7 +55,7 @@ fn a_learner_gets_fewer_and_larger_appends_than_the_voters() {
 fn a_learner_that_only_lacks_the_last_moment_is_caught_up_however_many_come_in() {
     let mut solo = leader_with_a_learner();
     let promote = |solo: &mut Solo, n| change(solo, n, vec![Change::Promote(NodeId(4))]);
-    // Two heartbeats' worth, of which it gets nothing.
+    // The log grows for two heartbeats, and the learner gets none of those entries.
     let mut ends = vec![];
     voters_hold_more(&mut solo);
     solo.wait(100);

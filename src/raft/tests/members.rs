@@ -78,7 +78,7 @@ fn a_change_needs_a_majority_of_both_and_ends_by_itself() {
     assert_eq!(change(&mut solo, 2, swap), None);
     let joint = solo.node.status().last_index;
     solo.sync();
-    // A majority of the new voters, 1 and 4, and of the old ones only 1.
+    // Nodes 1 and 4 are a majority of the new voters, but only node 1 is an old voter.
     accept(&mut solo, 4);
     assert!(solo.node.status().commit < joint);
     accept(&mut solo, 2);

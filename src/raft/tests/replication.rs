@@ -125,7 +125,7 @@ fn figure_7_heals_in_a_few_messages() {
         &[1, 1, 2, 2, 2, 3, 3, 3, 3, 3],
     ];
     for (name, follower) in ('a'..).zip(followers) {
-        // The others elect it, whatever (c) and (d) say.
+        // The other nodes elect the leader, even if followers (c) and (d) refuse their votes.
         let logs = [leader.clone(), vec![], follower.to_vec()];
         let sent = repair(&logs, 3);
         assert!(sent <= 6, "({name}): {sent} appends");

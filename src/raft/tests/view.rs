@@ -23,7 +23,7 @@ impl Cluster {
         self.leader().expect("just seen")
     }
 
-    /// That node's election timeout passes now, the others' never do.
+    /// Makes this node's election timer fire now, and disables the timers of all other nodes.
     pub(super) fn campaign(&mut self, id: u64) {
         for other in self.ids() {
             if let Some(node) = &mut self.machine(other).node {

@@ -21,8 +21,8 @@ pub(super) fn plan(
     let can_follow =
         |copy: &CopyState| copy.stage != Stage::Keys && source.compacted <= revision + 1;
     let Some(copy) = target.copy().filter(can_follow) else { return begin(source, target, chance) };
-    // A command that has asked a member that lags sends what is here already. One that has lost
-    // its place must be refused.
+    // A sender that asked a lagging member repeats changes that are already here. A sender that
+    // skips a revision must be refused.
     let after =
         chance.between(revision.saturating_sub(2).max(1), revision + 1).min(source.revision);
     let step = match chance.below(10) {
@@ -53,7 +53,7 @@ fn begin(source: &Source, target: &StateMachine, chance: &mut Chance) -> VecDequ
     let attempt = chance.draw();
     let replaces = target.copy().map_or(0, |copy| copy.attempt);
     let mut keys = source.keys_at(revision);
-    // The compaction has dropped what its own revision replaced.
+    // The source no longer has the values that were replaced at the compacted revision.
     let at_edge = source.between(revision, compacted);
     at_edge.iter().for_each(|change| drop(keys.remove(&change.key)));
     let keys: Vec<Version> = keys.into_values().collect();

@@ -30,7 +30,7 @@ pub(super) struct TimeIsCountedOnce {
     fastest: u64,
     /// When a clock jumped, and how far.
     jumps: Vec<(u64, u64)>,
-    /// When each node was first asked to propose something since it last wrote entries.
+    /// For each node, the arrival time of the first proposal that it has not written to its log yet.
     asked: BTreeMap<NodeId, u64>,
     proposed: BTreeMap<Position, Proposed>,
     /// The newest advance that was executed.

@@ -1,4 +1,4 @@
-//! I39: a leader does not append a write whose first copy of its term still waits in its log.
+//! I39: a leader does not append a write again while a copy from its own term waits in its log.
 //!
 //! The exception is a write that the same node appended in an earlier term. A repeat of that copy
 //! may still be queued at the state machine, and is appended if the session has no reply for it.

@@ -13,8 +13,8 @@ use super::renewals::{Expiring, renewed_by};
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// The delays that may add up: the grant's commit, and then twice an advance in flight, a tick and
-/// the commit of the next advance.
+/// How many delays may add up: the grant's commit, plus two rounds of three delays (an advance in
+/// flight, a tick, and the commit of the next advance).
 const DELAYS: u64 = 7;
 
 /// A stretch of time in which one leader has worked without a long delay.
@@ -23,7 +23,7 @@ struct Stretch {
     leader: (NodeId, Term),
     last_tick: u64,
     longest_delay: u64,
-    /// When the leader was first asked to propose something since its last drain.
+    /// The arrival time of the first proposal after the leader's last drain.
     asked: Option<u64>,
     /// The last index of each batch that the leader has not applied, and when it was proposed.
     staged: VecDeque<(Index, u64)>,

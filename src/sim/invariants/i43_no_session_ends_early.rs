@@ -36,7 +36,7 @@ pub(super) struct NoSessionEndsEarly {
     /// When a clock last jumped.
     jumped: u64,
     interval_ms: u64,
-    /// When each node was first asked to propose something since it last staged entries.
+    /// For each node, the arrival time of the first proposal that it has not staged yet.
     asked: BTreeMap<NodeId, u64>,
     proposed: BTreeMap<Position, u64>,
     sessions: BTreeMap<u64, Touched>,

@@ -20,7 +20,7 @@ pub(super) struct Retained {
     known_from: Option<u64>,
     /// The oldest revision that the nodes keep.
     pub(super) oldest: u64,
-    /// The removals of which one is exempt from the limits. Which one can depend on the chunks.
+    /// One of these removals is exempt from the limits. The chunk boundaries may decide which one.
     large_removals: Vec<LargeRemoval>,
 }
 
@@ -113,7 +113,7 @@ impl Oracle {
     }
 
     /// What the changes from `revision` on may count towards the limits of size and memory, while
-    /// the state has `size` bytes. A large removal is exempt until it is `late_ms` older than recent.
+    /// the state has `size` bytes. A large removal stays exempt for an extra `late_ms`.
     fn counted(
         &self,
         revision: u64,

@@ -7,8 +7,8 @@ use crate::chance::Chance;
 
 /// The percentage of seeds with these settings.
 const SHARE_PERCENT: u64 = 30;
-/// The seeds that never get these settings, because the ledger names them for planted bugs that they
-/// find only without.
+/// The seeds that never get these settings. The ledger records them for planted bugs, and with
+/// these settings they would not find those bugs.
 const RECORDED: [u64; 15] = [2, 5, 8, 12, 16, 71, 73, 75, 106, 138, 203, 264, 285, 518, 564];
 /// A size that no run reaches.
 const PLENTY: u64 = 1 << 30;
@@ -58,7 +58,7 @@ impl Plan {
         {
             return;
         }
-        // A stream of their own keeps the other draws of a seed as they are.
+        // Use a separate random stream, so that the seed's other choices do not change.
         let mut limits = Chance::stream(self.seed, "limits in the log", 0, 0);
         self.storage = Some(Storage {
             reply_bytes: limits.pick(&[0, 0, 0, 0, 2_000, 6_000]),

@@ -19,7 +19,7 @@ use crate::wire::client::{
 /// The maximum number of tokens. Replicas must agree on it, so it must never change.
 const MOST: usize = 1_000;
 
-/// About how much more memory the table and its look-ups take than its stored form.
+/// The table and its look-ups take about this many times as much memory as its stored form.
 const MEMORY_BY_STORED: u64 = 8;
 
 /// The access mode, and all tokens and users.
@@ -179,7 +179,7 @@ impl Access {
         Ok(())
     }
 
-    /// Disabling users must neither end the protection by tokens, nor seem to.
+    /// Refuses to disable users if tokens would no longer be checked, or would still be required.
     fn may_disable_users(&self) -> Result<(), Refusal> {
         let checks_tokens = self.users.is_enabled && !self.tokens.is_empty();
         match self.mode {
@@ -262,7 +262,7 @@ impl Access {
     }
 }
 
-/// About how much a change adds to what the table counts.
+/// About how many bytes a change adds to the table's share of the quota.
 pub(super) fn memory_of(change: &impl Serialize) -> u64 {
     encode(change).len() as u64 * MEMORY_BY_STORED
 }

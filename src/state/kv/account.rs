@@ -6,7 +6,7 @@
 
 use super::item::ENTRY_OVERHEAD_BYTES;
 
-/// What a key counts beyond its share of the state: the memory that removing it takes for a moment.
+/// The extra bytes that each key counts, for the temporary memory that its removal needs.
 /// Replicas must agree on this constant and the next two, so they must never change.
 pub(super) const REMOVAL_BYTES: u64 = 320;
 
@@ -52,7 +52,7 @@ impl Account {
     }
 }
 
-/// What a key with a value of this length counts.
+/// How many bytes a key with a value of this length counts towards a quota.
 pub(super) fn key_bytes(key: &[u8], value_length: usize) -> u64 {
     (key.len() + value_length) as u64 + ENTRY_OVERHEAD_BYTES + REMOVAL_BYTES
 }

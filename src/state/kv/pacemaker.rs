@@ -73,7 +73,7 @@ pub struct Pacemaker {
     since: Option<Moment>,
     /// The term in which this node proposed the last advance that it knows of.
     advanced_in: Option<Term>,
-    /// These two fields as they were before the newest advance.
+    /// The values of `since` and `advanced_in` before the newest advance.
     before_advance: (Option<Moment>, Option<Term>),
     /// The advances that are not settled, oldest first.
     in_flight: VecDeque<Advance>,
@@ -144,8 +144,8 @@ impl Pacemaker {
         (is_periodic || is_renewing).then(|| self.advance(now, renewals))?
     }
 
-    /// How much longer new renewals are gathered. A renewal that comes alone does not wait: the
-    /// pause grows with the number of those that came together the last time.
+    /// How much longer new renewals are gathered. A single renewal does not wait. The pause grows
+    /// with the number of renewals in the previous batch.
     fn gathers_for(&self, now: Moment) -> Duration {
         let (proposed, count) = self.renewed;
         let is_pending = self.in_flight.iter().any(|advance| advance.has_renewals);
@@ -154,8 +154,8 @@ impl Pacemaker {
         pause.saturating_sub(now.since(proposed))
     }
 
-    /// Returns an advance that must precede the commands that clients send now. It keeps
-    /// [`session_lifetime_ms`] true: later advances count at most half an interval from before.
+    /// Returns an advance that must precede the commands that clients send now. Later advances then
+    /// count at most half an interval of earlier time, as [`session_lifetime_ms`] assumes.
     pub fn before_commands(&mut self, now: Moment) -> Option<u64> {
         let excess = self.elapsed(now).checked_sub(self.interval / 2)?;
         let advance_ms = self.advance(now, 0);

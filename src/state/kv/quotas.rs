@@ -24,9 +24,9 @@ const NUMBER_BYTES: usize = 20;
 pub struct Quota {
     /// The limit.
     pub quota_bytes: u64,
-    /// What the keys under the prefix count.
+    /// How many bytes the keys under the prefix count towards the quota.
     pub size_bytes: u64,
-    /// Where the reserve begins: at the limit, or at the lowest size that a write has found above it.
+    /// Where the reserve begins: at the limit or, if the size was above it, at the lowest such size.
     reserve_from: u64,
 }
 
@@ -37,7 +37,7 @@ impl Quota {
         self.size_bytes >= self.quota_bytes / 5 * 4
     }
 
-    /// Where the reserve begins for a write that has raised the size to what it is now, if it may.
+    /// Checks a write that was just counted. Returns the new `reserve_from`, or `None` to refuse it.
     fn admitting(&self, size_before: u64, is_overwrite: bool) -> Option<u64> {
         let added = self.size_bytes.saturating_sub(size_before);
         if self.size_bytes <= self.quota_bytes || added == 0 {
@@ -190,7 +190,7 @@ fn shortened(prefix: &[u8]) -> &[u8] {
     prefix.split_last().map_or(&[], |(_, rest)| rest)
 }
 
-/// It does not name the size, because the writer may have no right to some of these keys.
+/// The error for an exceeded quota. It omits the size: the writer may have no right to some keys.
 fn exceeded(prefix: &[u8], quota: &Quota) -> Failure {
     Failure::out_of_space(&format!(
         "the keys under \"{}\" have a quota of {}, which this write would exceed: nothing was done. \

@@ -17,8 +17,8 @@ use crate::kv::{History, KeyChange};
 use crate::wire::client::EventKind;
 
 impl Watches {
-    /// Resumes as many paused watches as the queue could take one event of, in turns. More would
-    /// only be paused again.
+    /// Resumes paused watches in turns, at most one for each event that the queue can hold. Any
+    /// more would only be paused again.
     pub(super) fn resume_some(&mut self, connection: u64) {
         self.resuming.remove(&connection);
         let Some(waiting) = self.connections.get_mut(&connection) else { return };
@@ -81,7 +81,7 @@ impl Watches {
 
     /// Ends a watch whose event of `revision` has a lost value.
     fn end_damaged(&mut self, name: WatchId, revision: u64, history: &History, out: &mut Notices) {
-        // Of the change that replaced the value, only the previous entry is lost.
+        // The change that replaced the lost value lacks only its previous entry.
         let needs_previous =
             self.watches.get(&name).is_some_and(|it| it.previous != Previous::Never);
         let oldest =
@@ -114,7 +114,7 @@ impl Watches {
         if self.queue.is_empty() {
             self.read_ahead.release();
         }
-        // Only now is it known whether the watches that were resumed before have left any room.
+        // Check for room only after the replay: watches resumed earlier may have filled the queue.
         match self.resuming.pop_first() {
             Some(connection) if self.is_full(connection) => self.ask_for_report(connection, out),
             Some(connection) => self.resume_some(connection),

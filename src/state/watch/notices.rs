@@ -161,8 +161,8 @@ impl<'a> EventEncoder<'a> {
         Arc::clone(form(&selection.shared, with_previous).get_or_init(make))
     }
 
-    /// Whether the selected changes have all their values. A stream reads them when a watch can no
-    /// longer end in good order, so they are verified here unless that would take long.
+    /// Whether the selected changes have all their values. A stream reads them too late to end the
+    /// watch cleanly, so they are verified here unless that would take long.
     pub(super) fn is_readable(&self, selected: Selected, previous: Previous) -> bool {
         let with_previous = previous != Previous::Never;
         let selection = self.selection(selected);

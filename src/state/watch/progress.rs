@@ -2,7 +2,7 @@
 //! client can then resume on another node from that revision, without needing older history.
 //!
 //! A connection can also ask for one report on all its watches. Kubernetes serves consistent lists
-//! from its cache on the strength of that report, so no event up to the reported revision may
+//! from its cache based on that report, so no event up to the reported revision may
 //! follow it. The request therefore waits while any watch is behind.
 
 use std::time::Duration;

@@ -112,7 +112,7 @@ impl Publisher {
         out
     }
 
-    /// The values in files that the watches that are catching up wait for. Call this after
+    /// The values that must be read from files before watches can catch up. Call this after
     /// [`catch_up`](Self::catch_up), lend them on another thread, and call [`loaded`](Self::loaded).
     #[must_use]
     pub fn wanted_values(&mut self) -> Option<LargeValues> {
@@ -124,8 +124,8 @@ impl Publisher {
         self.watches.read_ahead.receive(loan);
     }
 
-    /// The revision at which a new watch would start. This may visit all its keys, and a request
-    /// right after it then does not.
+    /// The revision at which a new watch would start. This may visit all its keys. The result is
+    /// cached, so a request right after this call is cheap.
     pub fn first_revision(&mut self, state: &StateMachine, watch: &Watch, is_stream: bool) -> u64 {
         if !(1..state.history().oldest()).contains(&watch.from_revision) {
             return watch.from_revision;

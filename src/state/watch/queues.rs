@@ -4,15 +4,15 @@
 //! get long queues and thousands get short ones. It always takes a few events, so none starves.
 //!
 //! Connections report what they have sent only now and then, because a report costs as much as an
-//! event. One whose share is getting short is asked for a report.
+//! event. A connection that has used half of its share is asked for a report.
 
 use super::{Bounds, Notice, Notices, WatchId, Watches};
 
 /// The estimated memory of a queued notice whose event is shared with other connections.
 pub(super) const NOTICE_BYTES: usize = 128;
-/// The same for a replayed event, which a stream may have to itself.
+/// The estimated memory of a replayed event, which may not be shared with other streams.
 pub(super) const REPLAYED_BYTES: usize = 768;
-/// A queue with less memory than this is never too long for the node.
+/// Each queue may take this much memory, however little is free.
 const LEAST_BYTES: usize = 16 * NOTICE_BYTES;
 /// A queue may take this fraction of the free memory.
 const SHARE: usize = 8;

@@ -80,8 +80,8 @@ impl SharedEvents {
         }
     }
 
-    /// The values of the events after the first `skipped`, for at least as many events as begin
-    /// within the next `bytes` of any encoding.
+    /// The values of the events after the first `skipped` events. They cover at least the next
+    /// `bytes` bytes of output, in any encoding.
     pub fn values(&self, skipped: usize, bytes: usize) -> impl Iterator<Item = &Value> + Clone {
         let changes = self.changes.iter().skip(skipped);
         let next = changes.scan(0, move |before, change| {
@@ -146,7 +146,7 @@ impl Watches {
         is_replayed: bool,
         out: &mut Notices,
     ) {
-        // The changes count for the first stream that gets them. The encoder has them too.
+        // Only the first stream is charged for the changes. The encoder holds the other reference.
         let is_first = Arc::strong_count(&events) <= 2;
         let further = if is_first { events.changes.len() - 1 } else { 0 };
         let notice = if is_replayed { REPLAYED_BYTES } else { NOTICE_BYTES };

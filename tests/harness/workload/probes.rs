@@ -1,4 +1,4 @@
-//! Asks each member, in every way, for what it answers from its own state. These calls need no
+//! Sends each member every kind of request that it answers from its own state. These calls need no
 //! leader, so they reach a member in the first moments after its restart.
 
 use std::sync::Arc;

@@ -298,7 +298,8 @@ fn a_vote_request_carries_the_candidates_last_entry() {
 
 /// Raft §5.6: the broadcast time must be far less than the election timeout.
 ///
-/// Here: if it is far more, a candidate that was refused waits for the winner before it tries again.
+/// Here: if messages take far longer than the timeout, a refused candidate waits for the winner
+/// before it tries again.
 #[test]
 fn a_candidate_that_is_refused_very_late_waits_for_the_winner() {
     let wait_after_refusal = |late: u64, seed| {

@@ -58,7 +58,7 @@ fn the_commit_index_is_sent_in_appends_and_heartbeats() {
     let mut leader = Server::leader(3, &[], 1);
     leader.hear(2, accepted(2, 1, 2));
     assert!(leader.wait(HEARTBEAT).to(2).contains(&&heartbeat(2, 2, 2)));
-    // Node 3 is not known to hold it: a heartbeat has no `prev` to check that by.
+    // Node 3 is not known to have the entry, and a heartbeat has no `prev` to check that.
     assert!(leader.wait(HEARTBEAT).to(3).contains(&&heartbeat(2, 0, 3)));
     let said = leader.propose(1);
     let told = said.to(2).into_iter().find_map(|message| match message {
@@ -106,8 +106,8 @@ const FIGURE_7: [&[u64]; 7] = [
     &[1, 1, 2, 2, 2, 3, 3, 3, 3, 3],
 ];
 
-/// Figure 7's servers, and the first as the leader of term 8, elected by (a), (b) and (e), and
-/// (f), whose logs allow it. Nothing of the term has been delivered.
+/// The servers of figure 7. The first leads term 8, with the votes of (a), (b), (e) and (f), whose
+/// logs are not newer. No message of that term has been delivered.
 fn figure_7() -> (Group, Said) {
     let mut group = Group::new(&FIGURE_7);
     let leader = group.server(1);

@@ -173,7 +173,7 @@ impl Tried {
                 wal.save_hard_state(self.model.hard_state).unwrap();
                 self.staged();
             }
-            // Every second time another batch comes before the mark.
+            // Every second sync writes no mark, so the next batch comes first.
             Step::Sync => {
                 match if wal.syncs() % 2 == 0 { wal.sync() } else { wal.make_durable() } {
                     Ok(()) => {
@@ -228,7 +228,7 @@ impl Tried {
     }
 }
 
-/// Terms, appends and truncations in segments of 4,700 bytes: three of them, and two starts.
+/// Terms, appends and truncations that use three segments of 4,700 bytes, with one restart.
 pub(super) fn script() -> Vec<Step> {
     let mut steps = vec![];
     for (append, bytes, truncate) in

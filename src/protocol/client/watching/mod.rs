@@ -35,7 +35,7 @@ mod stores;
 
 /// How long a node may be out of touch with the cluster before the client leaves it.
 const BLIND: Duration = Duration::from_secs(3);
-/// For how many round trips a node may be silent at least. Opening a connection takes three.
+/// The shortest silence limit, in round trips. Opening a connection takes three.
 const ROUND_TRIPS: u32 = 5;
 
 /// An action for the driver. Actions must be carried out in order.

@@ -40,8 +40,8 @@ impl Failure {
             && self.message.starts_with(OUT_OF_SPACE)
     }
 
-    /// This failure as a websocket without a session gets it. Older clients resend a write after
-    /// `overloaded`, and only a session keeps it from overtaking the writes that followed it.
+    /// Adapts this failure for a websocket without a session. Older clients resend a write after
+    /// `overloaded`, and without a session that write could be executed out of order.
     #[must_use]
     pub fn without_session(self) -> Self {
         if self.is_out_of_space() { Self { code: ErrorCode::TooLarge, ..self } } else { self }

@@ -189,7 +189,7 @@ pub struct Hello {
 pub enum Relay {
     /// If that is faster than a connection to the leader.
     Near,
-    /// Like `Near`, and also if this node leads, which the client cannot reach.
+    /// Like `Near`, and also if the leader is the given node, which the client cannot reach.
     Unreachable(NodeId),
     /// Whenever the follower can.
     Always,

@@ -75,7 +75,7 @@ impl KeyRange {
     pub fn after(&self, key: &[u8]) -> Self {
         match self.end() {
             _ if key < &self.start()[..] => self.clone(),
-            // The empty range stays within this one, which may be all that the caller can read.
+            // Keep the empty result inside this range: the caller may have no right to other keys.
             Some(end) if key >= &end[..] => {
                 let start =
                     Some(self.start().clone()).filter(|start| !start.is_empty()).unwrap_or(end);

@@ -40,7 +40,7 @@ pub const CERTIFICATE_ENDS: &str = "certificate_ends";
 /// Alarm: the node's wall clock and a peer's differ by over a second.
 pub const CLOCKS_DIFFER: &str = "clocks_differ";
 
-/// Alarm: one sync of the node's log after another is slow.
+/// Alarm: several syncs of the node's log in a row were slow.
 pub const SLOW_DISK: &str = "slow_disk";
 
 /// Alarm: a file of the node's large values is damaged, or its history lacks old values.

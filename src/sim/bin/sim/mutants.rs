@@ -45,7 +45,7 @@ struct Hunt<'a> {
     bug: Mutant,
     /// What should find it.
     expected: Option<Finder<'a>>,
-    /// Whether nothing else may.
+    /// Whether the bug counts as found only if `expected` finds it.
     is_strict: bool,
     recorded_seed: Option<u64>,
     commit: &'a str,
@@ -131,7 +131,7 @@ impl Hunt<'_> {
         if let Some(claim) = claim.filter(|claim| *claim != found) {
             found = world::run_with_one_claim(&plan, claim).watch.violation?.invariant;
         }
-        // Otherwise one real bug would seem to find every planted one.
+        // Rerun without the planted bug. Otherwise a real bug would make every hunt succeed.
         mutant::arm(None);
         if let Some(real) = world::run(&plan, false).watch.violation {
             println!("seed {seed} breaks {} without a planted bug", real.invariant);

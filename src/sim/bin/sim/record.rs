@@ -48,7 +48,7 @@ pub(crate) fn hunt(choice: &str, is_kept: bool) -> ExitCode {
         let mut command = command_in_copy()?;
         command.args(["--commit", &commit, "--mutants", &bugs.join(",")]);
         command.args(is_kept.then_some("--ledger"));
-        // Only somebody who names a bug may replace the claim that has to find it.
+        // The recorded claim of a bug can change only if the user names that bug.
         command.args((!is_kept || ["all", "sample"].contains(&choice)).then_some("--strict"));
         Ok(command.status().map_err(|error| format!("cannot run cargo: {error}"))?.success())
     });
@@ -99,8 +99,8 @@ fn chosen(choice: &str, ledger: &Ledger, commit: &str) -> Result<Vec<String>, St
     }
 }
 
-/// For each claim the bug that it finds soonest, so that no blind claim goes unnoticed, and others
-/// that change with the commit. Bugs that need the core's tests are left to the hunt for all.
+/// Picks the bug that each claim finds soonest, so that a claim that stops working is noticed. Adds
+/// other bugs, depending on the commit. Bugs that need the core's tests are hunted only with `all`.
 fn sample(records: &[MutantResult], commit: &str) -> Vec<String> {
     let mut by_seeds: Vec<&MutantResult> = records.iter().filter(|it| it.seed.is_some()).collect();
     by_seeds.sort_by_key(|record| xxh3_64(format!("{commit} {}", record.mutant).as_bytes()));

@@ -128,7 +128,7 @@ impl Clients {
         // A probe that gives up sooner than a session takes to open would fill the leader's queue.
         let least = if id == PROBE { Config::default().silence } else { Duration::ZERO };
         let silence = Duration::from_millis(plan.workload.silence_ms).max(least);
-        // After a long pause, a write follows an advance of the clock, which fills a queue of one entry.
+        // After a long pause, a clock advance precedes the write and would fill a one-entry queue.
         let is_hurried = id == PROBE && plan.knobs.uncommitted_bytes == 1;
         let usual = Config::default();
         let config = Config {

@@ -61,7 +61,7 @@ impl Clients {
             return false;
         };
         let mut chance = Chance::stream(cluster.plan.seed, "stranger", conn, 0);
-        // A client cannot know better before it has met its own cluster.
+        // A client cannot detect a wrong cluster before it has met its own.
         if cluster.calm || end.strangers.home.name().is_none() || !chance.percent(percent) {
             return false;
         }

@@ -273,7 +273,7 @@ impl Cluster {
         }
     }
 
-    /// Has a node that starts apply its log up to its floor.
+    /// Makes a starting node apply its log up to its floor.
     pub(crate) fn replay_to_floor(&mut self, node: NodeId) {
         self.show_state(node);
         let Some(process) = &self.machine(node).process else { return };

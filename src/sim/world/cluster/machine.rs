@@ -402,7 +402,7 @@ impl Machine {
 /// A hash of a state and its history. It is equal on all nodes at the same applied index.
 pub(crate) fn fingerprint(state: &StateMachine) -> u64 {
     let history = state.history();
-    // The newest and the oldest stamp stand for all of them: each is the oldest at some time.
+    // Hashing the newest and the oldest stamp is enough: every stamp is the oldest at some time.
     let stamps = [state.revision(), history.oldest()].map(|revision| history.stamp(revision));
     let stamps = stamps.into_iter().flatten().map(|it| it.unix_ms << 8 | it.by.len() as u64);
     stamps.fold(state.hash() ^ history.fingerprint(), u64::wrapping_add)

@@ -38,7 +38,7 @@ pub(crate) struct Process {
     pub(crate) catches_up: bool,
     /// Whether the data directory was lost at the last tick.
     pub(crate) is_secluded: bool,
-    /// The last write that the checkers know.
+    /// The sequence number of the last `Persist` that was reported to the checkers.
     pub(crate) staged: u64,
     /// The status that the core last reported.
     pub(crate) status: Status,
@@ -84,7 +84,7 @@ pub(crate) struct Process {
 /// The number that stands for a process's gateway among its connections.
 pub(crate) const GATEWAY: u64 = u64::MAX;
 
-/// What a process has for its gateway, until that takes it.
+/// The results that wait until the process's gateway takes them.
 pub(crate) struct Mailbox {
     pub(crate) timers: Timers,
     /// The latest report of stored entries from each peer.

@@ -219,8 +219,8 @@ impl Cluster {
         self.feed(id, Input::SnapshotReceived { position, membership });
     }
 
-    /// A state that the node has had arrives as a snapshot, as if its transfer had been held up.
-    /// Real transfers are seldom overtaken by the log.
+    /// Delivers one of the node's earlier states as a snapshot, as if its transfer had been
+    /// delayed. Real transfers are seldom overtaken by the log.
     pub(crate) fn deliver_late_snapshot(&mut self, id: NodeId, state: StateMachine) {
         let is_idle = |it: &Process| it.received.is_none() && !it.installs;
         if self.is_late(id) && self.machine(id).process.as_ref().is_some_and(is_idle) {

@@ -245,7 +245,7 @@ impl Cluster {
         self.machine_mut(id).checkpoint = None;
     }
 
-    /// Gives a process that starts its capacity. It has heard no other node yet.
+    /// Sets the capacity of a starting process. The process knows no other node's capacity yet.
     pub(crate) fn start_capacities(&mut self, node: NodeId) {
         let Some(storage) = self.plan.storage else { return };
         let epoch = self.machine(node).epoch;

@@ -27,7 +27,7 @@ use crate::known::is_quorum;
 
 /// How often a node checks its deadlines in the runs that have this check.
 const STEP: Duration = Duration::from_millis(10);
-/// How long it may take until a wait begins that needs the member's answers.
+/// The extra time allowed for a wait that begins only after the member has answered.
 const SLACK: Duration = Duration::from_secs(1);
 
 type Effects = replica::Effects<Host>;
@@ -48,12 +48,12 @@ pub(crate) struct Timers {
     unsynced: VecDeque<(u64, Moment)>,
     config: Config,
     last_drain: Moment,
-    /// A process that stood still reads its sockets until then, and suspects nobody.
+    /// Until this time, a process that was paused reads its sockets and suspects no other node.
     grace: Moment,
     /// The write delay after the previous drain.
     write_delay: Duration,
     campaigned: Moment,
-    /// How many election timeouts a vote that was refused late adds, until a leader is known.
+    /// The extra election timeouts after a late refusal of a vote. They apply until a leader is known.
     extra_timeouts: u32,
     earliest_election: Moment,
     latest_election: Moment,
@@ -65,7 +65,7 @@ pub(crate) struct Timers {
 }
 
 struct Leading {
-    /// The drain before the one that reported the victory, which came in between.
+    /// The time of the last drain before this node won the election.
     since: Moment,
     last_heartbeat: Moment,
     members_changed: Moment,
@@ -73,8 +73,8 @@ struct Leading {
     transfer: Option<(NodeId, Moment, Moment)>,
     /// The last entry that a follower has stored.
     stored_elsewhere: Index,
-    /// While the others have committed the whole log, the durable and the last index, and when this
-    /// node must have stepped down.
+    /// Set while the other nodes have committed the whole log. Holds this node's durable index, its
+    /// last index, and the time by which it must step down.
     outrun: Option<([Index; 2], Moment)>,
     /// Since when this leader has had each learner.
     learners: BTreeMap<NodeId, Moment>,

@@ -125,7 +125,7 @@ impl Gateway {
         host.conditions.distant = distant.collect();
     }
 
-    /// Passes on what the process has done for those who wait.
+    /// Passes the process's results to the calls that wait for them.
     fn take_results(&mut self, cluster: &mut Cluster, scene: &mut Scene) {
         let process = self.process(cluster);
         let Some(mailbox) = &mut process.mailbox else { return };

@@ -18,7 +18,7 @@ use crate::world::cluster::process::{Input, Reply};
 /// The tokens that clients use. The second is revoked in some runs.
 const TOKENS: [&str; 2] = ["kept", "revoked"];
 
-/// The faults of a run. The fewer there are, the more is claimed.
+/// The faults of a run. With fewer faults, the checks are stricter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Faults {
     None,

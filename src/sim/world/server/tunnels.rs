@@ -22,7 +22,7 @@ use crate::coverage::Sometimes;
 use crate::world::cluster::process::Question;
 use crate::world::queue::{Event, Hop};
 
-/// The round trip that nodes believe in, in the runs in which they are apart.
+/// The round trip that is reported to the nodes, in runs where they are far apart.
 const DISTANCE: Duration = Duration::from_millis(80);
 
 /// What one process knows of the connections that asked for relaying.

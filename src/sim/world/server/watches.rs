@@ -33,7 +33,7 @@ impl Server<'_> {
         let is_old = |from| (1..process.state.history().oldest()).contains(&from);
         let is_old = matches!(op, WatchOp::Begin(begin) if is_old(begin.watch.from_revision));
         let skips = is_old && process.publisher.count() > count;
-        // Only etcd's clients ask for progress. Ask for them whenever a watch may be behind.
+        // Only etcd's clients ask for progress. Imitate them whenever a watch may be behind.
         let progress = process.publisher.ask_progress(conn);
         if skips {
             self.cluster.observer.sometimes(Sometimes::WatchSkippedQuietRevisions);
@@ -150,8 +150,8 @@ impl Server<'_> {
         }
     }
 
-    /// Reports the events before a request for a report, and perhaps the `later` ones. In runs with
-    /// small limits, a connection otherwise reports only when a quarter of its queue is used.
+    /// Reports as sent the events that preceded a report request, and perhaps the `later` ones. In runs
+    /// with small limits, a connection otherwise reports only when a quarter of its queue is used.
     fn report_sent(&mut self, conn: u64, asked: Option<(usize, usize)>, later: (usize, usize)) {
         let Some(at) = self.cluster.conns.get(&conn).map(|known| known.last_to_client) else {
             return;

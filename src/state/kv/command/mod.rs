@@ -139,7 +139,7 @@ pub struct Retention {
     pub recent_ms: u64,
     /// The history grows to this size while all its changes are recent.
     pub recent_bytes: u64,
-    /// The most bytes of the latest large removal that do not count while it is recent.
+    /// While the latest large removal is recent, up to this many of its bytes are not counted.
     pub removal_bytes: u64,
     /// The most memory for the history. That removal may also use what the quota leaves free.
     pub memory_bytes: u64,

@@ -162,7 +162,7 @@ impl CopyOp {
         }
     }
 
-    /// Whether the operation ends a copy, and so brings its users.
+    /// Whether the operation finishes a copy. That step also carries the source's users.
     #[must_use]
     pub fn finishes(&self) -> bool {
         matches!(self, Self::Step(_, CopyStep::Finish { .. }))

@@ -7,7 +7,7 @@ use crate::kv::item::Item;
 use crate::kv::record::{self, KeyRecord, RawBytes, Record};
 use crate::kv::value::Value;
 
-/// A key as a revision has left it.
+/// The state of a key after one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
     /// The key.
@@ -37,7 +37,7 @@ impl Version {
         self.version == 0
     }
 
-    /// Whether a store can have made this version.
+    /// Whether the fields are consistent, so that a real store could contain this version.
     #[must_use]
     pub fn is_possible(&self) -> bool {
         let is_put = (1..=self.mod_revision).contains(&self.create_revision)

@@ -168,7 +168,7 @@ impl Data {
         let key = &version.key;
         if version.is_removal() {
             self.revision = version.mod_revision - 1;
-            // At the revision of a compaction, the source has the removal but not what it removed.
+            // At the compacted revision, the source has the removal but not the removed value.
             if self.remove(key, changes).is_none() {
                 changes.history.removed_unknown(key, version.mod_revision);
             }

@@ -69,7 +69,7 @@ impl<'a> Forecast<'a> {
         self.lengths.get(key).copied().unwrap_or_else(|| self.data.value_length(key))
     }
 
-    /// A write that may not happen frees nothing.
+    /// Records a key's new length. A write that might not be executed counts as freeing nothing.
     fn set(&mut self, key: &'a [u8], length: Option<usize>, is_certain: bool) {
         let length = if is_certain { length } else { length.max(self.length(key)) };
         self.lengths.insert(key, length);

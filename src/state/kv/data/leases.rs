@@ -80,7 +80,7 @@ struct LeaseState {
     owner: u64,
     /// The period of the lease's last change; see [`Changes`].
     period: u64,
-    /// Its place among the grants; 0 if it was loaded. It is not stored, and only orders a list.
+    /// The sequence number of its grant; 0 if it was loaded. Not stored, and only used for sorting.
     serial: u64,
 }
 

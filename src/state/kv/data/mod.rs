@@ -174,7 +174,7 @@ impl Data {
     ) -> OpResult {
         self.require_open()?;
         self.check_lease_room(&op)?;
-        // A write that failed, or a copy, may have left some behind.
+        // A failed write or a copy may have left entries in the list of emptied leases.
         self.leases.set_emptied(Vec::new());
         let success = if self.sums.quotas.may_refuse(&op) {
             self.try_write(op, value_bytes, index, changes)?

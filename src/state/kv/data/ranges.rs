@@ -137,7 +137,7 @@ impl Data {
         Scanned { entries: builder.entries, count, more }
     }
 
-    /// Reads a range up to its limit, with an exact count. Fails if `room` bytes end it earlier.
+    /// Reads a range up to its limit, with an exact count. Fails if the entries exceed `room` bytes.
     pub(super) fn whole_scan(&self, scan: &Scan, room: u64) -> Result<Scanned, Failure> {
         let bytes = usize::try_from(room).unwrap_or(usize::MAX);
         let found = self.scan(scan, Page { entries: usize::MAX, bytes }, usize::MAX);
@@ -166,7 +166,7 @@ impl Data {
         Box::new(found.take_while(move |(key, _)| is_before(key, end)))
     }
 
-    /// The result of removing a range, which is not removed yet. `room` is that for its entries.
+    /// Builds the result of a range delete before it runs. `room` limits the returned entries' bytes.
     pub(super) fn result_of_removal(
         &self,
         keys: &KeyRange,

@@ -6,9 +6,9 @@
 //! always means that nothing was written.
 //!
 //! The operations use the same code as single writes. The transaction itself saves the old items
-//! for a rollback, so single writes pay nothing for this. Only near the quota of its prefix does a
-//! single write run in the same way, so that it can be taken back. A large delete is mostly the last
-//! step and the only write. It then waits until nothing can fail, and needs no saved items.
+//! for a rollback, so single writes pay nothing for this. A single write saves them only if its
+//! prefix is near its quota, so that it can be undone. A large delete is usually the last step and
+//! the only write. It then runs once nothing can fail, and needs no saved items.
 
 use std::collections::BTreeSet;
 
@@ -130,7 +130,7 @@ impl Data {
         }
     }
 
-    /// Keeps all that `execute` writes, at one revision, or nothing.
+    /// Runs `execute` atomically: all its writes get one revision, or all are rolled back.
     fn atomically(
         &mut self,
         mut run: Run,
@@ -351,7 +351,7 @@ impl Data {
     }
 }
 
-/// Gives the items in order, and frees their memory on the way: a large delete needs it for events.
+/// Yields the items in order and frees their memory early, so a large delete can use it for events.
 fn draining<T>(mut items: Vec<T>) -> impl Iterator<Item = T> {
     /// Memory is freed in steps of this many items.
     const STEP: usize = 1 << 14;

@@ -23,7 +23,7 @@ pub struct KeyChange {
     pub(super) kind: EventKind,
     /// When it happened, by the cluster clock.
     pub(super) second: u32,
-    /// The place of its time and author in its chunk.
+    /// The position of its stamp (time and author) in the chunk's list of stamps.
     pub(super) stamp: Option<u8>,
     /// The lease whose end removed the key; 0 for none.
     pub(super) ended: u64,

@@ -1,5 +1,5 @@
-//! A summary of the removals that the history has evicted. A write shows in its key's revision for as
-//! long as the key exists, so together they tell whether a range of keys has changed.
+//! A summary of the removals that the history has evicted. Existing keys record their last write
+//! themselves, so with this summary a node can tell whether a range of keys has changed.
 //!
 //! The summary lists ranges of keys, each with the newest revision at which a key in it was removed.
 //! When there are too many, the neighbours with the longest common prefixes are merged. It may then
@@ -49,7 +49,7 @@ impl Forgotten {
         Self { after: revision, ranges: OrdMap::new() }
     }
 
-    /// Revisions must not fall.
+    /// Records the removal of a key. Revisions must not decrease from one call to the next.
     pub(super) fn add(&mut self, key: &[u8], revision: u64) {
         if revision <= self.after {
             return;
@@ -85,12 +85,12 @@ impl Forgotten {
         }
     }
 
-    /// No listed key of `[start, end)` was removed after this revision.
+    /// Returns a revision after which the summary has no removal in `[start, end)`.
     fn newest(&self, start: &[u8], end: Option<&[u8]>) -> u64 {
         let start = cut(start);
         let before = self.ranges.get_prev(start).filter(|(_, (last, _))| *start <= **last);
         let later = self.ranges.range::<_, [u8]>((Bound::Excluded(start), Bound::Unbounded));
-        // A key that was cut is never greater than it was.
+        // A shortened key never sorts after the original key.
         let is_within = |(first, _): &(&Bytes, _)| end.is_none_or(|end| ***first < *end);
         let found = before.into_iter().chain(later.take_while(is_within));
         found.map(|(_, (_, revision))| *revision).fold(self.after, u64::max)
@@ -98,7 +98,7 @@ impl Forgotten {
 }
 
 impl History {
-    /// No key of `[start, end)` was removed after this revision, up to revision `to`.
+    /// Returns a revision after which no key of `[start, end)` was removed, looking only up to `to`.
     pub(in crate::kv) fn newest_removal(&self, start: &[u8], end: Option<&[u8]>, to: u64) -> u64 {
         // The oldest retained chunk may begin within a revision that is no longer complete.
         let retained = self.removals(start, end, false).map(|(_, revision)| revision);
@@ -106,7 +106,7 @@ impl History {
         incomplete.fold(self.forgotten.newest(start, end), u64::max)
     }
 
-    /// Earlier revisions may belong to the store that this one was restored from.
+    /// Recording began after this revision. Earlier ones may belong to the store before a restore.
     pub(in crate::kv) fn begun_after_revision(&self) -> u64 {
         self.begun_after
     }

@@ -22,7 +22,7 @@ use crate::wire::client::EventKind;
 /// One in this many overwrites is indexed, on average.
 const SAMPLE: u64 = 16;
 
-/// A run begins after one removal for each this many bytes of the history's size limit.
+/// The history's size limit divided by this is the number of removals after which a run begins.
 const BYTES_PER_RUN_KEY: u64 = 64 << 10;
 
 /// Changes by key and revision.

@@ -67,7 +67,7 @@ const SHARE: u64 = 32;
 /// The largest size limit of a shared history, in bytes.
 const LARGEST: u64 = 1 << 40;
 
-/// [`History::trim`] drops this many evicted chunks, and one more for each this many that wait.
+/// [`History::trim`] drops this many evicted chunks, plus `1 / DROPPED_AT_ONCE` of all evicted ones.
 const DROPPED_AT_ONCE: usize = 64;
 
 /// A group of changes that is stored and evicted as a unit.
@@ -97,7 +97,7 @@ pub struct History {
     weight: Weight,
     /// The further limits, from the first [`Command::Retain`](super::Command::Retain) on.
     rule: Option<Rule>,
-    /// What the retained part of the rule's large removal weighs.
+    /// The size and memory of the part of the latest large removal that is still retained.
     large_weight: Weight,
     /// What the current entry has removed so far.
     removing: Removal,

@@ -3,8 +3,8 @@
 //! They are applied after each entry, by the cluster clock, so all replicas evict alike. That clock
 //! never runs fast and stands still in an idle cluster, so changes are kept longer, never shorter.
 //!
-//! A large removal would push everything else out. What it keeps was part of the data a moment ago,
-//! so it does not count while it is recent and the quota has room for it.
+//! A large removal would push everything else out. Its values were part of the data a moment ago,
+//! so they are not counted while the removal is recent and the quota has room for them.
 
 use std::ops::{AddAssign, SubAssign};
 
@@ -39,7 +39,7 @@ impl SubAssign for Weight {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::kv) struct Rule {
     retention: Retention,
-    /// The second of the first retention. Earlier changes count as made then.
+    /// When the first retention was set, in seconds. Earlier changes count as made at that time.
     pub(super) since: u32,
     large_removal: LargeRemoval,
 }
@@ -124,7 +124,7 @@ impl History {
         self.weight.memory
     }
 
-    /// Sets the retention. A local history ignores it, because replicas differ in that.
+    /// Sets the retention. A local history ignores it, because local histories differ between replicas.
     pub(in crate::kv) fn retain(&mut self, retention: Retention) {
         if !self.is_shared {
             return;
@@ -155,7 +155,7 @@ impl History {
             self.rule = Some(rule);
         }
         let free = rule.retention.quota_bytes.saturating_sub(size);
-        // Each evicted removal costs time, so an old large one goes in parts.
+        // Evicting a removal takes time, so a large removal is evicted in parts.
         let mut allowed = removed.count + CHUNK as u64;
         while allowed > 0 && self.exceeds(&rule, free) {
             allowed = allowed.saturating_sub(self.evict_oldest());

@@ -1,4 +1,4 @@
-//! Indexes a large removal where it is. Its changes are next to each other and in the order of their
+//! Finds the keys of a large removal. Its changes are next to each other and in the order of their
 //! keys, so a binary search finds a key, and the index needs no entry for each.
 
 use std::cmp::Ordering;
@@ -20,7 +20,7 @@ pub(super) struct Run {
     last: Place,
 }
 
-/// The newest changes, while they may be or become a run.
+/// The newest changes, if they form a run or may still become one.
 #[derive(Clone, Debug)]
 struct Streak {
     revision: u64,

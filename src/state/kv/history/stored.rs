@@ -18,9 +18,9 @@ use crate::kv::value::Value;
 use crate::kv::value::stored::{Decoded, Form, Loader};
 use crate::wire::client::EventKind;
 
-/// The stored form of a change: its revision, whether it is a delete, the lease that ended, the
-/// key, the replaced item, with a retention its second, the place of its stamp, and that stamp if no
-/// earlier change of the chunk has it. Each of the last three is stored if a later one is.
+/// The stored form of a change: revision, delete flag, ended lease, key and replaced item. Three
+/// optional fields follow: its second (with a retention), its stamp's position, and the stamp (at
+/// its first use in the chunk). An optional field is also stored if a later one is.
 #[derive(Serialize, Deserialize)]
 struct ChangeRecord<K, V, Name>(
     u64,
@@ -46,7 +46,7 @@ pub(in crate::kv) struct RetainedHead {
 #[derive(Debug)]
 pub(in crate::kv) struct StoredChunk {
     chunk: Arc<Chunk>,
-    /// Only later seconds are stored.
+    /// A change's time is stored only if it is after this second.
     since: u32,
 }
 

@@ -17,7 +17,7 @@ const TICK_MS: u64 = 100;
 /// The most marks in a [`Timeline`]. Replicas must agree on it, so it must never change.
 const MARKS: usize = 96;
 
-/// The time for the log at `unix_ms`, if it differs from the one that was proposed `last`.
+/// The time to put in the log at `unix_ms`, or `None` if it equals the `last` proposed time.
 #[must_use]
 pub fn due_time(unix_ms: u64, last: Option<u64>) -> Option<u64> {
     Some(unix_ms - unix_ms % TICK_MS).filter(|time| Some(*time) != last)
@@ -35,13 +35,13 @@ pub struct Stamp {
 /// The revisions that the store had at a time. They differ if leaders' clocks did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionAt {
-    /// No change up to this revision has that time or a later one.
+    /// All changes up to this revision were made before the requested time.
     pub revision: u64,
     /// No change after this revision has an earlier time.
     pub latest: u64,
 }
 
-/// Rough times of revisions, which outlast their changes. Marks thin out as they get older.
+/// Approximate times of revisions, kept even after eviction. Older periods have fewer marks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::kv) struct Timeline {
     /// All changes after this time have a stamp.
@@ -75,7 +75,7 @@ impl Timeline {
 }
 
 impl Chunk {
-    /// The place of a stamp in this chunk. It is added unless it is there.
+    /// The position of a stamp in this chunk. Adds the stamp if it is missing.
     pub(super) fn place_of(&mut self, unix_ms: u64, by: &Arc<str>) -> Option<u8> {
         let newest = self.stamps.iter().enumerate().rev();
         let mut of_that_time = newest.take_while(|(_, stamp)| stamp.unix_ms == unix_ms);

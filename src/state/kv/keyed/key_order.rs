@@ -64,7 +64,7 @@ impl KeyOrder {
         let at = block.search(bound, key, keys).expect_err("the key is new");
         block.insert(at, slot, key);
         if block.len == MOST {
-            // Keys that arrive in order never fill the lower block later, so it gets more now.
+            // If keys arrive in order, the lower block will not grow again, so give it more keys.
             let lower = if at == MOST - 1 { MOST - LEAST } else { MOST / 2 };
             let bound = bound.clone();
             let slots = block.slots;

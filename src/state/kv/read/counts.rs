@@ -43,7 +43,7 @@ impl Counts {
         self.0.push_front(KnownCount { start, end, revision, count });
     }
 
-    /// The count from which that of `range` is cheapest to derive. The store is at revision `now`.
+    /// The known count that is the cheapest starting point for `range`. The store is at revision `now`.
     #[must_use]
     pub fn nearest(&self, range: &Range, now: u64) -> Option<&KnownCount> {
         let revision = if range.revision == 0 { now } else { range.revision };

@@ -28,7 +28,7 @@ pub enum LineKind {
 }
 
 impl LineKind {
-    /// The kind and name of the line in which this key is a place, if it is one.
+    /// If this key is a place in a waiting line, returns the kind and name of that line.
     #[must_use]
     pub fn of(key: &[u8], lease: u64) -> Option<(Self, &[u8])> {
         let slash = key.iter().rposition(|byte| *byte == b'/').filter(|_| lease != 0)?;
@@ -45,8 +45,8 @@ impl LineKind {
 pub struct Contender {
     /// Its key, with the start of its value.
     pub entry: KeyValue,
-    /// The revision since which it holds or waits. Once the history has lost the departure of the
-    /// previous holder, it is the revision at which this one joined the line.
+    /// The revision since which it holds or waits. If the history no longer shows when the previous
+    /// holder left, this is the revision at which this client joined the line.
     pub since: u64,
 }
 

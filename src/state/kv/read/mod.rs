@@ -100,7 +100,7 @@ impl StateMachine {
         }
     }
 
-    /// Executes a read, but for the values that are in files. Only sorting by value reads a file.
+    /// Executes a read, but does not load values from files. Only sorting by value reads a file.
     ///
     /// # Errors
     /// See [`get`](Self::get).

@@ -6,8 +6,8 @@ use crate::kv::allowance::Allowance;
 use crate::kv::state::StateMachine;
 
 impl StateMachine {
-    /// A revision from which no key of `[start, end)` has changed, up to the oldest retained one. It
-    /// is the lowest that can be proved. This visits all keys of the range.
+    /// The lowest revision from which the keys of `[start, end)` are known to be unchanged, up to
+    /// the oldest retained revision. This visits all keys of the range.
     #[must_use]
     pub fn quiet_from(&self, start: &[u8], end: Option<&[u8]>) -> u64 {
         let to = self.history().oldest() - 1;

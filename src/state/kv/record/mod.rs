@@ -175,7 +175,7 @@ pub(super) struct HeaderExtension {
     /// it is stored only if a later field is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) awaits_revision: Option<bool>,
-    /// `Some(None)` fills its place before the next field.
+    /// `Some(None)` is a placeholder, stored only so that the next field can follow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) copy: Option<Option<CopyState>>,
     /// Version 0.4.0 cannot read a state that has this.
@@ -217,8 +217,8 @@ pub(super) struct HistoryHead {
     pub(super) complete_after: u64,
     #[serde(rename = "begun_behind")]
     pub(super) begun_after: u64,
-    /// Version 0.3.0 cannot read a state that has this. `Some(None)` fills its place before the
-    /// next field.
+    /// Version 0.3.0 cannot read this field. `Some(None)` is a placeholder if a later field is
+    /// stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) retained: Option<Option<RetainedHead>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -11,12 +11,12 @@ use super::session::SESSION_OVERHEAD_BYTES;
 use crate::kv::changes::Changes;
 
 impl Sessions {
-    /// What the sessions count without their replies.
+    /// How many bytes the sessions count towards the quota, without their replies.
     pub(in crate::kv) fn own_bytes(&self) -> u64 {
         self.len() * SESSION_OVERHEAD_BYTES
     }
 
-    /// What all replies count.
+    /// How many bytes all cached replies count towards the quota.
     pub(in crate::kv) fn reply_bytes(&self) -> u64 {
         self.tally.bytes - self.own_bytes()
     }

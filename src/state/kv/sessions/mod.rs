@@ -103,8 +103,8 @@ impl Sessions {
         self.map.get(&session)?.replies.get(id)
     }
 
-    /// The answer to the repeat of an executed write, unless the repeat has to extend the session's
-    /// deadline.
+    /// The cached answer to a repeated write. `None` if the repeat needs a log entry, for example
+    /// to extend the session's deadline.
     pub(super) fn recall(&self, session: u64, id: u64, request: RequestHash) -> Option<OpResult> {
         let known = self.map.get(&session)?;
         let left_ms = known.deadline_ms.saturating_sub(self.clock_ms);

@@ -59,7 +59,7 @@ pub trait CheckpointStore: Send {
 }
 
 impl StateMachine {
-    /// All records, for a checkpoint. They name the places of the large values that have one.
+    /// All records, for a checkpoint. A large value that is in a file is stored as a reference.
     pub fn checkpoint_records(&self) -> impl Iterator<Item = Record> {
         static FIRST: Bytes = Bytes::new();
         self.records_as(self.checkpoint_form(), &FIRST)
@@ -72,7 +72,7 @@ impl StateMachine {
         if self.checkpoint_form() == Form::Whole {
             return LargeValues::default();
         }
-        // The history's values end in its order, so in that order their files empty by themselves.
+        // Write the history's values in eviction order, so that whole files become unused over time.
         let current = self.data.map().iter().map(|(_, item)| &item.value);
         self.history().values().chain(current).collect()
     }

@@ -95,8 +95,8 @@ impl StateMachine {
         self.awaits_revision
     }
 
-    /// The highest index whose questions can be answered. The backup's revision is below those of
-    /// the lost store, so a restored state answers only stale reads until it has its own.
+    /// The highest index at which reads can be answered. The backup's revision is below those of
+    /// the lost store, so a restored state answers only stale reads until its revision is raised.
     #[must_use]
     pub fn answerable(&self) -> Index {
         if self.awaits_revision { Index(0) } else { self.applied.index }

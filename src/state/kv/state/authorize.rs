@@ -21,7 +21,7 @@ impl StateMachine {
             may_use(rights, (session, owner), token, command)?;
         }
         let Command::Write { op, .. } = command else { return Ok(()) };
-        // Older versions do not repeat this check, so it covers only what they cannot read.
+        // Older versions lack this check, so it applies only to commands that they cannot read.
         if of_write(op) >= V0_3 || !self.access.is_token(token) {
             rights.check(&format!("#{token}"), || op.needs())?;
         }

@@ -116,8 +116,8 @@ impl StateMachine {
         self.used_level
     }
 
-    /// The level that a version needs to read a checkpoint of this state. The entries that made it so
-    /// may be gone, for example after a snapshot.
+    /// The level that a version needs to read a checkpoint of this state. The entries that raised
+    /// this level may be gone, for example after a snapshot.
     #[must_use]
     pub fn stored_level(&self) -> u64 {
         let history = self.history();
@@ -356,7 +356,7 @@ impl StateMachine {
         self.sessions.advance(advance_ms, &mut self.changes);
         let expired = self.data.leases.advance(self.sessions.clock_ms(), &mut self.changes);
         if self.data.copying().is_some() {
-            // Their holders renew them at the source.
+            // During a copy no lease expires here, because clients renew their leases at the source.
             return self.data.leases.restart(&expired, &mut self.changes);
         }
         for lease in expired {

@@ -1,4 +1,4 @@
-//! Looks a write up without a log entry: its first reply if it is a retry, or what it would add.
+//! Examines a write without a log entry: finds the cached reply of a retry, or the bytes it would add.
 
 use bytes::Bytes;
 
@@ -11,8 +11,8 @@ use crate::wire::client::{ErrorCode, Failure, OpResult};
 impl StateMachine {
     /// The answer to a write whose first copy is applied; `None` if it needs an entry after all.
     ///
-    /// If the write `is_ordered`, later writes of its connection may be in the log by now. It then
-    /// gets `None` only if that entry cannot execute it.
+    /// If the write `is_ordered`, later writes of its connection may be in the log by now. The
+    /// result is then `None` only if a new entry would not execute the write.
     #[must_use]
     pub fn recall(&self, command: &Bytes, is_ordered: bool) -> Option<OpResult> {
         let write = Command::write_id(command)?;

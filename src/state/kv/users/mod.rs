@@ -41,7 +41,7 @@ pub struct Users {
 pub struct User {
     /// The index of the log entry that added the user or last set its password.
     pub number: u64,
-    /// `None` if only a certificate can stand for the user.
+    /// `None` if the user can authenticate only with a certificate.
     pub password: Option<Password>,
     /// The names of the user's roles.
     pub roles: BTreeSet<String>,

@@ -27,13 +27,13 @@ pub enum UserOp {
 /// A change to one user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UserChange {
-    /// Creates the user. Without a password, only a certificate can stand for it.
+    /// Creates the user. A user without a password can authenticate only with a certificate.
     #[serde(rename = "a")]
     Add(Option<Password>),
     /// Removes the user.
     #[serde(rename = "d")]
     Delete,
-    /// Replaces the password, which ends the login token.
+    /// Replaces the password. The old login token becomes invalid.
     #[serde(rename = "p")]
     SetPassword(Password),
     /// Gives the user a role.
@@ -42,8 +42,8 @@ pub enum UserChange {
     /// Takes a role from the user.
     #[serde(rename = "r")]
     Revoke(String),
-    /// Replaces the stored password if that has a bcrypt hash and this one's salt. A node
-    /// sends this in the user's name, once it has verified the password.
+    /// Replaces the stored password if it has a bcrypt hash and the same salt as the new one. A
+    /// node sends this in the user's name, once it has verified the password.
     #[serde(rename = "h")]
     Rehash(Password),
 }
@@ -112,14 +112,14 @@ pub struct Password {
     pub salt: [u8; 16],
     /// The hash of the login token.
     pub token_hash: TokenHash,
-    /// The hash that etcd had of the password, until the password changes. Version 0.4.0 drops it
+    /// The password's hash from etcd. It is kept until the password changes. Version 0.4.0 drops it
     /// at the user's first login.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bcrypt: Option<String>,
 }
 
 impl Password {
-    /// Whether the user has come from etcd, and has not logged in yet. So long there is no login token.
+    /// Whether the user was copied from etcd and has not logged in yet, and so has no login token.
     #[must_use]
     pub fn has_only_bcrypt(&self) -> bool {
         self.bcrypt.is_some() && self.passes == 0

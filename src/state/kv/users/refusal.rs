@@ -27,7 +27,7 @@ pub enum Refusal {
     NoPassword,
     /// The table is at its size limit.
     Full,
-    /// Users are disabled already, but the cluster is not open.
+    /// Users are already disabled, but the cluster still requires tokens.
     TokensRequired,
     /// Disabling users would also stop the checking of tokens.
     TokensUnprotected,

@@ -54,8 +54,8 @@ pub struct Damage {
     pub needs_checkpoint: bool,
 }
 
-/// What appends values. Each has a file of its own, so that none waits for another, and values that
-/// end at about the same time are together.
+/// The parts of a node that append values. Each has its own file, so none waits for another, and
+/// values that are dropped at about the same time share a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writer {
     /// The state machine, with replaced values.
@@ -71,7 +71,7 @@ pub trait ValueFile: Debug + Send + Sync {
     /// The number by which checkpoints name the file.
     fn number(&self) -> u64;
 
-    /// What refers to the file.
+    /// How much of the file is still in use.
     fn usage(&self) -> &Usage;
 
     /// Fills `bytes` from `offset` on.
@@ -98,7 +98,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// The bytes of the places that exist in memory.
+    /// The total size of the file's values that a `Place` still refers to.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Acquire)
@@ -194,8 +194,8 @@ impl<'a> FromIterator<&'a Value> for LargeValues {
 }
 
 impl LargeValues {
-    /// Appends the values that have no place that lasts, and calls `written` after each batch with
-    /// its size. Lost values stay where they are.
+    /// Appends the values that are in no file or in a retired one, and calls `written` after each
+    /// batch with its size. Lost values stay where they are.
     ///
     /// # Errors
     /// If the disk fails, or `written` does.
@@ -218,7 +218,7 @@ impl LargeValues {
                 bytes.push(read);
             }
             for (large, place) in batch.into_iter().zip(store.append(writer, &bytes)?) {
-                // Another writer may have been first, and a checkpoint may name its place by now.
+                // Another writer may have stored the value first, and a checkpoint may use that copy.
                 let mut copies = large.copies();
                 copies.place = copies.place.take().filter(Place::lasts).or(Some(place));
             }

@@ -1,6 +1,6 @@
-//! Brings values from files into memory for a while, so that the thread that needs them waits for no
-//! disk. It collects them with [`LargeValues::on_disk`], has another thread [lend](LargeValues::lend)
-//! them, and reads them while it holds the [`Loan`].
+//! Loads values from files into memory for a while, so that a busy thread need not wait for the
+//! disk. That thread collects them with [`LargeValues::on_disk`], asks another thread to
+//! [lend](LargeValues::lend) them, and reads them while it holds the [`Loan`].
 
 use std::sync::{Arc, Weak};
 
@@ -17,8 +17,8 @@ pub(super) struct Lent(pub(super) Result<Arc<[u8]>, Lost>);
 pub struct Loan(Vec<(Arc<Large>, Arc<Lent>)>);
 
 impl LargeValues {
-    /// All large ones among `values`, if any of them [needs a file](Value::needs_file). The others
-    /// could leave memory while the file is read.
+    /// Collects all large `values` if any of them [needs a file](Value::needs_file). Those in
+    /// memory are included, because they could leave memory while the file is read.
     pub fn on_disk<'a>(values: impl Iterator<Item = &'a Value> + Clone) -> Option<Self> {
         values.clone().any(Value::needs_file).then(|| values.collect())
     }

@@ -1,4 +1,4 @@
-//! A key's value. A large one can leave memory, whichever copies of the state still have it.
+//! A key's value. A large value can move to a file, even while copies of the state still use it.
 //!
 //! ```text
 //!   written ──► in memory ── a checkpoint ──► in memory, and in a file
@@ -57,15 +57,15 @@ pub(super) struct Large {
     copies: Mutex<Copies>,
 }
 
-/// Where a large value is. It has its bytes, or a place, or both, unless it was lost when it was loaded.
+/// Where a large value is: in memory, in a file, or both. A value loaded as lost is in neither.
 #[derive(Debug)]
 struct Copies {
     bytes: Option<Arc<[u8]>>,
     place: Option<Place>,
     lent: Weak<Lent>,
-    /// Whether the value has left the current state, so that it must not be loaded to stay.
+    /// Whether the value has left the current state, so it must not be loaded permanently.
     is_replaced: bool,
-    /// Whether it has neither, or the latest read of its place has failed.
+    /// Whether the value is neither in memory nor in a file, or the latest read of its file failed.
     is_lost: bool,
 }
 
@@ -229,7 +229,7 @@ impl Large {
         self.read().unwrap_or_else(|Lost| {
             let place = self.copies().place.clone();
             let place = place.expect("a value that is needed is missing from its file");
-            // The failure may be that of another reader's loan.
+            // The failure may come from another reader's loan, so try the file again.
             self.read_from(&place).unwrap_or_else(|_| place.fail())
         })
     }

@@ -12,7 +12,7 @@ use super::files::{BATCH_BYTES, LargeValues, ValueStore, Writer};
 use super::{Lost, SMALL_BYTES, Value};
 use crate::kv::record::RecordError;
 
-/// The file in the place of a lost value.
+/// The file number that marks a lost value.
 const NO_FILE: u64 = u64::MAX;
 
 /// How records hold large values.
@@ -20,7 +20,7 @@ const NO_FILE: u64 = u64::MAX;
 pub(in crate::kv) enum Form {
     /// As bytes, which any node can read.
     Whole,
-    /// As places, where they have one that lasts.
+    /// As references to files, for the values that are in a file that is not retired.
     Placed,
 }
 
@@ -144,7 +144,7 @@ impl Loader {
         Ok(value)
     }
 
-    /// A checkpoint's current value may be lost too, which shows when it is loaded.
+    /// Finds a value in its file. If a key's current value is lost, that is detected when it is loaded.
     fn find(&self, place: [u64; 4], is_replaced: bool) -> Result<Value, RecordError> {
         let [file, offset, length, hash] = place;
         let refused = |why: &str| RecordError(why.to_owned());

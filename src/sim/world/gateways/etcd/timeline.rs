@@ -28,7 +28,7 @@ pub(crate) struct Timeline {
     states: Vec<State>,
     /// The keys at each revision.
     past: Vec<Rc<Keys>>,
-    /// The states that a client's write left, where no answered call accounts for that yet.
+    /// The states that a client's write has changed, but that no answered call explains yet.
     unexplained: BTreeSet<usize>,
     calls: u64,
     /// The calls without a definite answer, each with the newest state at its start.
@@ -150,8 +150,8 @@ impl Timeline {
         Ok(())
     }
 
-    /// A transaction reads a revision after its entry, if that was written just before the entry.
-    /// The read can fail. The call then stays open, since its answer does not say what it changed.
+    /// If a transaction reads a revision that was written just before its entry, the read runs after
+    /// the entry and can fail. The call then stays open, since its answer does not say what it changed.
     fn executed_without_response(&self, call: u64) -> Checked {
         let (request, start) = &self.open[&call];
         let could_run = |at: usize| {
