@@ -46,7 +46,7 @@ fn deleted(success: &Success) -> u64 {
     }
 }
 
-/// Describes a write that is an operator's action. etcd's API describes its changes to users.
+/// Describes a write that is an operator's action. Changes to etcd's users are described elsewhere.
 pub(crate) fn describe(op: &WriteOp) -> Option<String> {
     match op {
         WriteOp::Access(access) => Some(told(access)),
@@ -121,7 +121,7 @@ impl Act {
         Self { least_removed: LARGE_DELETE, ..self }
     }
 
-    /// The same revocation of another client's lease, logged if it removes any key, such as this one.
+    /// Marks a revocation of another client's lease, logged if it removes any key, such as `key`.
     pub(crate) fn breaking(self, key: Option<&[u8]>) -> Self {
         let key = key.map(|key| format!(" with the key {}", shown(key))).unwrap_or_default();
         Self { text: self.text + &key, least_removed: 1, ..self }

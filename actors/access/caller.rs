@@ -145,7 +145,7 @@ impl Caller {
                     "a user's login token works only in etcd's API, while users are enabled"
                 }
                 Some(_) => "the token is not known here, or was revoked",
-                None => "the cluster asks for a token, and none was shown",
+                None => "the cluster asks for a token, but the client sent none",
             }));
         }
         self.seen = Some(changes);

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use crate::view::View;
 
-/// The token that a login returns. It is the bare secret while an older member would refuse more.
+/// The token that a login returns. It has no suffix while an older member would refuse one.
 pub fn issue(secret: String, view: &View) -> String {
     let store = view.store();
     if store.is_known() && view.members_reach(V0_4) {

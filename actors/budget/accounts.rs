@@ -2,9 +2,9 @@
 //!
 //! A connection gets more only while it holds less than is free. One greedy connection therefore
 //! ends at half of the total and two at a third each, which leaves room for a newcomer (the dynamic
-//! thresholds of Choudhury and Hahne, 1998). A large amount must also leave as much as it takes. The
-//! connections of one token get no more once they hold seven eighths. Waiting tokens take turns, and
-//! so do the connections of each.
+//! thresholds of Choudhury and Hahne, 1998). After a large amount is taken, as much again must be
+//! free. The connections of one token get no more once they hold seven eighths. Waiting tokens take
+//! turns, and so do the connections of each.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -28,7 +28,7 @@ pub(super) struct Accounts<T> {
     free: usize,
     waiting: usize,
     waiting_connections: usize,
-    /// Each waits with its connections.
+    /// Each token's account, with its waiting connections.
     tokens: HashMap<u64, Account<u64>>,
     connections: HashMap<Owner, Account<Waiter<T>>>,
     /// The tokens that wait, in the order of their turns.
@@ -93,7 +93,7 @@ impl<T> Accounts<T> {
         }
     }
 
-    /// Queues a caller, unless its connection has its share of a full queue.
+    /// Queues a caller, unless the queue is full and its connection already has its share of it.
     pub(super) fn join(
         &mut self,
         owner: Owner,
@@ -120,7 +120,7 @@ impl<T> Accounts<T> {
         Some(turn)
     }
 
-    /// Gives the next caller that may have its amount that amount.
+    /// Finds the next waiting caller that may have its amount, and grants it.
     pub(super) fn next_waiter(&mut self) -> Option<(Owner, Waiter<T>)> {
         for _ in 0..self.turns.len() {
             let token = self.turns.pop_front()?;

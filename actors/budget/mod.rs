@@ -62,7 +62,7 @@ impl Budgets {
         let of_calls = |total: usize| {
             Budget::new(total, total.saturating_mul(WAITING_PER_CALL), "limits.http_requests")
         };
-        // Only calls and streams wait for the others, and their number is bounded.
+        // Other budgets need no limit on waiters: only calls and streams wait, which are limited.
         let of = |total, setting| Budget::new(total, usize::MAX, setting);
         Self {
             calls: of_calls(calls),
@@ -70,7 +70,7 @@ impl Budgets {
             renewals: of(RENEWALS, "limits.watches"),
             requests: of(bytes, "limits.arriving_bytes"),
             large_reads: of(LARGE_READS, "limits.http_requests"),
-            // A list of the whole store may be beyond any budget, so two such never run together.
+            // A list of the whole store may exceed any budget, so two such lists never run together.
             lists: Budget::with_largest(
                 queues.list_bytes,
                 queues.list_bytes / 5 * 2,
@@ -79,7 +79,7 @@ impl Budgets {
             readers: of(LARGE_READS, "limits.http_requests"),
             long_writes: of(4 * LONG_WRITE_KEYS, "limits.http_requests"),
             responses: of(bytes, "limits.arriving_bytes"),
-            // Its one owner gets half.
+            // This budget has a single owner, which can take only half of it.
             shared_events: of(bytes / 2, "limits.arriving_bytes"),
             unsent_replies: AtomicUsize::new(0),
         }

@@ -1,4 +1,4 @@
-//! A semaphore that leaves a part for everybody.
+//! A semaphore that no single client can use up.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -56,7 +56,7 @@ impl Budget {
         }))
     }
 
-    /// Waits for a turn. An amount above a quarter of the total counts as that, so that it can get one.
+    /// Waits for a turn. An amount counts as at most a quarter of the total, so that it always fits.
     ///
     /// # Errors
     /// If too many callers wait, and this connection has its share of them.
@@ -135,7 +135,7 @@ impl Drop for Turn {
     fn drop(&mut self) {
         let mut accounts = self.budget.accounts();
         accounts.give_back(self.owner, self.amount);
-        // Passing on only what was given back spares a search through all who wait.
+        // Only the returned amount is passed on, which avoids a search through all waiters.
         let mut granted = Vec::new();
         let mut left = self.amount;
         while left > 0

@@ -23,7 +23,7 @@ use super::{Register, lock, text};
 /// Up to this many leases are kept without checking whether they have ended.
 const FEW_LEASES: usize = 32;
 
-/// The counters of one client connection. They join the closed ones when it is dropped.
+/// The counters of one client connection. On drop, they are added to those of closed connections.
 pub struct Meter {
     from: SocketAddr,
     register: Arc<Register>,

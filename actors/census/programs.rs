@@ -32,8 +32,8 @@ pub(super) fn of_node<'a>(
     first.map(|(sum, tallies)| ClientRow { mostly: habit(&tallies, &sum.rates), ..sum }).collect()
 }
 
-/// Adds up the nodes' programs. Keeps those that stand out in something in which none of their
-/// `clients` does alone.
+/// Adds up the nodes' programs. Keeps a program if it uses a notable share of something, but none
+/// of its `clients` does so alone.
 pub(super) fn standing_out(
     mut parts: Vec<ClientRow>,
     clients: &[ClientRow],

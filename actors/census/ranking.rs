@@ -55,7 +55,7 @@ impl Rates {
         self.measure(*order, total) / (total.measure(*order, total) + harmless)
     }
 
-    /// Says what this has a notable share of, except for what one of `reported` has too.
+    /// Names the resources of which this has a notable share, unless one of `reported` has that too.
     pub(super) fn remark(&self, total: &Self, reported: &[&Self]) -> Option<String> {
         let notable = RESOURCES.iter().filter(|resource| {
             let is_notable = |rates: &Self| rates.share(resource, total) >= NOTABLE;
@@ -78,7 +78,7 @@ pub(super) fn rank<T>(
 ) -> usize {
     let measure = |client: &T| row(client).rates.measure(order, total);
     let name = |client: &T| (row(client).who.node, row(client).who.address.clone());
-    // The bits of numbers that are not negative have the order of the numbers.
+    // Floats that are not negative sort in the same order as their bits.
     all.sort_by_cached_key(|client| (std::cmp::Reverse(measure(client).to_bits()), name(client)));
     all.drain(CLIENTS.min(all.len())..).count()
 }

@@ -134,9 +134,9 @@ pub struct Rates {
     pub received_bytes_per_s: f64,
     /// Bytes a second to the client.
     pub sent_bytes_per_s: f64,
-    /// Keys created a second that still exist, estimated from a few writes.
+    /// New keys per second that still exist, estimated from a few writes.
     pub new_keys_per_s: f64,
-    /// Milliseconds a second that calls have waited for their share, added up.
+    /// The total time that calls have waited for their share, in milliseconds per second.
     pub waiting_ms_per_s: f64,
     /// Watches.
     pub watches: u64,

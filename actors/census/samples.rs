@@ -7,7 +7,7 @@ use super::activity::Activity;
 
 /// The most samples of one client in one period.
 pub(super) const MOST: usize = 64;
-/// The most requests between two that are looked at.
+/// The most requests between two samples.
 const LONGEST_GAP: u64 = 128;
 
 /// One request, and how many it stands for.
@@ -20,7 +20,7 @@ pub(super) struct Sample {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Samples {
     pub(super) list: Vec<Sample>,
-    /// A run has two to the power of this many requests.
+    /// A run has `2^doublings` requests.
     doublings: u32,
     chance: u64,
 }

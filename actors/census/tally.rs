@@ -101,7 +101,7 @@ pub(super) struct Tally {
     pub(super) slowest: Option<Slow>,
     /// The leases that the client was granted or has renewed. Some may have ended since.
     pub(super) leases: BTreeSet<u64>,
-    /// The latest watch, which says what a client does that makes no more requests.
+    /// The latest watch. It shows what a client does even if it sends no more requests.
     pub(super) watched: Option<Activity>,
 }
 

@@ -93,7 +93,7 @@ impl CheckpointActor {
         self.metrics.checkpoint_seconds.observe(took.as_secs_f64());
         self.view.space.checkpoint_bytes.store(self.store.bytes(), Ordering::Relaxed);
         log::debug!("checkpoint: durable up to {position} in {} ms", took.as_millis());
-        // A later checkpoint would have to write as many more values, so a rest saves nothing there.
+        // The time for values does not count: after a pause, there would only be more values to write.
         self.rest(took.saturating_sub(self.store.values_time()), room)
     }
 

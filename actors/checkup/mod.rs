@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// How often the progress of known archives is saved.
 const ARCHIVES_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A node's files, examined with the code of its start. Every call may block.
+/// Checks a node's files with the same code as at startup. Every call may block.
 pub trait Inspector: Send {
     /// Checks the data directory.
     ///
@@ -135,14 +135,14 @@ impl Checkup {
         view.findings.lock().never_met =
             membership.members.iter().filter(is_new).map(|it| it.id).collect();
         drop(disks);
-        // Files that are being replaced do not fit each other for a moment.
+        // While files are being replaced, they may not match each other for a moment.
         let is_repeated = std::mem::replace(&mut self.had_fault, fault.is_some());
         let mut found = view.findings.lock();
         found.restart = fault.filter(|_| is_repeated);
         found.listed = listed;
     }
 
-    /// The log needs the last of the space more, and a lost directory may be another one by now.
+    /// Saves nothing if space is short (the log needs it), or if the directory was lost or replaced.
     fn save(&mut self, is_last_time: bool) {
         let view = &self.dialler.view;
         let is_short = view.with_signs(|it| it.lacks_bytes || it.inode_shortage.is_some());

@@ -8,7 +8,7 @@ use quorate_core::kv::Damage;
 use crate::gateway::Gateway;
 use crate::messages::{Capture, Purpose};
 
-/// How long the alarm lasts after a damage that has cost nothing.
+/// How long the alarm lasts after damage that lost no data.
 const HARMLESS_ALARM: Duration = Duration::from_secs(60);
 
 /// What the previous rounds have found.
@@ -33,8 +33,8 @@ impl Values {
             let history = view.state.read().history().clone();
             history.review_losses();
         } else if damage.needs_checkpoint && !self.has_asked && !view.shared.is_directory_lost() {
-            // This is a round later, because the rest of the directory may be about to go too. Raft
-            // would not ask for a checkpoint without a new entry.
+            // This waits one round, because the rest of the directory may disappear too. Raft would
+            // not ask for a checkpoint without a new entry.
             self.has_asked = true;
             gateway.local.state_machine.do_send(Capture { purpose: Purpose::Checkpoint });
         }

@@ -81,7 +81,7 @@ pub struct ClientSessionActor {
     has_unchecked_reads: bool,
     /// Whether the connection is closing because its watches may exceed its rights.
     drops_events: bool,
-    /// What `hello` said about relaying. A client that says anything understands signs of life.
+    /// What `hello` said about relaying. A client that sets this option understands signs of life.
     relay: Option<Relay>,
     has_sign_timer: bool,
     /// The time from the websocket's upgrade to the first `hello`.

@@ -28,7 +28,7 @@ impl Gathering {
         self.in_flight -= finished;
     }
 
-    /// A batch as large as all those in flight goes at once, to keep the disks busy.
+    /// New calls are sent at once if they are as many as the calls in flight, to keep the disks busy.
     pub(crate) fn should_wait(&self) -> bool {
         self.in_flight >= BUSY && self.new < self.in_flight
     }

@@ -34,7 +34,7 @@ pub(crate) use quorate_core::forward::Call;
 const STREAM_CALLS: usize = 16_384;
 /// How many replies one of the node's sessions may cache.
 const WINDOW: u64 = 8_192;
-/// How long the sessions of a node outlive it. Clients' sessions may be set shorter than a call.
+/// How long a node's sessions outlive it. The setting for clients is not used: a call may take longer.
 const SESSION_TTL_MS: u64 = 60_000;
 /// The tag of the query that reports the applied index. The forwarder's tags start at 1.
 pub(crate) const APPLIED: u64 = 0;

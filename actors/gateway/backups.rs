@@ -43,7 +43,7 @@ impl Client {
         Ok((state, slot))
     }
 
-    /// The inner result is the verdict on the caller's rights.
+    /// The inner result says whether the caller has the right to a backup.
     async fn check_backup_rights(&self, is_stale: bool) -> Result<Result<(), Failure>, Failure> {
         if !is_stale && self.permit(may_back_up).await.is_ok() {
             self.catch_up().await?;
@@ -83,11 +83,11 @@ impl Client {
                 head = Head { after, after_fingerprint: fingerprint, ..head };
                 entries
             }
-            Ok(Found::NotYet) => return Err(not_now("this node's disk is behind its state")),
+            Ok(Found::NotYet) => return Err(not_now("this node's log on disk is behind")),
             Ok(Found::Gone) => Vec::new(),
             Err(StoreError::Io { .. }) => return Err(not_now("this node cannot read its log")),
             Err(error) => {
-                log::warn!("log: {error}. An archive gets no entries from there");
+                log::warn!("log: {error}. These entries cannot be sent to an archive");
                 Vec::new()
             }
         };

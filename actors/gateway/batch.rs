@@ -151,7 +151,7 @@ impl<'a> Batch<'a> {
         self.questions.push((route, Question::Read { op, asked: None, reply }));
     }
 
-    /// Adds the renewal of a lease. [`Client::renewal_check`] must have nothing left to check.
+    /// Adds the renewal of a lease. The checks of [`Client::renewal_check`] must be complete.
     pub(crate) fn renew(&mut self, lease: u64, reply: Reply) {
         let op = Op::Lease(LeaseOp::KeepAlive(lease));
         let admitted = self.client.admit(|admission| admission.other(&op));
@@ -160,7 +160,7 @@ impl<'a> Batch<'a> {
             return reply.fail(failure);
         }
         self.client.meter().inspect(|meter| meter.holds(lease));
-        // Only the source of a copy can extend a lease.
+        // While this cluster copies an etcd, only that etcd can extend a lease.
         if self.client.gateway.view.shared.mark().copy.is_some_and(|it| it.stage != Stage::Done) {
             return reply.fail(takes_no_writes());
         }
@@ -201,7 +201,7 @@ impl<'a> Batch<'a> {
         self.questions.push((ReadRoute::Here, Question::NextId { session, reply }));
     }
 
-    /// Whether the forwarder answers, which it does by a deadline.
+    /// Whether the batch goes through the forwarder, which has its own deadline for each call.
     pub(super) fn is_forwarded(&self) -> bool {
         !self.calls.is_empty()
     }

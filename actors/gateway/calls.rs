@@ -163,13 +163,13 @@ impl Client {
         let (reply, outcome) = Reply::once();
         let mut batch = Batch::of(self);
         add(&mut batch, reply);
-        // The other clients have deadlines of their own.
+        // Only HTTP needs a timer here. All other clients have their own deadlines.
         let needs_timer =
             matches!(self.way(), Way::Http | Way::RelayedHttp) && !batch.is_forwarded();
         let timed = batch.timed.take().map(|activity| (activity, batch.now()));
         batch.send();
         async move {
-            let text = "no outcome within 10 s: the write may yet be executed";
+            let text = "no outcome within 10 s: the write may still be executed";
             let late = |_| Outcome::failed(Failure::new(ErrorCode::Timeout, text));
             let outcome = if needs_timer {
                 Box::pin(timeout(ANSWER_TIME, outcome)).await.unwrap_or_else(late)

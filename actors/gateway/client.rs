@@ -1,4 +1,4 @@
-//! One client of the gateway: who it is, how it came, and the calls that it can make.
+//! One client of the gateway: who it is, which protocol it uses, and the calls that it can make.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::net::IpAddr;
@@ -78,7 +78,7 @@ impl Client {
         }
     }
 
-    /// How the client came.
+    /// The protocol and route that the client uses.
     pub fn way(&self) -> Way {
         if self.tunnel().is_some() { Way::Tunnel } else { self.way }
     }

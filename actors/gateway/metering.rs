@@ -45,7 +45,7 @@ impl Client {
         self.metering.meter.as_ref()
     }
 
-    /// Records who the client is and how it came, as of the last check of its token.
+    /// Records the client's identity and protocol, as of the last check of its token.
     pub(crate) fn identify(&self) {
         let Some(meter) = self.meter() else { return };
         meter.speaks(self.way());

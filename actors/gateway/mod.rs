@@ -240,7 +240,7 @@ impl Gateway {
         lane::serve(&self.local, self.limits.window, peer, session, stream, is_member).await
     }
 
-    /// Executes a call of the node itself. It is answered by its deadline.
+    /// Executes a call of the node itself. The answer comes no later than the call's deadline.
     pub(crate) async fn forward(&self, call: Call) -> Outcome {
         let (reply, outcome) = Reply::once();
         self.own.forward.do_send(Submit(vec![(call, reply)]));

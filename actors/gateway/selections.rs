@@ -63,7 +63,7 @@ impl Client {
         if cold > most {
             let text = format!(
                 "the range has over {most} bytes of old values: read it outside of a transaction, \
-                 and give any sort a direction"
+                 and if you sort it, set the sort order"
             );
             return Err(Failure::new(ErrorCode::TooLarge, text));
         }
@@ -75,7 +75,7 @@ impl Client {
     /// Executes `op`, which is this selection.
     async fn select_checked(&self, op: &ReadOp, selection: &Selection) -> Result<Found, Failure> {
         let Range { consistency, revision, min_revision, max_age_ms, .. } = selection.range;
-        // A read of no key is answered, or refused, exactly when the selection would be.
+        // First read no key at all: that read waits, or fails, exactly as the selection would.
         let nothing = Get { consistency, revision, min_revision, max_age_ms, ..Get::default() };
         let ready = self.send(|batch, reply| match batch.admit_read(op, false) {
             Ok(route) => batch.route_read(ReadOp::Get(nothing), route, reply),

@@ -49,7 +49,7 @@ impl Client {
         }
     }
 
-    /// Notes that nobody waits for the answer. What has begun goes on, but waits for no more turns.
+    /// Notes that the client has left. Work that has started continues, but waits for no more turns.
     pub fn leave(&self) {
         self.turns.has_left.set(true);
         self.turns.left.notify_waiters();

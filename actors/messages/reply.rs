@@ -25,8 +25,8 @@ pub struct Connection {
     pub answers: Recipient<Answered>,
 }
 
-/// The return address of a client thread. What another thread has for its clients goes there in
-/// one message, because waking each of their tasks would take a system call.
+/// The return address of a client thread. Other threads send all answers for its clients in one
+/// message, because waking each of their tasks would take a system call.
 #[derive(Debug)]
 pub(crate) struct ClientThread {
     pub(crate) number: usize,
@@ -59,7 +59,7 @@ impl Reply {
         Self { waiter: Some(waiter), thread: None }
     }
 
-    /// Has the answer travel with the others for this thread.
+    /// Makes the answer travel in one message with the other answers for this thread.
     pub(crate) fn through(mut self, thread: &Arc<ClientThread>) -> Self {
         self.thread = Some(Arc::clone(thread));
         self

@@ -103,7 +103,7 @@ pub struct Noticed(pub Vec<(u64, Notice)>);
 #[rtype(result = "()")]
 pub struct SendProgress;
 
-/// Go on with the work that a slice of time had no room for.
+/// Continue the work that did not fit in the last time slice.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct CatchUp;

@@ -55,7 +55,7 @@ const EXACT_BITS: u64 = (1 << 52) - 1;
 pub(super) struct Hashes(pub(super) BTreeMap<u64, (Index, u64)>);
 
 impl Hashes {
-    /// The index is mixed in, so that more distinct hashes than indexes means different states.
+    /// Mixes the index into the hash. If nodes report more hashes than indexes, their states differ.
     pub(super) fn record(&mut self, index: Index, hash: u64) {
         for stride in STRIDES.into_iter().filter(|stride| index.0.is_multiple_of(*stride)) {
             self.0.insert(stride, (index, (hash ^ index.0) & EXACT_BITS));

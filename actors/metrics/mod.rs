@@ -275,7 +275,7 @@ impl Collector for Now {
             ("raft_last_index", "The index of the last entry", status.last_index),
             ("raft_connected_followers", "Followers connected, on the leader", connected),
             ("log_size_bytes", "Bytes of the log on disk", status.log_bytes),
-            ("disk_free_bytes", "Bytes left on the disk of the data", status.free_bytes),
+            ("disk_free_bytes", "Free bytes on the data disk", status.free_bytes),
             ("alarms", "Number of active alarms", status.alarms.len() as u64),
             ("state_size_bytes", "Bytes of the state in memory", status.state_bytes),
             ("store_revision", "The store's revision", status.revision),

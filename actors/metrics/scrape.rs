@@ -68,7 +68,7 @@ impl Scrape<'_> {
         self.one("checkpoint_size_bytes", help, self.status.snapshot_bytes);
         self.one("disk_min_free_bytes", "Writes are refused below this free space", space.least());
         if let Some(free) = space.inodes.free() {
-            self.one("disk_free_inodes", "Inodes left on the disk of the data", free);
+            self.one("disk_free_inodes", "Free inodes on the data disk", free);
             let help = "Writes are refused below this many free inodes";
             self.one("disk_min_free_inodes", help, space.inodes.least());
         }
@@ -150,7 +150,7 @@ impl Scrape<'_> {
     fn hashes(&mut self) {
         let marks = &self.history.hashes.0;
         let indexes = marks.iter().map(|(stride, (index, _))| (stride, index.0 as f64));
-        self.each("state_hash_index", "The latest applied multiple of a stride", "stride", indexes);
+        self.each("state_hash_index", "The log index of state_hash", "stride", indexes);
         let hashes = marks.iter().map(|(stride, (_, hash))| (stride, *hash as f64));
         self.each("state_hash", "A hash of the state at state_hash_index", "stride", hashes);
     }

@@ -176,8 +176,8 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
     upgraded.map_err(no_peer)
 }
 
-/// Keeps a backlog in this process. The kernel would go on sending it after a crash, and the
-/// followers would take that for a living leader.
+/// Keeps a backlog in this process. The kernel would continue to send it after a crash, and the
+/// followers would think that the leader is alive.
 fn limit_unsent(stream: &tokio::net::TcpStream) {
     #[cfg(target_os = "linux")]
     if let Err(error) = socket2::SockRef::from(stream).set_tcp_notsent_lowat(128 << 10) {

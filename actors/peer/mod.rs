@@ -28,7 +28,7 @@ pub mod secrets;
 
 use dial::Dial;
 
-/// Fewer queued bytes are not worth a new connection.
+/// A backlog of at least this size is dropped by reconnecting. A smaller one is not worth that.
 const BACKLOG_BYTES: usize = 64 << 10;
 
 /// The actor that sends to one peer.

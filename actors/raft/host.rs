@@ -1,4 +1,4 @@
-//! Shows the replica this process: its clock, its disk, its links and its clients' connections.
+//! What the replica uses of this process: its clock, its disk, its links and its clients' connections.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -74,7 +74,7 @@ impl Peers {
         self.open.get(&id).map(|(address, _)| address.clone())
     }
 
-    /// A former leader's backlog would pass for a sign of life, and delay its votes.
+    /// Drops a former leader's unsent messages, which would look like a live leader and delay votes.
     pub(super) fn drop_backlogs(&self) {
         self.open.values().for_each(|(_, peer)| peer.do_send(DropBacklog));
     }

@@ -22,7 +22,7 @@ pub struct Gate {
     store: Arc<dyn FloorStore>,
     /// The waiting requests, each with its deadline.
     watches: Vec<(Moment, Watching)>,
-    /// Whether a timer looks after them.
+    /// Whether a timer is running that checks their deadlines.
     is_checking: bool,
 }
 
@@ -81,7 +81,7 @@ impl StateMachineActor {
     }
 
     /// Refuses the requests that have waited too long, again and again until the floor is reached.
-    /// Streams go on waiting, because etcd's clients take a refused watch as final.
+    /// Streams go on waiting, because etcd's clients never retry a refused watch.
     pub(super) fn refuse_overdue(&mut self, ctx: &mut Context<Self>) {
         self.gate.is_checking = !self.view.shared.admits_watches();
         if !self.gate.is_checking {

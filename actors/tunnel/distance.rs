@@ -32,7 +32,7 @@ pub(super) fn to_leader(
     }
 }
 
-/// Whether the leader is clearly not far. It may have seemed so while the machines were busy.
+/// Whether the leader is clearly close. It may have seemed far away while the machines were busy.
 pub(super) fn is_close(view: &View, members: &Membership, leader: Option<NodeId>) -> bool {
     measured(view, leader).is_some_and(|(leader, time)| time < far_from(members, leader) / 2)
 }

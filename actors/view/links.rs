@@ -12,7 +12,7 @@ use quorate_core::wire::client::RoundTrip;
 use quorate_core::wire::peer::encode_message;
 use tokio::sync::watch;
 
-/// From this round trip on, saving one is worth extra messages.
+/// If a round trip takes at least this long, extra messages are sent to save one.
 const DISTANT: Duration = Duration::from_millis(1);
 
 /// The current round trip to each peer; `None` if its last ping went unanswered.

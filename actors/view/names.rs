@@ -24,7 +24,7 @@ impl Names {
         };
     }
 
-    /// A member without a name is called after its id.
+    /// A member without a name gets one that is made from its id.
     pub fn of(&self, node: NodeId) -> String {
         self.lock().get(&node.0).cloned().unwrap_or_else(|| format!("n{node}"))
     }

@@ -28,9 +28,9 @@ pub(crate) struct Witness {
     quorum_heard: Option<Moment>,
     followers: BTreeMap<NodeId, Contact>,
     last_tick: Option<Moment>,
-    /// Whether the log says that the disk hangs.
+    /// Whether the hanging disk has been logged.
     disk_hangs: bool,
-    /// The quota that the log has named last, and whether it says that the quota is reached.
+    /// The quota that was logged last, and whether it was logged as reached.
     quota: (u64, bool),
 }
 
@@ -103,7 +103,7 @@ impl Witness {
         let before = self.last_tick.replace(now).unwrap_or(now);
         if now.since(before) > STANDSTILL.max(status.election_timeout) {
             self.add(EventKind::StoodStill, NodeId(0), Some(before));
-            // The silence was this node's own.
+            // This node was paused, so the followers are not to blame for the silence.
             self.followers.retain(|_, contact| matches!(contact, Contact::Missed(_)));
         }
         self.log_disk(status.disk_hangs(now) && !self.view.shared.is_directory_lost());

@@ -87,7 +87,7 @@ impl Client {
         }
         let hello = Hello { token: self.newest_token(), ..Hello::default() };
         let credentials = credentials.clone();
-        // A member that is down must not delay the backup for long, nor a slow link leave none.
+        // Short enough that a dead member delays the backup little, but long enough for a slow link.
         let limit = (config.silence / 2).max(6 * began.elapsed());
         let (report, found) = oneshot::channel();
         runtime::spawn(async move {

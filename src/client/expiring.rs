@@ -18,7 +18,7 @@ impl Client {
         let writing = self.submit(Op::Put(Put { lease, ..put }), None);
         let marking = self.submit(Op::Lease(LeaseOp::EndWhenEmpty(lease)), None);
         let written = writing.await;
-        // Older nodes refuse the mark. The lease then stays until it expires.
+        // Older nodes refuse `EndWhenEmpty`. The lease then stays until it expires.
         if marking.await.is_err() && written.as_ref().is_err_and(Error::is_certain) {
             drop(self.submit(Op::Lease(LeaseOp::Revoke(lease)), None));
         }

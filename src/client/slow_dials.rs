@@ -1,5 +1,5 @@
-//! Lets a connection go on opening after its time is up. The next attempt begins on time, so a dead
-//! node costs no more than that. But if all nodes are slow, the first attempt still succeeds.
+//! Lets a connection attempt continue after its timeout. The next attempt starts on time, so a dead
+//! node costs only one timeout. But if all nodes are slow, the first attempt still succeeds.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};

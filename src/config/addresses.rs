@@ -44,7 +44,7 @@ impl Check<'_> {
                     self.key(
                         "cluster.peers",
                         what,
-                        "write ID=HOST:PORT, with an id of its own".to_owned(),
+                        "write ID=HOST:PORT, with a unique id".to_owned(),
                     );
                 }
             }

@@ -62,7 +62,7 @@ pub fn way_out<'a>(parts: impl IntoIterator<Item = (&'a str, u64)>) -> String {
         "access" => ("remove tokens or users", "quorate token revoke NAME"),
         _ => ("delete keys", "quorate del --prefix PREFIX"),
     };
-    format!("{action}, which take {} (quorate du shows whose; then {command})", in_words(bytes))
+    format!("{action}, which take {} (quorate du lists them; then {command})", in_words(bytes))
 }
 
 /// What a leader lets small writes add to a full store.

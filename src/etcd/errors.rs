@@ -148,7 +148,7 @@ impl From<Failure> for Error {
                 let Self { code, message } = explained(Code::FailedPrecondition);
                 Self::new(code, format!("{message} [{}]", cause.as_str()))
             }
-            // A client would remember `Unimplemented`.
+            // The copy is temporary, but a client would treat `Unimplemented` as permanent.
             ErrorCode::Unsupported if is_copying => explained(Code::FailedPrecondition),
             ErrorCode::Unsupported => explained(Code::Unimplemented),
             ErrorCode::Internal => explained(Code::Internal),

@@ -1,6 +1,6 @@
 //! A node's first thread, and how its end reaches callers that await it or block.
 //!
-//! A node that fails has a reason at once, but is gone only when it has let go of its files.
+//! A failed node reports its reason at once, but is gone only when it has closed its files.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -30,7 +30,7 @@ pub(crate) struct End {
 enum Stage {
     #[default]
     Present,
-    /// The node has failed and not let go in time, so nobody waits for it any longer.
+    /// The node has failed and not closed its files in time, so nobody waits for it any longer.
     Stuck,
     Gone,
 }
@@ -71,7 +71,7 @@ impl End {
             end.advance(Stage::Stuck);
         };
         let timer = std::thread::Builder::new().name("quorate-end".to_owned());
-        // Without unwinding, the failing thread never lets go.
+        // Without unwinding, the failing thread never closes its files.
         if cfg!(panic = "abort") || timer.spawn(limit).is_err() {
             self.advance(Stage::Stuck);
         }

@@ -79,7 +79,7 @@ pub fn refuse_etcds_data(dir: &Path) -> Result<(), Error> {
     }
     let dir = dir.display();
     let text = format!(
-        "{dir} holds etcd's data, which Quorate does not start on. Nothing was changed. To move it, \
+        "{dir} holds etcd's data, which Quorate cannot use as it is. Nothing was changed. To move it, \
          save a snapshot with etcd and stop all its members. Then, with the same file on each:\n\
          \x20 etcdctl snapshot save etcd.db       # once; or copy one member's {dir}/member/snap/db\n\
          \x20 mkdir etcd-old && mv {dir}/* etcd-old\n\

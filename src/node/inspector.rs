@@ -1,4 +1,4 @@
-//! Examines a running node's files with the code of its start.
+//! Checks a running node's files with the same code as at startup.
 
 use std::net::TcpListener;
 
@@ -115,7 +115,7 @@ impl Files {
         let dir = node.data_dir.display();
         match DataDir::verify(&node.data_dir, wanted) {
             Ok(Some(incarnation)) if incarnation == self.incarnation => Ok(()),
-            Ok(Some(_)) => Err(format!("{dir} holds the data of another disk")),
+            Ok(Some(_)) => Err(format!("{dir} is not the disk this node uses")),
             Ok(None) => Err(format!("{dir} has no identity.toml")),
             Err(error) if error.is_shortage() => Ok(()),
             Err(error) => Err(error.to_string()),

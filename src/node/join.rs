@@ -58,7 +58,7 @@ pub async fn listed_cluster(config: &Config, node: NodeId, client: &Builder) -> 
     let addresses: Vec<String> = others.map(|other| other.client_advertise.clone()).collect();
     let has_begun = |answer: &Result<Status, quorate_client::Error>| match answer {
         Ok(status) => status.term > FIRST_TERM.0,
-        // Only a cluster can have tokens.
+        // A node that asks for a token must already belong to a cluster.
         Err(error) => error.to_string().contains(ErrorCode::Unauthenticated.as_str()),
     };
     let answers = join_all(addresses.iter().map(|address| status(client, address))).await;

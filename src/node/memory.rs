@@ -15,7 +15,7 @@ const MIB: u64 = 1 << 20;
 const UNKNOWN_BYTES: u64 = 4 << 30;
 /// The most that an embedded node takes by default.
 const EMBEDDED_BYTES: u64 = 2 << 30;
-/// How long a running node goes by the limit that it has read.
+/// How long a running node uses the limit before it reads it again.
 const LIMIT_KEPT: Duration = Duration::from_secs(2);
 
 /// Returns the configuration with `runtime.memory_bytes` filled in, and with lower defaults where
@@ -85,7 +85,7 @@ fn used() -> u64 {
         .unwrap_or(0)
 }
 
-/// The limit takes a dozen files to find out, so it is kept for a while.
+/// Finding the limit means reading a dozen files, so it is cached for a while.
 fn recent_limit() -> u64 {
     thread_local!(static KNOWN: Cell<Option<(Instant, u64)>> = const { Cell::new(None) });
     let known = KNOWN.get().filter(|(at, _)| at.elapsed() < LIMIT_KEPT);

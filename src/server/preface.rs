@@ -1,4 +1,4 @@
-//! Tells HTTP/2 from HTTP/1.1 by a connection's first bytes.
+//! Distinguishes HTTP/2 from HTTP/1.1 by a connection's first bytes.
 
 use std::io;
 use std::net::SocketAddr;

@@ -95,7 +95,7 @@ pub fn take_back(
             Ok((store, Some(state))) if state.applied() >= least => {
                 let position = state.position();
                 log::warn!(
-                    "checkpoint: {} is intact, as of {position}, and was taken back into use",
+                    "checkpoint: {} is intact, as of {position}, and is in use again",
                     aside.display()
                 );
                 let (replaced, old) = std::mem::replace(poor, (store, state));

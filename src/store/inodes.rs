@@ -78,7 +78,7 @@ pub(crate) fn with_reserve<T>(path: &Path, create: impl Fn() -> io::Result<T>) -
     }
 }
 
-/// An error's text. The system's own speaks of space, even if it is inodes that are lacking.
+/// An error's text. The system's text says "no space" even if the inodes have run out.
 pub(crate) fn describe(path: &Path, error: &io::Error) -> String {
     const CAUSE: &str = ": the file system has no free inodes (see df -i)";
     let text = error.to_string();

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 const REQUEST: &str = "token-request";
 const ANSWER: &str = "token-answer";
-/// The command of an older request has given up, so nobody has the token's secret.
+/// How long a request is valid. After that its command has given up, so nobody has the secret.
 const LASTS: Duration = Duration::from_secs(60);
 
 #[derive(Serialize, Deserialize)]

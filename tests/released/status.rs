@@ -41,6 +41,8 @@ fn released_lines_keep_their_places_and_searches_find_no_new_line() {
 #[test]
 fn the_way_back_closes_with_the_first_quota_and_stays_closed_without_it() {
     let mut cluster = setup().start();
+    // The first write of a new store gets a time, which 0.3.0 cannot read.
+    cluster.quorate(&["put", "key", "value"]).success();
     status_with(&cluster, &["way back  open to 0.4.0, until"]);
     cluster.kill(3);
     status_with(&cluster, &["way back  unknown: no answer from node 3"]);

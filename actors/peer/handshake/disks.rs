@@ -82,8 +82,8 @@ pub fn judge_founder(membership: &Membership, node: NodeId) -> Result<(), Refuse
     Err(refused(RefusedWhy::Cluster, format!("node {node} is no longer a member of this cluster")))
 }
 
-/// A founder that never had another member would know of an entry that added one, unless it has lost
-/// its disk. It then serves an empty store beside the real one.
+/// Stops a founder that thinks it was always alone, if a peer was added to its cluster. Such a
+/// founder has lost its disk, and would serve an empty store next to the real one.
 pub fn stop_if_outlived(settings: &Settings, membership: &Membership, peer: Disk) {
     let Some(file) = &settings.outlived_file else { return };
     let was_always_alone = membership.removed.is_empty()

@@ -14,7 +14,7 @@ pub enum BackupCommand {
     Save {
         /// The file to write; `-` is standard output
         file: PathBuf,
-        /// FILE is a directory: name the backup after the time, and remove those older than this
+        /// Treat FILE as a directory: name the backup by its time, and remove backups older than this
         #[arg(long, value_name = "TIME", value_parser = span)]
         keep: Option<u64>,
         /// The format, which decides what tools can restore the backup
@@ -30,7 +30,7 @@ pub enum BackupCommand {
     },
     /// Keep writing all changes to an archive, from which any moment can be restored
     Follow(FollowArgs),
-    /// Tell the nodes that their archives are no longer followed, which ends the alarm
+    /// Make the nodes forget archives that are no longer written, which clears the alarm
     Forget,
     /// Read a whole backup or archive, and verify its checksums and the state's hash
     Verify {
@@ -59,10 +59,10 @@ pub struct FollowArgs {
     /// How far back the archive reaches
     #[arg(long, value_name = "TIME", value_parser = span, default_value = "7d")]
     pub keep: u64,
-    /// How soon a write is in the archive. Six times this lag raises an alarm
+    /// How soon each write should reach the archive. A lag six times as long raises an alarm
     #[arg(long, value_name = "TIME", value_parser = within, default_value = "10s")]
     pub within: u64,
-    /// This cluster replaces the archive's, although it was not restored with a higher revision
+    /// Let this cluster take over the archive, even if it was not restored with a higher revision
     #[arg(long)]
     pub new_line: bool,
     /// The public keys
@@ -131,11 +131,11 @@ pub struct RestoreArgs {
     /// above the old cluster's revisions]
     #[arg(long, group = "revision")]
     pub revision_jump: Option<u64>,
-    /// The old cluster took no write after this file was made, so keep the revision
+    /// Keep the revision. Use this if the old cluster accepted no write after this file was made
     #[arg(long, group = "revision")]
     pub planned_move: bool,
-    /// The old cluster may have taken later writes, so raise the revision [default, except for etcd's
-    /// files]
+    /// Raise the revision. Use this if the old cluster may have accepted later writes [default,
+    /// except for etcd's files]
     #[arg(long, group = "revision")]
     pub after_loss: bool,
     /// Drop the backup's tokens and turn authentication off. By default both are restored

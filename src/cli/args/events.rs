@@ -10,7 +10,7 @@ pub struct EventsArgs {
     /// Begin at this time: 14:03, -8h or a full date [default: all that the nodes keep]
     #[arg(long, value_name = "WHEN", value_parser = past_time, allow_hyphen_values = true)]
     pub since: Option<PastTime>,
-    /// Go on, and print new events as they happen
+    /// Keep running, and print new events as they happen
     #[arg(short, long)]
     pub follow: bool,
 }

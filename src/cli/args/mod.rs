@@ -145,7 +145,8 @@ pub enum Command {
     Node(NodeArgs),
     /// Run a node with etcd's flags, as the binary does under the name etcd
     Etcd {
-        /// etcd's flags; `quorate etcd --help` lists them. --print-config prints the equal config.toml
+        /// etcd's flags; `quorate etcd --help` lists them. --print-config prints the equivalent
+        /// config.toml
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },
@@ -237,7 +238,7 @@ pub enum Command {
     },
     /// Write a checkpoint on every node now
     Snapshot,
-    /// Save a backup or follow into an archive, and inspect either
+    /// Save, verify or show a backup or a continuous archive
     Backup {
         /// The subcommand
         #[command(subcommand)]
@@ -260,7 +261,7 @@ pub enum Command {
     Verify(VerifyArgs),
     /// Undo the changes to a prefix, from the history or from a backup
     Rollback(RollbackArgs),
-    /// Show what takes the space, largest first
+    /// Show what uses the most space
     Du(DuArgs),
     /// Limit the size of the keys under a prefix
     Quota {
@@ -322,10 +323,10 @@ pub struct NodeArgs {
     /// `cluster.join`
     #[arg(long, value_delimiter = ',')]
     pub join: Vec<String>,
-    /// Start no node, but exit with 0 if this machine's node is alive: a container's health check
+    /// Only check this machine's node, and exit with 0 if it is alive. For container health checks
     #[arg(long, conflicts_with = "maintenance")]
     pub check: bool,
-    /// Start no node, and wait for a stop signal: a container in which to restore a backup
+    /// Only wait for a stop signal. This keeps a container running while you restore a backup in it
     #[arg(long)]
     pub maintenance: bool,
     /// Exit when the parent process exits

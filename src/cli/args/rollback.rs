@@ -15,8 +15,8 @@ pub struct RollbackArgs {
     /// Undo the changes to keys with this prefix. It may be repeated
     #[arg(long, required_unless_present_any = ["pattern", "plan"])]
     pub prefix: Vec<String>,
-    /// Undo the changes to keys that match: `*` stands for any bytes but `/`, and `**` for any. It may
-    /// be repeated
+    /// Undo the changes to keys that match: `*` matches any bytes except `/`, and `**` matches `/`
+    /// too. It may be repeated
     #[arg(long)]
     pub pattern: Vec<String>,
     /// Go back to this revision, or to this time: 14:02, -10m or a full date
@@ -25,10 +25,10 @@ pub struct RollbackArgs {
     /// Go back to this backup or snapshot of etcd, or to this archive at the moment of --to
     #[arg(long, group = "source", value_name = "BACKUP")]
     pub from: Option<PathBuf>,
-    /// Finish the rollback that has saved this plan
+    /// Finish the rollback that saved this plan
     #[arg(long, groups = ["source", "plan"], value_name = "PLAN", conflicts_with = "force")]
     pub resume: Option<PathBuf>,
-    /// Take back the rollback that has saved this plan
+    /// Undo the rollback that saved this plan
     #[arg(long, groups = ["source", "plan"], value_name = "PLAN")]
     pub undo: Option<PathBuf>,
     /// Only bring back deleted keys, and leave all others as they are

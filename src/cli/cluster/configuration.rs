@@ -95,7 +95,7 @@ fn init(common: &Common, args: &InitArgs) -> Result<(), Failed> {
     let next = if args.nodes.is_empty() {
         "three nodes on this machine. Begin with `quorate cluster`"
     } else if args.tls {
-        "it is the same for every machine. Next: quorate certs init"
+        "use the same file on every machine. Next: quorate certs init"
     } else {
         "copy it to /etc/quorate on every machine, and run `quorate node` there. TLS is off"
     };

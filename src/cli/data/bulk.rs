@@ -122,7 +122,7 @@ impl Raising<'_> {
         self.above = revision;
         let cluster = Target::new(self.common)?;
         let Err(refused) = cluster.execute(&CopyOp::Raise(revision)).await else { return Ok(()) };
-        // Older nodes, and tokens for some keys, could always import.
+        // Only warn on older nodes, or with a limited token: import has always worked with those.
         if !refused.is(Code::Unimplemented) && !refused.is_about_rights() {
             return Err(cluster.failed(&refused));
         }

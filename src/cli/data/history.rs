@@ -94,7 +94,7 @@ fn print_changes(
     let shows_times = args.times || args.at.is_some() || std::io::stdout().is_terminal();
     let stamps = match (shows_times || common.json()).then(|| stamps(common, key)) {
         Some(Err(failed)) if args.times => return Err(failed),
-        // The changes are of use without their times, which older nodes do not have.
+        // Older nodes have no times, but the changes are useful without them.
         Some(Err(failed)) => {
             warn(common.json(), &format!("times and authors are left out: {}", failed.message));
             BTreeMap::new()

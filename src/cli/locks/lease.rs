@@ -141,7 +141,7 @@ async fn show(common: &Common, client: &Client, lease: u64) -> Result<(), Failed
         return print_line(object);
     }
     print_line(in_words(&lease))?;
-    // Scripts take every later line of the output for a key.
+    // Scripts read every later line of the output as a key.
     let owner = holders.owner.is_string().then(|| format!("granted to {}", text(&holders.owner)));
     let from = holder.map(|it| format!("held by {} {}", address(it), text(&it["program"])));
     owner.into_iter().chain(from).filter(|_| !common.quiet).for_each(|line| say(line.trim_end()));

@@ -85,7 +85,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     print_line("start the nodes: they are a new cluster, and the old one's sessions are gone")
 }
 
-/// Checks that one of etcd's files fits, and that the operator has chosen what becomes of its revision.
+/// Checks that a file from etcd fits, and that the operator has chosen whether to keep its revision.
 fn check_etcds(
     common: &Common,
     args: &RestoreArgs,
@@ -236,7 +236,7 @@ fn fill(
         log.sync()
     };
     begin().map_err(disk)?;
-    // An older version could take the checkpoint for damaged. The level also starts the times.
+    // Older versions could see this checkpoint as damaged. The level also turns on recording of times.
     let level = if state.has_quotas() { V0_5 } else { V0_4 };
     data.require_level(level)().map_err(|error| nothing_restored(&error))?;
     data.set_initialized().map_err(|error| refused(&error))

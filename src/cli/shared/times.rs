@@ -50,7 +50,7 @@ pub(crate) enum Purpose {
 /// A time by the leader's clock, in milliseconds since 1970.
 pub(crate) struct Placed {
     pub(crate) time_ms: i64,
-    /// What it may be by the other clocks that matter.
+    /// The earliest and latest that this time could be, by the other relevant clocks.
     doubt: [i64; 2],
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn place(nodes: &mut Nodes, time: &PastTime) -> Result<Placed, Failed
     let now_ms = Timestamp::now().as_millisecond();
     let next_day = time.local.tomorrow().map(|it| it.timestamp().as_millisecond());
     if time.lacks_date() && next_day.is_ok_and(|ms| ms <= now_ms + lead) {
-        let text = "that time has passed today by the leader's clock, but not by this machine's: \
+        let text = "that time is in the past on the leader's clock, but not on this machine's: \
                     add the date";
         return Err(Failed::new(exit::NO, "clocks_differ", text));
     }

@@ -148,7 +148,7 @@ impl Side {
         if let Some(address) = main.address().filter(|_| is_answering && self.losses == 0) {
             return Dial::race(address.to_owned(), &addresses);
         }
-        // A race fails with its first address, so the addresses take turns.
+        // A race fails if its first address fails, so a different address goes first each time.
         let address = addresses.remove(self.losses % addresses.len());
         Dial { address, others: addresses.into_iter().map(|it| (it, Duration::ZERO)).collect() }
     }

@@ -11,7 +11,7 @@ use super::{Sides, known_leader, leads, names};
 use crate::types::NodeId;
 use crate::wire::client::{Conflict, Status};
 
-const KEEP_ALL: &str = "A write to one is not in the other. Keep every data directory, and check \
+const KEEP_ALL: &str = "The two do not share their writes. Keep every data directory, and check \
     the addresses. Stop the nodes that do not belong; quorate recover reads their data, and \
     quorate member add brings them in with an empty directory. After a restore, give all nodes the \
     same file and options";

@@ -41,7 +41,7 @@ impl<R: ReadAt> EtcdFile<R> {
         let bolt = Bolt::open(from)?;
         let has_checksum = verify(&bolt.from, progress)?;
         if !bolt.has("key") || !bolt.has("meta") {
-            return Err("it is a bbolt file, but not one of etcd 3".to_owned());
+            return Err("it is a bbolt file, but not from etcd 3".to_owned());
         }
         let own = bolt.get("quorate", "own")?.filter(|_| bolt.transaction() == OWN_TRANSACTION);
         let own = own.map(|bytes| rmp_serde::from_slice::<Own>(&bytes)).transpose();

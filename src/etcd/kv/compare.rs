@@ -25,7 +25,7 @@ pub(super) fn condition(compare: &Compare) -> (Relation, Target) {
     }
 }
 
-/// No stored number is negative, so a comparison with a negative operand holds never or always.
+/// No stored number is negative, so a comparison with a negative operand has a fixed result.
 fn unsigned(relation: Relation, target: fn(u64) -> Target, operand: i64) -> (Relation, Target) {
     match (u64::try_from(operand), relation) {
         (Ok(operand), _) => (relation, target(operand)),

@@ -144,7 +144,7 @@ impl Planner<'_> {
             return None;
         }
         let put_bytes = writes.iter().filter(|_| is_after).map(|(_, bytes)| bytes).sum();
-        // A count of the same keys needs the same rights, and keeps the place in the response.
+        // Replace the range by a count: it needs the same rights, and keeps its place in the response.
         let next_key = || [&range.key[..], &[0]].concat().into();
         let end = if range.range_end.is_empty() { next_key() } else { range.range_end.clone() };
         let count = RangeRequest { count_only: true, ..plain(&range.key, &end) };

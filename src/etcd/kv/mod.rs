@@ -108,7 +108,7 @@ pub async fn compact(
     if was_compacted(state.history(), revision) {
         return Err(Error::COMPACTED);
     }
-    // Writes copy memory for as long as a point in time exists.
+    // Drop the point-in-time copy now: while it exists, writes have to copy memory.
     drop(state);
     let Success::Compact { revision, .. } = write(store, op).await?? else {
         return Err(mismatch());

@@ -72,7 +72,7 @@ fn read_op(request: &RangeRequest) -> ReadOp {
     ReadOp::Select(Box::new(selection))
 }
 
-/// The step that reads the current revision within a transaction. [`Step::Scan`] does not do,
+/// The step that reads the current revision within a transaction. [`Step::Scan`] is not enough,
 /// because it may cut the entries and the count.
 pub(super) fn step(request: &RangeRequest) -> Step {
     match key_range(&request.key, &request.range_end) {

@@ -93,7 +93,7 @@ impl<'a> OldRanges<'a> {
         self.ranges.iter().position(|(old, _)| std::ptr::eq(*old, range))
     }
 
-    /// Until all members can decide in the log, the read before it decides.
+    /// While some member does not support [`Step::Require`], the earlier read decides instead.
     fn step(&self, range: &RangeRequest, can_require: bool) -> Option<Step> {
         let Some(position) = self.position(range) else { return Some(ranges::step(range)) };
         match self.ranges[position].1 {

@@ -222,10 +222,8 @@ impl Loaded {
         let mut provider = provider();
         rules.restrict(Arc::make_mut(&mut provider));
         if provider.cipher_suites.is_empty() {
-            return Err(
-                "tls.cipher_suites and the versions of TLS leave no suite that Quorate has"
-                    .to_owned(),
-            );
+            return Err("no supported cipher suite matches tls.cipher_suites and the TLS versions"
+                .to_owned());
         }
         let roots = Arc::new(roots(&read.ca, &files.ca)?);
         let own = match (&read.own, &files.own) {

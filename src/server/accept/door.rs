@@ -58,7 +58,7 @@ impl Door {
         let Some(keyring) = &self.keyring else { return Ok(Stream::Clear(tcp)) };
         // Connections count towards the limit even before they send anything.
         let place = self.connections.enter(&tcp)?;
-        // Over the limit, only HTTP/1.1 shows that the client is a probe.
+        // Over the limit, prefer HTTP/1.1: only there can a health probe be recognized.
         let prefers_http2 = has_http2 && place.surplus().is_none();
         let opened = timeout(PATIENCE, self.encrypted(tcp, keyring, prefers_http2)).await;
         let opened = opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));

@@ -54,10 +54,10 @@ pub(crate) struct Surplus(pub String);
 
 /// A request, which knows what [`Connections::accepted`] has attached to its connection.
 pub(crate) trait OnConnection: HttpMessage {
-    /// Where the web server keeps that for its own connections.
+    /// Reads a value that the web server keeps for an HTTP/1 connection.
     fn of_http1<T: 'static>(&self) -> Option<&T>;
 
-    /// Only the web server can fill that place, so a request by HTTP/2 has its own copies.
+    /// Reads a value of the connection. An HTTP/2 request has its own copy, since actix keeps none.
     fn of_connection<T: Clone + 'static>(&self) -> Option<T> {
         self.of_http1().cloned().or_else(|| self.extensions().get().cloned())
     }
@@ -128,7 +128,7 @@ impl Connections {
         let stream = stream.tcp();
         let counted = self.count(stream.local_addr().is_ok_and(|own| self.is_for_peers(own)));
         if counted.is_cut() {
-            log::debug!("node: cut connection {}, over the connection limit", counted.number);
+            log::debug!("node: closed connection {}: over the connection limit", counted.number);
             let _ = SockRef::from(stream).shutdown(Shutdown::Both);
         } else {
             keepalive::watch(stream, (!counted.of_peer).then_some(self.0.patience));

@@ -10,7 +10,7 @@ use super::Call;
 
 pub(super) async fn step(call: &Call, request: CopyRequest) -> Result<Empty, Error> {
     let op = rmp_serde::from_slice::<CopyOp>(&request.op).map_err(|error| {
-        Error::new(Code::InvalidArgument, format!("quorate: not a step of a copy: {error}"))
+        Error::new(Code::InvalidArgument, format!("quorate: invalid copy step: {error}"))
     })?;
     match call.execute(WriteOp::Copy(Box::new(op))).await {
         Ok(_) => Ok(Empty {}),

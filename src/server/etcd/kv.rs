@@ -12,7 +12,7 @@ use quorate_etcd::{Error, Store, kv};
 use super::Call;
 use super::outgoing::{Listed, PIECE_BYTES};
 
-/// A history that keeps changes this long still has them when their write is answered.
+/// If the history keeps changes at least this long, a write's answer can be read from it.
 const READ_BACK_MS: u64 = 10_000;
 
 pub(super) async fn range(call: &Call, request: RangeRequest) -> Result<RangeResponse, Error> {

@@ -10,8 +10,9 @@ use super::Api;
 const INTERVAL: Duration = Duration::from_millis(10);
 /// A node lacks a leader after this many election timeouts. An ordinary failover takes fewer.
 const ELECTION_TIMEOUTS: u32 = 3;
-/// The longest that a stream lasts without a leader on etcd, in election timeouts of Quorate and in
-/// time. By default etcd's timeout is twice as long: a follower waits up to two, and the stream three.
+/// How long a stream lasts at most without a leader on etcd, in Quorate's election timeouts and as
+/// a time. etcd's default timeout is twice Quorate's. Its follower waits up to two, and its stream
+/// three more.
 const AS_ON_ETCD: (u32, Duration) = (10, Duration::from_secs(5));
 
 impl Api {
@@ -22,9 +23,9 @@ impl Api {
         usual + self.gateway.view.lock().write_delay * 2
     }
 
-    /// Waits out a transfer of leadership. etcd's clients give a watch up for good after `no leader`.
-    /// They never hear that from an etcd that starts, because it takes no calls until it has a leader.
-    /// So a starting node holds a stream for a while, and then gives an error that they retry.
+    /// Waits out a transfer of leadership. etcd's clients never retry a watch after `no leader`. A
+    /// starting etcd never sends that, because it takes no calls until it has a leader. So a
+    /// starting node holds a stream for a while, and then gives an error that they retry.
     pub(super) async fn require_leader(&self, is_stream: bool) -> Result<(), Error> {
         let view = &self.gateway.view;
         let timeout = self.settings.raft.election_timeout;

@@ -25,7 +25,7 @@ pub(super) async fn list(
         call.gateway().catch_up().await?;
     }
     let members = listed(call, &call.gateway().figures().members);
-    // kubeadm asks a new member too, and takes a learner that is not listed for promoted.
+    // kubeadm asks a new member too, and assumes that an unlisted learner was promoted.
     if members.is_empty() {
         return Err(Error::new(Code::Unavailable, "quorate: this member has not joined yet"));
     }
@@ -127,7 +127,7 @@ async fn change(call: &Call, id: NodeId, admin: Admin) -> Result<Vec<Member>, Er
     Err(known.map_or_else(|| explained(failure), |(_, error)| error))
 }
 
-/// Keeps the leader's reason for a refusal that may pass, for which etcd has no text.
+/// Keeps the leader's reason for a temporary refusal, for which etcd has no text.
 fn explained(failure: Failure) -> Error {
     if failure.code == ErrorCode::Overloaded || is_change_refusal(&failure, ChangeRefusal::UnderWay)
     {
@@ -143,7 +143,7 @@ fn listed(call: &Call, members: &[MemberInfo]) -> Vec<Member> {
     };
     let view = &call.gateway().view;
     let tls = view.tls.as_ref();
-    // Where both schemes are served, each client keeps its own.
+    // If both http and https are served, each client gets the scheme that it is using.
     let encrypts_clients =
         tls.is_some_and(|tls| tls.clients.is_some() && (call.is_encrypted || !tls.also_clear));
     let member = |member: &MemberInfo| Member {
@@ -151,7 +151,7 @@ fn listed(call: &Call, members: &[MemberInfo]) -> Vec<Member> {
         // Clients take a member without a name as not started, and do not dial it.
         name: if is_announced(member) { view.peers.names.of(member.id) } else { String::new() },
         peer_urls: url(tls.is_some_and(|tls| tls.peers.is_some()), &member.peer),
-        // Clients go on with these.
+        // Clients connect to these URLs, so only real ones are listed.
         client_urls: if is_announced(member) {
             url(encrypts_clients, &member.client)
         } else {

@@ -136,7 +136,7 @@ impl Drop for Handled {
             None => own.succeeded.inc(),
             Some(code) => handled.get_or_create(&with_code(&own.labels, code.name())).inc(),
         };
-        // etcd's alert for slow calls would take a wait for a lock for a slow node.
+        // etcd's alert for slow calls would mistake waiting for a lock for a slow node.
         if !METHODS[self.method].waits {
             let histogram = own.seconds.get_or_init(|| seconds.get_or_create_owned(&own.labels));
             histogram.observe(self.started.elapsed().as_secs_f64());

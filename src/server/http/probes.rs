@@ -32,7 +32,7 @@ pub(super) async fn leaderz(
     respond(&request, asked.map(|()| ready_unless(view.not_ready().or_else(follows))))
 }
 
-/// Succeeds only on a voter, so that a budget of disruptions counts no learner.
+/// Succeeds only on a voter, so that a PodDisruptionBudget does not count learners.
 pub(super) async fn voterz(
     request: HttpRequest,
     web: web::Data<Web>,

@@ -43,7 +43,7 @@ impl Acceptor {
                 }
             },
         )?;
-        // Such a peer refuses this node's disk before it proves a secret.
+        // Only without a secret: such a peer would refuse this node's disk before it sends a proof.
         if self.settings.secrets.own().is_none() {
             stop_if_outlived(&self.settings, &self.view.membership().1, Disk::of(&hello));
         }

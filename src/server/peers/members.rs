@@ -1,5 +1,5 @@
-//! Lists the members for a node that joins as etcd's do: it knows only the peer addresses, and
-//! finds its id by its own.
+//! Lists the members for a node that joins the way an etcd member does: it knows only the peer
+//! addresses, and finds its id by looking for its own address.
 
 use actix_web::{HttpResponse, web};
 use serde_json::json;

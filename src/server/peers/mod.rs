@@ -225,7 +225,7 @@ impl Acceptor {
                         // Raft resends dropped messages.
                         Ok(_) if gate.is_closed() => {}
                         Ok(messages) => self.raft.do_send(Received { from: peer, messages }),
-                        Err(error) => return format!("a frame that does not decode: {error}"),
+                        Err(error) => return format!("cannot decode a frame: {error}"),
                     }
                 }
                 Ok(AggregatedMessage::Ping(bytes)) => {

@@ -28,7 +28,7 @@ pub(crate) async fn receive(
         };
         let answer = match decode_snapshot(&bytes) {
             Ok(message) => hand_over(from, lane, snapshots, message),
-            Err(error) => return format!("a frame that does not decode: {error}"),
+            Err(error) => return format!("cannot decode a frame: {error}"),
         };
         let Some(answer) = answer else { return "an unexpected message".to_owned() };
         let Ok(answer) = answer.await else { return "the node is stopping".to_owned() };

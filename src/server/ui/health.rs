@@ -84,7 +84,7 @@ impl Sight<'_> {
         voters.filter(|id| self.states.contains_key(id) && self.status(*id).is_none()).collect()
     }
 
-    /// Whether the nodes in sight are too few to speak for the cluster.
+    /// Whether this node reaches too few nodes to judge the whole cluster.
     fn is_in_minority(&self) -> bool {
         let missing = self.missing().len();
         let are_few = self.health.voters - missing < quorum(self.health.voters);

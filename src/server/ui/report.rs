@@ -154,7 +154,7 @@ impl Reporter {
             };
             let ask = match decode_picture(&bytes) {
                 Ok(ask) => ask,
-                Err(error) => return format!("a frame that does not decode: {error}"),
+                Err(error) => return format!("cannot decode a frame: {error}"),
             };
             let Some(report) = self.report(ask).await else {
                 return "the node is stopping".to_owned();

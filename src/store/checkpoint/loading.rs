@@ -81,7 +81,7 @@ impl SledCheckpoints {
         }
     }
 
-    /// Reads the values of the keys into memory. Returns whether that took `replay`.
+    /// Reads the values of the keys into memory. Returns whether `replay` was needed for that.
     pub(super) fn load_values(
         &self,
         state: &mut StateMachine,
@@ -95,7 +95,7 @@ impl SledCheckpoints {
         }
         state.history().review_losses();
         log::warn!(
-            "checkpoint: the log has replaced its damaged values, up to {}",
+            "checkpoint: damaged values were replaced by replaying the log up to {}",
             state.position()
         );
         Ok(true)

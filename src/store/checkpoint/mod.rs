@@ -65,7 +65,7 @@ pub struct SledCheckpoints {
     db: Db,
     values: Arc<ValueFiles>,
     values_time: Duration,
-    /// Whether the records hold places.
+    /// Whether the records refer to large values by their place in a file.
     has_places: bool,
     /// The free disk space that the next checkpoint may use to move values.
     spare_bytes: u64,

@@ -116,7 +116,7 @@ impl Rests {
 }
 
 impl<'a> Writer<'a> {
-    /// Creates a writer. With `rests` it takes [`Rests`].
+    /// Creates a writer. If `rests` is set, it pauses as [`Rests`] describes.
     pub(super) fn new(db: &'a Db, evictor: &'a Evictor, run: Run, rests: bool) -> Self {
         Self {
             db,

@@ -107,7 +107,7 @@ impl StoredFile {
         Some(format!("{} {what}", path.display()))
     }
 
-    /// Counts a damage, and makes the next checkpoint save what is left of the file.
+    /// Counts one case of damage, and makes the next checkpoint save what is left of the file.
     pub(super) fn give_up(&self, cause: &str) {
         let mut damage = lock(&self.folder.damage);
         damage.count += 1;
@@ -119,13 +119,13 @@ impl StoredFile {
         }
     }
 
-    /// The bytes that no value uses. A head has none, because nothing can be done about them yet.
+    /// The bytes that no value uses. It is 0 while the file still grows: they cannot be freed yet.
     pub(super) fn waste(&self) -> u64 {
         let is_head = self.is_head.load(Ordering::Acquire);
         if is_head { 0 } else { self.length().saturating_sub(self.usage.bytes()) }
     }
 
-    /// Whether no value in memory has a place here. That is final.
+    /// Whether no value in memory refers to this file. Once true, it stays true.
     pub(super) fn is_unused(&self) -> bool {
         !self.is_head.load(Ordering::Acquire) && self.usage.bytes() == 0
     }

@@ -99,7 +99,7 @@ impl Listening {
     pub(super) fn on(mut urls: Vec<Url>, advertised: Option<&Url>) -> Result<Self, Failed> {
         let mut reserved = Vec::new();
         for url in &mut urls {
-            // Go prefers IPv4 for this name, and takes the other one for both families.
+            // As in Go: `localhost` means IPv4, and `0.0.0.0` covers both IPv4 and IPv6.
             match url.host.as_str() {
                 "localhost" => url.host = "127.0.0.1".to_owned(),
                 "0.0.0.0" if advertised.is_some_and(|it| it.host.starts_with('[')) => {
@@ -123,7 +123,7 @@ impl Listening {
         &self.urls[0]
     }
 
-    /// The address to advertise. Without one of the right scheme, or with port 0, it follows the own.
+    /// The address to advertise. The node's own URL replaces a missing one, a wrong scheme, or port 0.
     pub(super) fn advertised(&self, wanted: Option<&Url>) -> Url {
         let own = self.own();
         match wanted.filter(|url| url.has_tls == own.has_tls) {

@@ -5,7 +5,7 @@
 use super::table::Fate::{self, Becomes, Ignored, Refused};
 use super::table::Value::{self, Number, Switch, Text, Time};
 
-/// Flags that share a fate, with its explanation.
+/// Flags that are treated the same way, with the explanation.
 pub(super) type Group = (Fate, &'static str, &'static [(&'static str, Value)]);
 
 pub(super) const GROUPS: &[Group] = &[
@@ -64,7 +64,7 @@ pub(super) const GROUPS: &[Group] = &[
         "`tls.peer_cert`, `tls.peer_key`, `tls.peer_ca`; all three are needed",
         &[("peer-cert-file", Text), ("peer-key-file", Text), ("peer-trusted-ca-file", Text)],
     ),
-    (Becomes, "peers with certificates always show them", &[("peer-client-cert-auth", Switch)]),
+    (Becomes, "peers always present their certificates", &[("peer-client-cert-auth", Switch)]),
     (
         Becomes,
         "`tls.peer_crl`, `tls.peer_names`, `tls.peer_hosts`",
@@ -76,7 +76,7 @@ pub(super) const GROUPS: &[Group] = &[
     ),
     (
         Becomes,
-        "new certificates at each start. They encrypt, and prove nothing",
+        "new certificates at each start. They encrypt, but do not prove identity",
         &[("auto-tls", Switch), ("peer-auto-tls", Switch), ("self-signed-cert-validity", Number)],
     ),
     (
@@ -121,7 +121,7 @@ pub(super) const GROUPS: &[Group] = &[
     ),
     (
         Becomes,
-        "print this table, the versions, or the equal config.toml",
+        "print this table, the versions, or the equivalent config.toml",
         &[("help", Switch), ("h", Switch), ("version", Switch), ("print-config", Switch)],
     ),
     (
@@ -137,7 +137,7 @@ pub(super) const GROUPS: &[Group] = &[
     ),
     (
         Refused,
-        "a node has one peer certificate for both directions: give `--peer-cert-file` both uses",
+        "a node has one peer certificate for both directions: `--peer-cert-file` must allow both",
         &[("peer-client-cert-file", Text), ("peer-client-key-file", Text)],
     ),
     (
@@ -257,7 +257,7 @@ pub(super) const GROUPS: &[Group] = &[
     ),
     (
         Ignored,
-        "the node logs to standard error, in its own words",
+        "the node logs to standard error, with its own messages",
         &[
             ("logger", Text),
             ("log-outputs", Text),

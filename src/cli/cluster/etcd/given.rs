@@ -37,7 +37,7 @@ impl Given {
             let Some(flag) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else {
                 return Err(Failed::usage(match word.as_str() {
                     "gateway" | "grpc-proxy" => {
-                        format!("Quorate has no {word}: run etcd's, in front of Quorate")
+                        format!("Quorate has no {word}: run etcd's {word} in front of it")
                     }
                     _ => "an argument is not a flag. Write a switch's value as in --debug=false"
                         .to_owned(),
@@ -78,7 +78,7 @@ impl Given {
         Ok(true)
     }
 
-    /// A file replaces all else. Otherwise a variable sets a flag, but must not compete with one.
+    /// A file overrides everything else. Otherwise variables set flags, but giving both is an error.
     pub(super) fn with_environment(
         mut self,
         env: &BTreeMap<String, String>,
@@ -97,11 +97,11 @@ impl Given {
             let name = variable["ETCD_".len()..].to_ascii_lowercase().replace('_', "-");
             if name.starts_with("root-password") {
                 return Err(refused(
-                    "ETCD_ROOT_PASSWORD belongs to the scripts of Bitnami's image, so nothing would ask \
-                     for it: unset it, and run `etcdctl user add root` and `etcdctl auth enable`",
+                    "ETCD_ROOT_PASSWORD is read only by the scripts of Bitnami's image, so it would \
+                     protect nothing: unset it, and run `etcdctl user add root` and `etcdctl auth enable`",
                 ));
             }
-            // Kubernetes sets these for a service named etcd, and images the others.
+            // Not flags: Kubernetes sets these for a service named etcd, and images set the last two.
             if ["port", "service"].iter().any(|it| name.split('-').any(|word| word == *it))
                 && table::find(&name).is_none()
                 || ["version", "unsupported-arch"].contains(&name.as_str())

@@ -48,7 +48,7 @@ impl FromFlags {
         }
         if path.exists() && !quorate_node::founding::is_from_flags(&path) {
             return log::warn!(
-                "node: {} is not from etcd's flags, and is left alone",
+                "node: {} was not generated from etcd's flags, so it is not overwritten",
                 path.display()
             );
         }

@@ -57,7 +57,7 @@ fn refuse_idle(given: &Given, checks: &[&str], side: Option<&Side>) -> Result<()
     let is_set = |name: &&&str| {
         if name.ends_with("-auth") { given.is_on(name) } else { given.text(name).is_some() }
     };
-    // Units often name all files, and choose by the scheme whether to use them.
+    // systemd units often name all files, and let the URL's scheme decide whether they are used.
     let demand = checks[1..].iter().find(is_set);
     match (demand, side) {
         (Some(flag), None) => Err(refused(format!(
@@ -87,7 +87,7 @@ pub(super) fn translate(
     settings.set("tls.connections", connections);
     if let Some(side) = clients {
         settings.paths(["tls.client_cert", "tls.client_key", "tls.ca"], &side.files);
-        // etcd asks for a certificate if it has a CA, but takes its name for a user only on request.
+        // With a CA, etcd requires a certificate. It uses the name as a user only if a flag says so.
         settings.set("tls.client_certificates", given.text("trusted-ca-file").is_some());
         settings.set("tls.certificate_logins", given.is_on("client-cert-auth"));
     }

@@ -35,7 +35,7 @@ impl Settings {
         keys.iter().zip(paths).for_each(|(key, path)| self.set(key, &*path.to_string_lossy()));
     }
 
-    /// Sets the nearest number that the key allows, and notes if that is another.
+    /// Sets the nearest number that the key allows, and adds a note if it differs from `wanted`.
     fn number(&mut self, key: &str, wanted: u64, notes: &mut Vec<String>) {
         let Some(Kind::Integer { min, max, .. }) = find(key).map(|key| key.kind) else {
             unreachable!("{key} is a number")
@@ -58,7 +58,7 @@ pub(super) fn translate(
     notes: &mut Vec<String>,
 ) -> Result<(), Failed> {
     let heartbeat = given.number("heartbeat-interval").map(|ms| ms.max(10));
-    // etcd's defaults go together, and Quorate's election timeout is shorter.
+    // If only the heartbeat is given, use etcd's default timeout: Quorate's own may be too short.
     let election = given.number("election-timeout").or(heartbeat.map(|_| 1_000));
     let request = given.number("max-request-bytes");
     for (key, number) in [
@@ -81,7 +81,7 @@ pub(super) fn translate(
     {
         let (any, named): (Vec<&str>, _) = given.list(flag).into_iter().partition(|it| *it == "*");
         if !any.is_empty() {
-            notes.push(format!("--{flag} has *, which lets no web page in: name each"));
+            notes.push(format!("--{flag} has *, which is ignored: list each name"));
         }
         settings.list(key, named);
     }

@@ -94,11 +94,11 @@ fn refused_values(given: &Given) -> Vec<String> {
     if given.text("auth-token").is_some_and(|kind| kind != "simple") {
         let why = why("auth-token-ttl");
         refusals.push(format!(
-            "--auth-token is refused unless it is simple: {why}. A login holds at every member"
+            "--auth-token is refused unless it is simple: {why}. A login is valid on every member"
         ));
     }
     if given.number("bcrypt-cost") > Some(10) {
-        refusals.push("--bcrypt-cost is refused above 10: passwords are hashed with Argon2id, and with bcrypt at that cost for the way back to etcd".to_owned());
+        refusals.push("--bcrypt-cost is refused above 10: passwords are hashed with Argon2id, and with bcrypt at cost 10 so that you can move back to etcd".to_owned());
     }
     for gate in given.list("feature-gates") {
         let (name, value) = gate.split_once('=').unwrap_or((gate, ""));

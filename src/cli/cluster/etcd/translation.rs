@@ -48,7 +48,7 @@ pub(super) fn absolute(path: &str) -> Result<PathBuf, Failed> {
 pub(super) fn data_dir(given: &Given) -> Result<PathBuf, Failed> {
     if given.text("data-dir").is_none() && std::path::Path::new("/bitnami/etcd").is_dir() {
         return Err(refused(
-            "/bitnami/etcd is mounted, but only Bitnami's scripts use it unasked: set \
+            "/bitnami/etcd is mounted, but only Bitnami's scripts use it by default: set \
              ETCD_DATA_DIR=/bitnami/etcd/data and ETCD_LISTEN_CLIENT_URLS",
         ));
     }
@@ -81,7 +81,7 @@ impl Addresses {
     }
 }
 
-/// A unit that was copied without its name would take the place of another member.
+/// Catches a unit file that was copied with `--name` unchanged: the node would act as another member.
 fn check_own_entry(given: &Given, listed: Option<&Url>) -> Result<(), Failed> {
     let name = escape(name(given).as_bytes());
     let advertised = urls(given, "initial-advertise-peer-urls")?;
@@ -103,7 +103,7 @@ fn mixed_peers() -> Failed {
 }
 
 impl Translation {
-    /// Writes nothing if it only `prints`. A new member asks the others for its id in any case.
+    /// If `prints` is set, nothing is written. A new member still asks the others for its id.
     pub(super) fn of(given: &Given, prints: bool, notes: &mut Vec<String>) -> Result<Self, Failed> {
         let (name, data_dir) = (name(given), data_dir(given)?);
         let stored = Place::stored(&data_dir)?;
@@ -148,7 +148,7 @@ impl Translation {
         let Addresses { clients, peers, probes, client, peer } = addresses;
         settings.set("cluster.name", &*place.cluster);
         settings.list("cluster.join", place.join.clone());
-        // A member may have moved to the address at which another one began.
+        // This node may have moved to the original address of another member.
         place.peers.retain(|other| !other.ends_with(&format!("={}", peer.address())));
         settings.list("cluster.peers", place.peers.clone());
         if !place.peers.is_empty() {

@@ -56,7 +56,7 @@ fn add(given: &mut Given, section: &str, keys: &Yaml) -> Result<(), String> {
             given.set(&name, &word).map_err(|failed| failed.message)?;
         } else {
             given.notes.push(format!(
-                "the key {} is not read: etcd has none such",
+                "the key {} is not read: etcd has no such key",
                 escape(key.as_bytes())
             ));
         }

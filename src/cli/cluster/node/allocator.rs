@@ -25,7 +25,7 @@ pub(super) fn fit(memory_bytes: u64) {
         return;
     }
     mimalloc::option_set(mi_option_purge_delay, DELAY_MS);
-    // mimalloc ends a delay only while it frees more, so an idle node would keep all of a large delete.
+    // mimalloc returns memory only during later frees, so an idle node would keep it forever.
     let collect = || {
         loop {
             std::thread::sleep(IDLE_INTERVAL);

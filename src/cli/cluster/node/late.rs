@@ -71,7 +71,7 @@ fn check_disk(data_dir: &Path) -> Result<(), Failed> {
     Err(Failed::new(exit::DISK, "data_directory", text))
 }
 
-/// A missing directory alone is not a sign, because a first start creates it.
+/// Looks for signs of an unmounted disk. A missing directory is not one: a first start creates it.
 fn sign_of_missing_disk(data_dir: &Path) -> Option<String> {
     // Collecting drops a trailing slash, which would make the system follow a link.
     let path: PathBuf = std::path::absolute(data_dir).ok()?.components().collect();

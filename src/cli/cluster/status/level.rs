@@ -40,7 +40,7 @@ impl Level {
     }
 }
 
-/// A member's own word counts first, then the leader's, because the leader enforces the level.
+/// Uses the member's own report first, then the leader's, because the leader enforces the level.
 pub(super) fn level_of(id: NodeId, survey: &Survey) -> Option<u64> {
     let listed = |report: &Status| report.levels.iter().find(|it| it.id == id).map(|it| it.level);
     if let Some(own) = survey.report_of(id) {

@@ -14,7 +14,7 @@ const REFUSALS: [&str; 4] =
 
 /// A request that is sent only if the status is late or fails.
 pub(super) struct Lifesign {
-    /// Sending hurries the request, and dropping cancels it.
+    /// Send on this to make the request at once. Drop it to cancel the request.
     hurry: oneshot::Sender<()>,
     task: JoinHandle<Option<bool>>,
 }

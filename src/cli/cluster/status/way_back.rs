@@ -47,7 +47,8 @@ impl WayBack {
             Some(Some(level)) => Member::Needs(level),
         };
         let members: Vec<_> = survey.health.members.iter().map(|it| member(it.member.id)).collect();
-        Self::for_members(&members, survey.leader().is_some()).filter(|_| survey.health.split.is_none())
+        Self::for_members(&members, survey.leader().is_some())
+            .filter(|_| survey.health.split.is_none())
     }
 
     fn for_members(members: &[Member], has_leader: bool) -> Option<Self> {

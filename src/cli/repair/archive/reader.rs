@@ -23,7 +23,7 @@ const AT_ONCE: usize = 8;
 /// Why a file was not read.
 #[derive(Debug)]
 pub(super) enum Unread {
-    /// The file is of no use, but others may be.
+    /// This file is damaged, but other files may be usable.
     Damaged(File, String),
     Failed(Failed),
 }

@@ -47,7 +47,7 @@ pub(crate) fn read(common: &Common, source: &Source<'_>) -> Result<(Head, StateM
     Ok((Head::of(&state, &base.cluster, base.cluster_id, &base.version), state))
 }
 
-/// Goes around damaged files where it can, and warns of each.
+/// Skips damaged files where it can, and warns of each.
 pub(super) fn state_at(
     reader: &Reader,
     mut catalog: Catalog,
@@ -121,8 +121,8 @@ fn replay(reader: &Reader, span: &Span, goal: Goal) -> Result<(Head, StateMachin
         && state.revision() != revision
     {
         let text = format!(
-            "one entry has made that revision together with others. The nearest moments that --to \
-             can name are revisions {} and {}",
+            "one log entry made several revisions, including that one. The nearest moments that \
+             --to can name are revisions {} and {}",
             replay.revision_before,
             state.revision()
         );
@@ -160,7 +160,7 @@ impl Replay {
             while let Some(mark) = marks.next_if(|mark| mark.index == self.state.applied()) {
                 if mark.hash != self.state.hash() {
                     return Err(format!(
-                        "the state after entry {} is not the cluster's",
+                        "the state after entry {} differs from the cluster's",
                         mark.index
                     ));
                 }
@@ -183,7 +183,7 @@ impl Replay {
     fn apply(&mut self, entry: &Entry, goal: Goal) -> Result<bool, String> {
         let index = entry.index;
         if index != self.state.applied().next() || entry.term < self.state.position().term {
-            return Err(format!("entry {index} does not continue the state"));
+            return Err(format!("entry {index} is out of order"));
         }
         let command = match &entry.payload {
             Payload::Command(bytes) => Some(Command::decode(bytes).map_err(|error| {

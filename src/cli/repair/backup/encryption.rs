@@ -63,7 +63,7 @@ impl Recipients {
         self.0.is_empty()
     }
 
-    /// Tells these keys from others; 0 for none.
+    /// A number that identifies these keys; 0 if there are none.
     pub(crate) fn fingerprint(&self) -> u32 {
         let keys: BTreeSet<String> = self.0.iter().map(ToString::to_string).collect();
         let hash = keys.iter().fold(0, |hash, key| xxh3_64_with_seed(key.as_bytes(), hash));
@@ -139,7 +139,7 @@ impl Identities {
                 DecryptError::NoMatchingKeys if self.0.is_empty() => {
                     "name the file of its private key with --identity"
                 }
-                DecryptError::NoMatchingKeys => "no key of --identity fits it",
+                DecryptError::NoMatchingKeys => "no key in --identity can decrypt it",
                 _ => return Locked::Damaged("its encrypted head is damaged".to_owned()),
             };
             let text = format!("{name} is encrypted: {why}");

@@ -50,7 +50,7 @@ pub(super) fn open(source: &Source<'_>) -> Result<Opened, Failed> {
     let file = file.map_err(failed)?;
     if source.to.is_some() {
         return Err(Failed::usage(format!(
-            "{} is a single backup, which has one moment: a time or a revision needs an archive",
+            "{} is a single backup: you can choose a time or a revision only in an archive",
             shown(path)
         )));
     }

@@ -190,7 +190,7 @@ fn of_quorum(survey: &Survey) -> Option<String> {
         Verdict::Healthy | Verdict::Degraded | Verdict::Split => None,
         Verdict::Unknown => Some(format!("{}: name it with --endpoints", health.summary())),
         Verdict::Stalled => Some(format!("writes wait: {too_few}")),
-        // The advice further down is to stop a node, and these have their data only in memory.
+        // The advice below is to stop a node, but these nodes have their data only in memory.
         _ if lost > health.voters.saturating_sub(needed) => Some(format!(
             "no node leads: {too_few}. If the files do not come back: start all other nodes, run quorate \
              backup save --stale FILE, and only then stop the nodes and run quorate restore FILE"

@@ -101,7 +101,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
     findings.finish(details, "nothing is wrong with it", exit::DAMAGED)
 }
 
-/// Returns how far the checkpoint is of use, or `None` if it was not checked.
+/// Returns the position up to which the checkpoint is usable, or `None` if it was not checked.
 fn report_checkpoint(findings: &mut Findings, path: &Path) -> Result<Option<Position>, Failed> {
     match inspect_checkpoint(path, "state")? {
         Inspection::Done(Ok(Some(state))) => {
@@ -119,7 +119,7 @@ fn report_checkpoint(findings: &mut Findings, path: &Path) -> Result<Option<Posi
         Inspection::Done(Ok(None)) => findings.note("checkpoint  none yet")?,
         Inspection::Done(Err(what)) => {
             findings.note(format_args!("checkpoint  {what}"))?;
-            findings.problems.push("the checkpoint is damaged: start the node, which moves it aside and gets the state from its leader, unless its log mends it. In a cluster of one: try quorate recover".to_owned());
+            findings.problems.push("the checkpoint is damaged: start the node, which moves it aside and gets the state from its leader, unless it can repair it from its own log. In a cluster of one: try quorate recover".to_owned());
         }
         Inspection::Skipped(why) => {
             return findings.note(format_args!("checkpoint  not checked: {why}")).map(|()| None);

@@ -42,7 +42,7 @@ impl<'a> Batches<'a> {
     }
 
     pub(super) async fn add(&mut self, change: Version) -> Result<(), Halt> {
-        // The copy starts again after it, and fails before it begins if the key is still there.
+        // If a change is too large, the copy restarts after it. That fails if the key is still there.
         let fits = Longest::of(&change).check(self.limits.key_bytes, self.limits.value_bytes);
         fits.map_err(|_| Halt::TooLarge(change.mod_revision))?;
         if self.open.last().is_some_and(|last| last.mod_revision < change.mod_revision) {

@@ -13,7 +13,7 @@ use crate::cli::shared::grpc::{Refused, Responses};
 
 /// The command gives up after this many watches in a row that etcd has not even created.
 const REFUSALS: u32 = 20;
-/// A watch that owes changes is opened again after this much silence.
+/// A watch that is behind etcd's revision is opened again if it is silent for this long.
 const SILENCE: Duration = Duration::from_secs(15);
 
 pub(super) struct Events<'a> {
@@ -24,7 +24,7 @@ pub(super) struct Events<'a> {
     /// The changes of a revision of which more may follow.
     partial: Vec<Version>,
     refusals: u32,
-    /// When the watch last answered, or was known to owe nothing.
+    /// When the watch last answered, or was known to be up to date.
     heard: Instant,
 }
 

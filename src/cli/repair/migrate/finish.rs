@@ -71,7 +71,7 @@ impl Migration<'_> {
         let snapshot = self.compared().await?;
         let (hash, users) = (KeysHash::new(self, &snapshot), snapshot.file.access.users());
         let mut compared = Compared { members, hash, users };
-        // What was written meanwhile should not lengthen the pause.
+        // Catch up first, so that recent writes do not make etcd's pause longer.
         self.catch_up(&mut compared.hash).await?;
         // etcd may have found damage meanwhile.
         self.source.is_frozen().await?;

@@ -1,4 +1,4 @@
-//! Every way out of `migrate --finish` opens Quorate, or thaws etcd, or says that etcd is frozen.
+//! However `migrate --finish` ends, it opens Quorate, unfreezes etcd, or says that etcd is frozen.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -11,7 +11,7 @@ const SWITCH: Duration = Duration::from_secs(60);
 /// The same for the whole comparison, if an earlier run has left etcd frozen.
 const COMPARISON: Duration = Duration::from_secs(1_800);
 
-const THAW: &str = "`etcdctl alarm disarm` thaws it";
+const THAW: &str = "unfreeze it with `etcdctl alarm disarm`";
 
 /// What a failure has to undo.
 #[derive(Default)]
@@ -50,7 +50,7 @@ impl Migration<'_> {
         if self.freeze.is_earlier.get() { within(COMPARISON, work).await } else { work.await }
     }
 
-    /// Thaws etcd if that is safe, and adds to a failure how both sides are left.
+    /// Unfreezes etcd if that is safe, and adds the state of both clusters to the failure's message.
     pub(super) async fn way_out(&self, failed: Failed) -> Failed {
         let Freeze { is_earlier, is_own, was_closed, is_opening } = &self.freeze;
         if is_opening.get() {

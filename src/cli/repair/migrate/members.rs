@@ -143,7 +143,7 @@ impl Reached {
         };
         let found = found.map_err(|refused| refused.to_string())?;
         if found.header.is_some_and(|header| header.member_id != self.id) {
-            return Err("its address has led to another member".to_owned());
+            return Err("a different member answered at its address".to_owned());
         }
         Ok((found.hash, found.compact_revision))
     }

@@ -184,8 +184,8 @@ impl Migration<'_> {
                 "To move again, stop the nodes, empty their data directories, and start them"
             }
             _ => {
-                "They may be the ends of leases. Quorate may have writes of its own by now, so save \
-                 a backup of both before you give either up"
+                "They may only be expired leases. Quorate may have writes of its own by now, so save \
+                 a backup of both clusters before you discard one"
             }
         };
         let text = format!(

@@ -110,7 +110,7 @@ impl Source {
             }
         }
         let text =
-            "etcd's answers come from changing members: name the members themselves in --from";
+            "different etcd members answer at one address: list the members directly in --from";
         Err(Failed::new(exit::NO, "refused", text))
     }
 

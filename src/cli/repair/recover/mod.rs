@@ -88,7 +88,7 @@ fn replayed(dir: &Path, name: &str, log: &Recovered) -> Result<(StateMachine, In
                 (CheckpointError::Store(_), Err(why)) => Failed::new(
                     exit::DISK,
                     "disk",
-                    format!("disk error: {text}, and no copy: {why}"),
+                    format!("disk error: {text}. Copying the checkpoint failed too: {why}"),
                 ),
                 _ => damaged(format!("damaged data: {text}")),
             }

@@ -33,7 +33,7 @@ mod write;
 
 /// A write is retried for at least this long, so that a failover does not interrupt the rollback.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// After this time, the same command may mean another rollback than its plan.
+/// After this time, repeating a command may mean a new rollback, so its plan is not resumed.
 const SAME_MEANING: Duration = Duration::from_secs(3_600);
 
 struct Rollback<'a> {
@@ -100,9 +100,7 @@ impl Rollback<'_> {
         }
         warn(
             self.common.json(),
-            &format!(
-                "going on with the plan {name}, back to {source}. It leaves later changes alone"
-            ),
+            &format!("resuming the plan {name}, back to {source}. Later changes are kept"),
         );
         if self.ask(&plan, &name)? { self.execute(&plan, path) } else { Ok(()) }
     }

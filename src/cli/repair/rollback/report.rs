@@ -99,7 +99,7 @@ pub(super) fn result(
             (keys, at) => print_line(format_args!("wrote {}, up to revision {at}", counted(keys)))?,
         }
         if let Some(saved) = saved.filter(|_| !common.quiet) {
-            say(format_args!("to take this back: quorate rollback --undo {}", saved.display()));
+            say(format_args!("to undo this: quorate rollback --undo {}", saved.display()));
         }
     }
     match summary.count(Action::is_conflict) {

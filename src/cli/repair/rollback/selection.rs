@@ -49,7 +49,7 @@ impl Wanted {
     }
 }
 
-/// Keys are bytes and no paths, which the crates for globs assume. This takes the product of both lengths.
+/// Glob crates expect paths, but keys are any bytes. The time is O(pattern length × key length).
 fn matches(pattern: &[u8], key: &[u8]) -> bool {
     // Whether the pattern so far matches the first `n` bytes of the key.
     let mut ends = vec![false; key.len() + 1];

@@ -1,4 +1,4 @@
-//! Keeps the commands that address each node separately, or use HTTP, with their cluster. The rules
+//! Stops commands that ask each node, or use HTTP, from using another cluster's nodes. The rules
 //! are those of every client, in [`Home`].
 
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::cli::shared::output::{Failed, warn};
 /// The most bytes to read of a node's status.
 const STATUS_BYTES: u64 = 1 << 20;
 
-/// Sorts out the nodes of other clusters, and warns of each once.
+/// Filters out the nodes of other clusters, and warns of each once.
 pub(crate) struct ClusterFilter {
     pub(crate) endpoints: Vec<String>,
     home: Home,
@@ -85,7 +85,7 @@ impl ClusterFilter {
             Ok(reply) => reply,
             Err(error) => return Ok(Err(plain(&error))),
         };
-        // The node that redirected has just been asked, so there are no better witnesses.
+        // The node that redirected has just been asked, so asking more nodes would not help.
         match self.judge(address, &reply)? {
             Ok(()) => {
                 let verdict = self.home.judge_store(address, &reply);

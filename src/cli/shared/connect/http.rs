@@ -25,7 +25,7 @@ pub(crate) struct Nodes {
     filter: ClusterFilter,
     timeout: Duration,
     method: Method,
-    /// Whether a node has not known a path.
+    /// Whether some node did not know a path, and so runs an older version.
     pub(crate) has_met_older: bool,
 }
 
@@ -76,7 +76,7 @@ impl Nodes {
                     format!("{endpoint}: {error}")
                 }
                 Err(error) => {
-                    // Such a node does not name its cluster, so the others are asked too.
+                    // A node that refuses does not name its cluster, so the others are asked too.
                     refusal = refusal.or_else(|| refused(&error)).or_else(|| wrong_request(&error));
                     let lacks_path = Refusal::of(&error).is_some_and(|it| it.status == 404);
                     is_too_old &= lacks_path;

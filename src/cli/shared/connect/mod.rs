@@ -50,7 +50,7 @@ pub(crate) fn target(common: &Common) -> Result<(Vec<String>, Option<String>), F
     }
     let config = load(common)?;
     let endpoints: Vec<_> = config.nodes.iter().map(|node| node.client_advertise.clone()).collect();
-    // The shipped file stands for no file, so that commands beside it reach the playground too.
+    // The default config.toml counts as no file, so that commands next to it reach the playground too.
     let is_shipped = endpoints == DEFAULT_ENDPOINTS && config.cluster.name == DEFAULT_NAME;
     Ok((endpoints, named.or((!is_shipped).then_some(config.cluster.name))))
 }

@@ -19,7 +19,7 @@ mod responses;
 
 pub(crate) use responses::{Refused, Responses};
 
-/// An endpoint that is silent for this long is left.
+/// If an endpoint is silent for this long, the client moves to the next one.
 const SILENCE: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(100);
 /// How often a cluster that stays unreachable is reported.

@@ -180,7 +180,7 @@ impl Records {
     fn object(&mut self, text: &[u8]) -> Result<Record, Failed> {
         let read = json::record(text, &mut self.origin);
         if matches!(read, Ok((_, Lost::Flags))) {
-            self.remark("Consul's flags are not imported, and this key has some: keys have no such field here");
+            self.remark("this key has Consul flags. Such flags are not imported: Quorate has no field for them");
         }
         self.had_lease = matches!(read, Ok((_, Lost::Lease)));
         if self.had_lease && !self.skip_leased {

@@ -160,7 +160,7 @@ pub(in crate::file) struct Walk<'a, R> {
     nodes: Vec<Node>,
     rows: Vec<Row>,
     last: Option<Bytes>,
-    /// A tree has no page twice, so a loop uses this up.
+    /// How many more pages may be visited. It reaches 0 only if a damaged tree has a loop.
     pages_left: u64,
 }
 

@@ -1,6 +1,6 @@
 //! Runs password hashes on other threads, and limits their number and rate.
 //!
-//! One name from one address has one hash under way at a time, and pauses after a wrong password. So
+//! Each pair of name and address runs one hash at a time, and waits after a wrong password, so
 //! guessing is slow. Behind a proxy, many clients have one address: other names are not delayed, a
 //! password that is known to be wrong takes no turn, and neither does a caller that has left.
 

@@ -16,8 +16,8 @@ use tokio::time::{Instant, sleep};
 const TRY_ANOTHER: Error =
     Error { code: Code::Unavailable, message: Cow::Borrowed("there is no connection available") };
 
-/// The client tries a hundred times, with 25 ms between. With this pause, one that has no other
-/// address outlasts an outage of 7 s, which is how long etcd holds a call.
+/// The client tries 100 times, 25 ms apart. With this extra pause, a client that has no other
+/// address survives an outage of 7 s, which is how long etcd holds a call.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A client that opens streams here for this long has no better node.

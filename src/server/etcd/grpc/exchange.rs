@@ -47,7 +47,7 @@ impl Client {
         method.authenticate(&self.api, credentials).await
     }
 
-    /// Runs what precedes a call's slot. Only so many calls may wait there, since no budget counts them.
+    /// Runs a call's steps before it gets a slot. No budget counts such calls, so this limits them.
     async fn among_few(
         &self,
         mut work: Pin<&mut impl Future<Output = Result<Call, Error>>>,

@@ -69,7 +69,7 @@ pub(in crate::etcd) async fn check(
     Ok(HealthCheckResponse { status: status(&call.api).await })
 }
 
-/// It needs no token, so it has its own limit instead of a slot that other calls would lack.
+/// This call needs no token, so it has its own limit, and takes no slot away from other calls.
 pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, mut requests: Messages) -> Responses {
     call.client.release_slot();
     if Arc::strong_count(&call.api.shared.grpc.health.0) > call.api.settings.queues.connections {

@@ -26,7 +26,7 @@ impl Liveness {
         liveness
     }
 
-    /// Notes another sign of life than the answer to a ping.
+    /// Notes a sign of life other than the answer to a ping.
     pub(super) fn heard(&mut self) {
         self.was_heard = true;
     }

@@ -91,7 +91,7 @@ fn response(status: StatusCode, json: Outgoing) -> Response<BoxBody> {
 /// The server would copy a body of one piece into the connection's buffer, which never shrinks.
 fn in_pieces(body: Outgoing) -> BoxBody {
     let size = body.length() as u64;
-    // The server goes on writing for as long as the client reads, so make room for others.
+    // The server goes on writing for as long as the client reads, so yield to other tasks.
     let pieces = body.pieces().then(async |piece| {
         tokio::task::yield_now().await;
         Ok::<_, Infallible>(piece)

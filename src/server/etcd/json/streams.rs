@@ -14,7 +14,7 @@ use crate::etcd::method::{Method, Streaming};
 use crate::etcd::outgoing::Outgoing;
 use crate::etcd::{Api, Encoding};
 
-/// The status waits for the first response. Clients take it to mean that their watch has started.
+/// The HTTP status is sent only with the first response: clients then assume that their watch runs.
 pub(super) async fn serve(
     api: Rc<Api>,
     method: &Method,

@@ -20,7 +20,7 @@ use crate::etcd::{Api, Credentials, Encoding};
 pub(crate) struct Shortcut(pub(crate) Rc<Api>);
 
 impl Shortcut {
-    /// Returns `None`, and leaves the request as it is, if any middleware could have a say in it.
+    /// Returns `None`, and leaves the request as it is, if any middleware could affect it.
     pub(crate) fn serve(
         &self,
         request: &mut Request,
@@ -56,7 +56,7 @@ pub(super) async fn serve(
     let _begun = api.shared.unfinished.begin();
     let answer = async {
         let call = method.authenticate(&api, credentials?).await?;
-        // Anybody can send a late request of an open call, so it holds no slot meanwhile.
+        // A call without a token gets its slot after the body is read: anybody could send it slowly.
         if !method.is_open {
             call.client.take_slot().await?;
         }

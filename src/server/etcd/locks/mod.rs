@@ -25,9 +25,9 @@ pub(super) async fn lock(call: &Call, request: LockRequest) -> Result<LockRespon
     Ok(LockResponse { header: first.header, key: first.leader.unwrap_or_default().key })
 }
 
-/// Removes the key that exists now. An unlock that was held up on its way must not remove the key of
-/// a later lock: it is dropped during the read if its client has left, and its delete names the
-/// revision that created the key. With an `Idempotency-Key` the session sees to that instead, for which
+/// Removes the key that exists now. An unlock that was held up on its way must not remove the key
+/// of a later lock: it is dropped during the read if its client has left, and its delete names the
+/// revision that created the key. With an `Idempotency-Key` the session prevents this instead, so
 /// every attempt must make the same write.
 pub(super) async fn unlock(call: &Call, request: UnlockRequest) -> Result<UnlockResponse, Error> {
     requests::permit_write(call, &request.key).await?;

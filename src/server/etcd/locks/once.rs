@@ -33,8 +33,8 @@ pub(super) async fn take_place(
 ) -> Result<Option<i64>, Error> {
     let put = requests::put(place, value.cloned().unwrap_or_default());
     let mut create = requests::if_created(place, put);
-    // This always holds, and makes the attempt differ from the others. With the first one's reply,
-    // they would all take themselves for the creator, and the key would count too few calls.
+    // This is always true, and makes each attempt unique. Otherwise all would get the first one's
+    // reply and think that they created the key, so the key would count too few calls.
     create.compare.push(Compare {
         key: place.key.clone(),
         target: CompareTarget::Version as i32,

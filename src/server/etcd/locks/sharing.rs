@@ -2,7 +2,7 @@
 //!
 //! The count is the key's version modulo [`CYCLE`]. Its value belongs to the candidate, and etcd's
 //! client libraries would take a second key for another contender. A new key has version 1, which
-//! is its creator. A call joins with one write, and leaves with one write less than a cycle. These
+//! counts its creator. A call joins with one write, and leaves with `CYCLE - 1` writes. These
 //! writes are one transaction, so watches see one event. Each runs only if the key is unchanged.
 
 use bytes::Bytes;

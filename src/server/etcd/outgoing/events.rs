@@ -87,8 +87,8 @@ impl Outgoing {
             length += sizes.inspect(|size| longest = longest.max(*size)).sum::<usize>();
             length += encoded.map_or(0, Bytes::len);
         }
-        // Each event of JSON follows a comma, but the first. Concatenated messages of protocol
-        // buffers are read as one, with their lists joined.
+        // In JSON, each event except the first follows a comma. Concatenated protobuf messages are
+        // read as one, with their lists joined.
         let head = match encoding {
             Encoding::Json => [&head[..head.len() - 1], br#","events":["#].concat().into(),
             Encoding::Protobuf => head,

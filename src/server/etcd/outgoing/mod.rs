@@ -116,7 +116,7 @@ impl Outgoing {
         if size <= PIECE_BYTES {
             return Ok(Self::of(encoding.encode(&response), None));
         }
-        // A refusal would say that nothing was done. The store limits what a write returns.
+        // Never refuse after a write: that would mean "nothing was done". A write's result is limited.
         let turn = if call.has_written.get() { None } else { Some(take_turn(call, size).await?) };
         elsewhere(move || Self::of(encoding.encode(&response), turn)).await
     }

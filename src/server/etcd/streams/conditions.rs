@@ -36,7 +36,7 @@ pub(super) fn subscribe(api: &Rc<Api>) -> Receiver<Conditions> {
         monitor.sender.send_replace(Conditions::default());
         tasks::spawn(run(Rc::clone(api)));
     }
-    // Streams hear only of changes, so have a lasting condition announced again.
+    // Streams see only changes, so clear the conditions: one that still holds is then sent again.
     monitor.sender.send_if_modified(|conditions| {
         conditions.is_stopping = false;
         conditions.lacks_leader = false;

@@ -35,8 +35,8 @@ impl Subscription {
         self.watches.ask_for_stream(op, WatchEnd::Cancelled);
     }
 
-    /// Waits for notices. This call declares the earlier ones as sent, so the node pauses the
-    /// watches of a stream that does not make it.
+    /// Waits for notices. Each call reports the earlier notices as sent, so the node pauses the
+    /// watches of a stream that stops calling this.
     pub(crate) async fn next(&mut self) -> Vec<(u64, Notice)> {
         self.watches.sent(std::mem::take(&mut self.events), std::mem::take(&mut self.bytes));
         if std::mem::take(&mut self.is_asked) {

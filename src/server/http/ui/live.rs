@@ -17,7 +17,7 @@ use super::crowded;
 use crate::http::{Web, respond};
 use crate::ui::Feed;
 
-/// How often an update is sent. Even an empty one is, or the page would switch to another node.
+/// How often an update is sent, even an empty one. Otherwise the page would switch to another node.
 const PAUSE: Duration = Duration::from_millis(250);
 /// How long a page has to send its token.
 const TIMEOUT: Duration = Duration::from_secs(10);

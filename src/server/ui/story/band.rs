@@ -84,7 +84,7 @@ fn seen_by_others(
     });
     // Followers do not report each other's return, so only the last closed connection counts.
     let closed = seen().rfind(|it| it.is(&EventKind::Lost));
-    // Under a leader whose events are gone, the node may have come and gone unnoticed.
+    // If a leader's events are lost, the node may have started and stopped unnoticed in that term.
     let unnoticed = failovers.iter().map(|it| it.new).filter(|reign| {
         let leader = timeline.covered.get(&reign.leader);
         let is_recorded = leader.into_iter().chain([covered]).any(|it| it.contains(&reign.from));

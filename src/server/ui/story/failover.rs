@@ -181,7 +181,7 @@ impl Failover {
     }
 }
 
-/// The cause behind a leader's reason for stepping down, unless it only noticed its successor.
+/// Why a leader stepped down; `None` if it only noticed that there is a new leader.
 fn reason(why: &str) -> Option<Cause> {
     let causes = [
         (StepDownReason::NoQuorum, Cause::LostQuorum),

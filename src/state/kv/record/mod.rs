@@ -245,7 +245,7 @@ impl LeaseRecord {
         if !self.ends_when_empty && self.owner == 0 {
             return encode(self);
         }
-        rmp_serde::to_vec_named(self).expect("a lease is numbers and a flag").into()
+        rmp_serde::to_vec_named(self).expect("a lease can always be encoded").into()
     }
 }
 

@@ -220,7 +220,7 @@ pub fn decode_reply(bytes: &[u8]) -> Result<OpResult, RecordError> {
             Ok(Success::DeleteRange { revision, index, deleted, previous })
         }
         ReplyRecord::Transaction { revision, index, succeeded, results } => {
-            let failed = || RecordError("a failure within a transaction's success".to_owned());
+            let failed = || RecordError("a successful transaction holds a failure".to_owned());
             let result = |bytes: &Bytes| decode_reply(bytes)?.map_err(|_| failed());
             let results = results.iter().map(result).collect::<Result<_, _>>()?;
             Ok(Success::Transaction { revision, index, succeeded, results })

@@ -171,7 +171,7 @@ impl Sessions {
         stored: &[u8],
     ) -> Result<(), RecordError> {
         let (request, result) = record::decode_cached_reply(stored)?;
-        let missing = || RecordError(format!("a reply of session {session}, which is not there"));
+        let missing = || RecordError(format!("a reply belongs to the missing session {session}"));
         let of = self.map.get_mut(&session).ok_or_else(missing)?;
         self.tally.remove(of.tally());
         of.cache(id, RequestHash(request), result, 0);

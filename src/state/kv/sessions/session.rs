@@ -216,7 +216,7 @@ pub(super) const BARRED: Success = Success::Empty;
 fn barred(id: u64) -> Failure {
     let message = format!(
         "request {id} is not executed, and never will be: `resolve` asked about it before it \
-         arrived, or it was out of space and a later write has passed it"
+         arrived, or it was refused as out of space and a later write has overtaken it"
     );
     Failure::new(ErrorCode::BadRequest, message)
 }

@@ -163,7 +163,7 @@ impl<R: FnMut(&mut [u8]) -> Result<(), String>> Reader<R> {
         hash.update(&start);
         let (magic, length) = start.split_at(8);
         if magic != MAGIC {
-            return Err("it is not a backup of Quorate".to_owned());
+            return Err("it is not a Quorate backup".to_owned());
         }
         let length = u32::from_le_bytes(length.try_into().unwrap_or_default());
         if length > 1 << 16 {

@@ -228,7 +228,7 @@ impl Builder {
         let wanted = [keys, sessions, replies, leases, history.chunks];
         if there != wanted {
             return Err(RecordError(format!(
-                "keys, sessions, replies, leases and parts of the history are {there:?}, and should be {wanted:?}"
+                "the numbers of keys, sessions, replies, leases and history parts are {there:?}, and should be {wanted:?}"
             )));
         }
         if state.hash() != hash {

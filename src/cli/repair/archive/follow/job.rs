@@ -17,7 +17,7 @@ use crate::cli::shared::say::say;
 
 /// A complaint is repeated after this time.
 const REPEAT: Duration = Duration::from_secs(60);
-/// Fetching a file costs a restore about as much as this many bytes do.
+/// In a restore, fetching one more file takes about as long as reading this many bytes.
 const FILE_WEIGHT: u64 = 16 << 10;
 
 pub(super) struct Job {
@@ -43,7 +43,7 @@ pub(super) struct Progress {
     pub(super) weight: u64,
     /// How many gaps it has recorded.
     pub(super) gaps: u64,
-    /// That number when a base was last known to lead to the newest log.
+    /// The value of `gaps` when a base last had an unbroken log up to the newest entry.
     pub(super) based: Option<u64>,
     /// The newest moment that can be restored.
     pub(super) restorable: Option<Moment>,
@@ -55,12 +55,12 @@ pub(super) struct Progress {
     pub(super) addresses: Vec<String>,
     /// The node that answered last.
     pub(super) address: String,
-    /// What holds up the logs, and what the bases.
+    /// Why logs cannot be written now. The next field says the same for bases.
     pub(super) log_trouble: Option<String>,
     pub(super) base_trouble: Option<String>,
 }
 
-/// What a log costs a restore, in bytes.
+/// The cost of replaying a log in a restore, in bytes.
 pub(super) fn weight(log: &File) -> u64 {
     log.bytes + FILE_WEIGHT
 }

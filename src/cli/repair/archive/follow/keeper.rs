@@ -24,7 +24,7 @@ use crate::cli::shared::output::warn;
 
 /// A log of less weight is replayed in about a second, so no base shortens its restore.
 const LEAST_WEIGHT: u64 = 64 << 20;
-/// After a base, the cluster gets this many times as long without one.
+/// The pause after a base, as a multiple of the time that the base took.
 const REST: u32 = 30;
 /// The longest time between two lists of all files.
 const REVIEW: Duration = Duration::from_secs(3_600);
@@ -65,7 +65,7 @@ pub(super) fn keep(job: &Job) {
         };
         complaints.complain(&trouble);
         (keeper.reviewed, keeper.failures) = (None, keeper.failures + 1);
-        // A destination that fails at the end of each base must not keep a node sending.
+        // Pause, or a destination that always fails late would make a node send bases nonstop.
         std::thread::sleep(began.elapsed().clamp(job.pause(), REVIEW / 10));
     }
 }
@@ -116,8 +116,8 @@ impl Keeper<'_> {
         Ok(!self.job.storage.list(&reviewed.base.name())?.is_empty())
     }
 
-    /// A base is due once the log adds half to a restore. Old files can only go after a new base, so
-    /// a store that changes also gets two within `--keep`.
+    /// A base is due once the log is half as large as the last base. Old files can be removed only
+    /// after a new base, so a store that changes also gets two bases within `--keep`.
     fn is_base_due(&self, reviewed: &Reviewed, progress: &Progress) -> bool {
         let Reviewed { base, .. } = reviewed;
         let weight = reviewed.weight + progress.weight - reviewed.progress.weight;

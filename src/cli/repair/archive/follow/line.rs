@@ -69,8 +69,7 @@ impl Start {
             Failed::new(exit::CONFIG, "wrong_cluster", text)
         })?;
         if catalog.lines().last().is_some_and(|newest| *newest > line) {
-            let text =
-                "the archive has a line of a later store, which `restore` takes without --to";
+            let text = "the archive also holds a newer store, which `restore` uses by default";
             warn(common.json(), text);
         }
         // A base may be ahead of the log, whose entries in between are still wanted.
@@ -130,8 +129,8 @@ fn first_mark(
     Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
 }
 
-/// A store continues its line. A new one must be a restored successor of the newest: a cluster that
-/// has started empty after a loss would otherwise become the one to restore.
+/// A known store continues its line. A new store must have been restored from the newest one.
+/// Otherwise `restore` would choose a cluster that started empty after a loss.
 fn choose(
     catalog: &Catalog,
     store: StoreId,

@@ -16,7 +16,7 @@ use crate::cli::shared::connect::refusal::{plain, refused};
 use crate::cli::shared::connect::{http_agent, run, shows_token};
 use crate::cli::shared::output::{Failed, exit, print_line};
 
-/// The lag that raises the alarm, in times `--within`.
+/// The lag that raises the alarm, as a multiple of `--within`.
 const PATIENCE: u32 = 6;
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 
@@ -96,7 +96,7 @@ pub(crate) fn forget(common: &Common) -> Result<(), Failed> {
     }
     if !missed.is_empty() {
         let text = format!(
-            "not every node has forgotten its archives, so run this again ({})",
+            "some nodes still expect an archive, so run this again ({})",
             missed.join("; ")
         );
         return Err(Failed::new(exit::UNREACHABLE, "unreachable", text));
@@ -104,7 +104,7 @@ pub(crate) fn forget(common: &Common) -> Result<(), Failed> {
     match common.json() {
         true => print_line(serde_json::json!({"forgotten": true})),
         false => {
-            print_line("the nodes expect no archive now; a follower that runs will report again")
+            print_line("the nodes no longer expect an archive, unless `backup follow` still runs")
         }
     }
 }

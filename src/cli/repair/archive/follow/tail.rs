@@ -38,7 +38,7 @@ pub(super) enum Ended {
     WentBack,
 }
 
-/// The answers since the last one that was of use.
+/// The answers since the last useful one.
 #[derive(Default)]
 struct Misses {
     count: usize,
@@ -101,7 +101,7 @@ impl<'a> Tail<'a> {
             }
             let asked = if self.pending_bytes < FILE_BYTES { self.ask() } else { Ok(true) };
             let is_behind = matches!(asked, Ok(true));
-            // A stop takes along the writes before it, for a limited time.
+            // On a stop, first archive the earlier writes, for a limited time.
             let is_last = stopped.is_some_and(|at| !is_behind || at.elapsed() > self.job.within);
             let written = self.write_if_due(is_last || asked.is_err());
             match (asked, written) {
@@ -270,7 +270,7 @@ impl<'a> Tail<'a> {
         }
         drop(progress);
         if self.complaints.end() {
-            self.job.tell("the archive gets the log again");
+            self.job.tell("the log is being archived again");
         }
     }
 

@@ -86,7 +86,7 @@ impl Storage for Bucket {
             token = match next {
                 None => return Ok(files),
                 Some(next) if !next.is_empty() && next != token => next,
-                Some(_) => return Err(io::Error::other("S3 does not continue its list of files")),
+                Some(_) => return Err(io::Error::other("S3 sent an incomplete list of files")),
             };
         }
     }
@@ -145,7 +145,7 @@ impl Read for Download<'_> {
         let answer =
             self.bucket.server.call(Call { headers: &[("range", &range)], answer_bytes, ..get })?;
         if answer.body().len() as u64 != answer_bytes {
-            return Err(io::Error::other("S3 sends other bytes than were asked for"));
+            return Err(io::Error::other("S3 did not send the requested bytes"));
         }
         self.rest.start += answer_bytes;
         self.part = Cursor::new(answer.into_body());

@@ -90,7 +90,7 @@ impl Storage for Directory {
         let target = self.root.join(name);
         target.parent().map_or(Ok(()), create_dir)?;
         let file = Builder::new().prefix(PARTIAL).tempfile_in(&self.root)?;
-        // The lock shows that the file's writer lives. Without locks, `tidy` removes nothing.
+        // The lock shows that the writer is still running. Without locks, `tidy` removes nothing.
         let _ = flock(file.as_file(), FlockOperation::NonBlockingLockExclusive);
         Ok(Box::new(Partial { file, target }))
     }

@@ -103,7 +103,7 @@ impl Server {
         }
     }
 
-    /// An error of the kind `Other` may pass.
+    /// An error of the kind `Other` may be temporary.
     fn attempt(&self, call: Call<'_>, attempt: u32) -> io::Result<Response<Vec<u8>>> {
         let credentials = aws::credentials()?;
         let bytes = call.body.len() as u64 + call.answer_bytes;
@@ -206,7 +206,7 @@ pub(super) fn xml<T>(
     let document = Document::parse(text.trim_start()).ok();
     let found =
         document.as_ref().map(Document::root_element).filter(|it| it.tag_name().name() == root);
-    found.map(read).ok_or_else(|| invalid("the answer is not one of S3: check AWS_ENDPOINT_URL"))
+    found.map(read).ok_or_else(|| invalid("the answer is not from S3: check AWS_ENDPOINT_URL"))
 }
 
 pub(super) fn children<'a, 'b>(

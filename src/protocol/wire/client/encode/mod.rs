@@ -336,11 +336,11 @@ fn put_success(out: &mut BytesMut, success: &Success) {
         }
         Success::Tokens(tokens) => access::put_tokens(out, tokens),
         Success::Status(status) => {
-            let named = rmp_serde::to_vec_named(status).expect("a status is numbers and texts");
+            let named = rmp_serde::to_vec_named(status).expect("a status can always be encoded");
             out.extend_from_slice(&named);
         }
         Success::Members(members) => {
-            let named = rmp_serde::to_vec_named(members).expect("a member is numbers and texts");
+            let named = rmp_serde::to_vec_named(members).expect("members can always be encoded");
             pack::map(out, 1);
             pack::text(out, "members");
             out.extend_from_slice(&named);

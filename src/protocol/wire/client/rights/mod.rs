@@ -96,7 +96,7 @@ fn denied(caller: &str, need: &Need) -> Failure {
         Need::WriteKey(key) => format!("write {}", shown(key)),
         Need::Read(keys) => format!("read {}", shown_range(keys)),
         Need::Write(keys) => format!("write {}", shown_range(keys)),
-        Need::Role(role) => format!("do what is reserved for {}s", role.as_str()),
+        Need::Role(role) => format!("do this: it needs the role {}", role.as_str()),
     };
     Failure::new(ErrorCode::PermissionDenied, format!("{caller} may not {what}"))
 }
