@@ -61,7 +61,7 @@ impl World {
     /// Whether a follower of this leader needs a snapshot because it lacks more than the
     /// configuration lets the log keep. If that much is written during each transfer, it never
     /// catches up, and must not lead.
-    fn is_left_behind(&self, leader: &Status, id: NodeId) -> bool {
+    pub(super) fn is_left_behind(&self, leader: &Status, id: NodeId) -> bool {
         leader.followers.iter().filter(|it| it.id == id).any(|follower| {
             let lacked = (leader.last_index.0 - follower.match_index.0) * Entry::OVERHEAD as u64;
             follower.state == ProgressState::Snapshot
