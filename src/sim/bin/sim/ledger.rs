@@ -30,24 +30,19 @@ pub(crate) fn write(ledger: &Ledger) {
     });
 }
 
-/// The current commit, followed by `+` if the simulated code has uncommitted changes.
+/// The folders of the code that a simulation runs.
+const SIMULATED: [&str; 6] =
+    ["src/protocol", "src/raft", "src/state", "src/core", "src/etcd", "src/sim"];
+
+/// The last commit that changed the simulated code, followed by `+` if that has uncommitted changes.
+/// So a campaign still counts after a commit that changes only other files, such as the ledger.
 pub(crate) fn commit() -> String {
     let git = |args: &[&str]| {
-        let output = Command::new("git").args(args).current_dir(project(".")).output().ok()?;
-        Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+        let mut command = Command::new("git");
+        command.args(args).arg("--").args(SIMULATED).current_dir(project("."));
+        Some(String::from_utf8_lossy(&command.output().ok()?.stdout).trim().to_owned())
     };
-    let hash = git(&["rev-parse", "--short", "HEAD"]).unwrap_or_default();
-    let changed = git(&[
-        "status",
-        "--porcelain",
-        "--",
-        "src/protocol",
-        "src/raft",
-        "src/state",
-        "src/core",
-        "src/etcd",
-        "src/sim",
-    ])
-    .unwrap_or_default();
+    let hash = git(&["log", "-1", "--format=%h"]).unwrap_or_default();
+    let changed = git(&["status", "--porcelain"]).unwrap_or_default();
     if changed.is_empty() { hash } else { format!("{hash}+") }
 }

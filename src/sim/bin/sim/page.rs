@@ -55,8 +55,10 @@ fn replaced(page: &str, parts: &[Part]) -> Result<String, &'static str> {
     Ok(page)
 }
 
-fn sum(ledger: &Ledger, of: impl Fn(&Campaign) -> u64) -> u64 {
-    ledger.campaigns.iter().map(of).sum()
+/// The campaigns of the newest commit. Earlier ones count only in the totals.
+fn newest(ledger: &Ledger) -> impl Iterator<Item = &Campaign> {
+    let commit = ledger.campaigns.last().map(|campaign| &campaign.commit);
+    ledger.campaigns.iter().filter(move |campaign| Some(&campaign.commit) == commit)
 }
 
 fn fault_count(campaign: &Campaign) -> u64 {
@@ -77,14 +79,14 @@ fn grouped(number: u64) -> String {
 }
 
 fn proof(ledger: &Ledger) -> String {
-    let hours = sum(ledger, |campaign| campaign.virtual_ms) / 3_600_000;
+    let sum = |of: fn(&Campaign) -> u64| newest(ledger).map(of).sum::<u64>();
     format!(
-        "**{} simulated cluster-hours, {} faults, {} operations: {} violations open**, summed over\n\
-         all commits.{}",
-        grouped(hours),
-        grouped(sum(ledger, fault_count)),
-        grouped(sum(ledger, |campaign| campaign.calls)),
-        open_violations(ledger),
+        "**{} runs, {} simulated cluster-hours, {} faults: {} violations** at commit {}.{}",
+        grouped(sum(|campaign| campaign.runs)),
+        grouped(sum(|campaign| campaign.virtual_ms) / 3_600_000),
+        grouped(sum(fault_count)),
+        sum(|campaign| campaign.violations),
+        newest(ledger).next().map_or("none", |campaign| &campaign.commit),
         ledger.hunt.as_ref().map(hunt).unwrap_or_default(),
     )
 }
@@ -93,14 +95,8 @@ fn hunt(hunt: &Hunt) -> String {
     let Hunt { commit, by_seeds, by_tests } = hunt;
     let all = by_seeds + by_tests;
     format!(
-        " At commit {commit}, seeds found {by_seeds} of {all} planted bugs, and tests found the other {by_tests}."
+        "\nAt commit {commit}, seeds found {by_seeds} of {all} planted bugs, and tests found the other {by_tests}."
     )
-}
-
-/// The violations of all campaigns on the newest commit. Earlier ones are counted in the totals.
-fn open_violations(ledger: &Ledger) -> u64 {
-    let newest = ledger.campaigns.last().map(|campaign| &campaign.commit);
-    sum(ledger, |it| if Some(&it.commit) == newest { it.violations } else { 0 })
 }
 
 /// A column of a table: its title, and its figure for some runs.
