@@ -44,7 +44,6 @@ def undo_a_delete(machine: Machine, control_plane: ControlPlane) -> None:
     machine.wait_for("one more pod", lambda: len(pods(api)) > len(before))
     if not before < pods(api):
         raise ExampleError(f"these pods did not come back: {sorted(before - pods(api))}")
-    say("a deleted namespace came back, with the same pods")
 
 
 def fill(api: Api) -> None:

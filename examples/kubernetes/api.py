@@ -19,6 +19,10 @@ TIMEOUT_SECONDS = 90
 class RequestError(ExampleError):
     """A request got no answer, or an error."""
 
+    def __init__(self, message: str, status: int | None = None) -> None:
+        super().__init__(message)
+        self.status = status
+
 
 @dataclass
 class Api:
@@ -73,7 +77,7 @@ class Api:
             response = connection.getresponse()
             if response.status >= 300:
                 answer = response.read().decode(errors="replace").strip()
-                raise RequestError(f"{what}: {response.status} {answer}")
+                raise RequestError(f"{what}: {response.status} {answer}", response.status)
             yield response
         except (OSError, ValueError, http.client.HTTPException) as error:
             # A closed connection opens again for the next request.

@@ -3,6 +3,7 @@
 import json
 import secrets
 import ssl
+from collections.abc import Sequence
 from pathlib import Path
 
 from api import Api
@@ -21,8 +22,9 @@ LEADER_ELECTION = flags(leader_elect_lease_duration="150s", leader_elect_renew_d
 class ControlPlane:
     """Kubernetes' servers. All clients share one administrator's token."""
 
-    def __init__(self, machine: Machine, certificates: Path) -> None:
+    def __init__(self, machine: Machine, certificates: Path, api_flags: Sequence[str] = ()) -> None:
         self._machine = machine
+        self._api_flags = api_flags
         self._certificates = certificates
         self._token = secrets.token_hex(16)
         (machine.directory / "tokens.csv").write_text(f"{self._token},admin,1,system:masters\n")
@@ -91,7 +93,7 @@ class ControlPlane:
             # Without the cache, each list and watch of a client goes to the store.
             watch_cache=server is self.servers[0],
         )
-        command = [find_kubernetes("kube-apiserver"), *store_flags, *other_flags]
+        command = [find_kubernetes("kube-apiserver"), *store_flags, *other_flags, *self._api_flags]
         self._machine.start(server.name, command)
 
     def _wait_until_ready(self, server: Api) -> None:

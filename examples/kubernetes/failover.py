@@ -88,6 +88,7 @@ def run_steps(machine: Machine, cleanup: ExitStack) -> None:
     machine.wait_for("the rolling update", deployment.advance)
     say(f"a rolling update replaced all {REPLICAS} pods")
     undo_a_delete(machine, control_plane)
+    say("a deleted namespace came back, with the same pods")
     clean_up_a_full_store(machine, store, control_plane)
 
 

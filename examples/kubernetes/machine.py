@@ -6,7 +6,7 @@ import shutil
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
 
@@ -44,6 +44,12 @@ def find_kubernetes(name: str) -> str:
     return os.path.abspath(found)
 
 
+def ending_with_caller(command: Sequence[str]) -> list[str]:
+    """Returns a command that Linux ends with the calling thread, even after a SIGKILL."""
+    setpriv = shutil.which("setpriv")
+    return [setpriv, "--pdeathsig", "KILL", *command] if setpriv else list(command)
+
+
 def flags(**values: object) -> list[str]:
     """Turns `secure_port=0` into `--secure-port=0`."""
     return [f"--{name.replace('_', '-')}={value}" for name, value in values.items()]
@@ -68,36 +74,39 @@ class Machine:
         self.ports = free_ports()
         # The user's settings must not point these programs at a proxy or a real installation.
         self._environment = {"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C"}
+        # `quorate rollback` saves its plans there.
+        self._environment["XDG_STATE_HOME"] = str(directory)
         self._servers: dict[str, subprocess.Popen[bytes]] = {}
         self._may_exit: set[str] = set()
 
     def run(self, *command: str, **environment: str) -> str:
         """Runs a command to its end, and returns its output. Fails if the command does."""
+        result = self.attempt(*command, **environment)
+        if result.returncode != 0:
+            raise ExampleError(f"{' '.join(command)}:\n{result.stdout}{result.stderr}")
+        return result.stdout + result.stderr
+
+    def attempt(self, *command: str, **environment: str) -> subprocess.CompletedProcess[str]:
+        """Runs a command to its end, whatever its exit code."""
         try:
-            result = subprocess.run(
-                command,
+            return subprocess.run(
+                ending_with_caller(command),
                 cwd=self.directory,
                 env=self._environment | environment,
                 stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
+                capture_output=True,
                 text=True,
                 timeout=TIMEOUT_SECONDS,
             )
         except subprocess.TimeoutExpired as error:
             raise ExampleError(f"waited {TIMEOUT_SECONDS} s for {' '.join(command)}") from error
-        if result.returncode != 0:
-            raise ExampleError(f"{' '.join(command)}:\n{result.stdout}")
-        return result.stdout
 
     def start(self, name: str, command: list[str]) -> None:
         """Starts a server in a session of its own, so that Ctrl-C reaches only the example."""
-        # With this, Linux ends the server even if the example gets SIGKILL.
-        if setpriv := shutil.which("setpriv"):
-            command = [setpriv, "--pdeathsig", "KILL", *command]
+        self._may_exit.discard(name)
         with (self.directory / f"{name}.log").open("ab") as log:
             self._servers[name] = subprocess.Popen(
-                command,
+                ending_with_caller(command),
                 cwd=self.directory,
                 env=self._environment,
                 stdin=subprocess.DEVNULL,
@@ -105,6 +114,15 @@ class Machine:
                 stderr=log,
                 start_new_session=True,
             )
+
+    def pid(self, name: str) -> int | None:
+        """Returns a server's process id, if it is running."""
+        server = self._servers.get(name)
+        return server.pid if server and server.poll() is None else None
+
+    def send_signal(self, name: str, number: int) -> None:
+        """Sends a signal to a server."""
+        self._servers[name].send_signal(number)
 
     def stop(self, name: str) -> None:
         """Sends SIGTERM to a server, and checks that it exits with 0."""
@@ -115,13 +133,13 @@ class Machine:
         """From now on, it is no failure if this server exits by itself."""
         self._may_exit.add(name)
 
-    def wait_for_exit(self, name: str) -> None:
-        """Checks that a server exits with 0."""
+    def wait_for_exit(self, name: str, expected: Sequence[int] = (0,)) -> None:
+        """Checks that a server exits with one of these codes."""
         try:
             code = self._servers[name].wait(TIMEOUT_SECONDS)
         except subprocess.TimeoutExpired as error:
             raise ExampleError(f"waited {TIMEOUT_SECONDS} s for {name} to stop") from error
-        if code != 0:
+        if code not in expected:
             raise self._exit_error(name)
         del self._servers[name]
 

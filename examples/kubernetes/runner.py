@@ -1,4 +1,4 @@
-"""What both scripts share: the command line, the timeline and the cleanup."""
+"""What the scripts share: the command line, the timeline and the cleanup."""
 
 import argparse
 import shutil
@@ -41,11 +41,20 @@ def run(steps: Steps, directory: Path) -> None:
                 signal.signal(number, signal.SIG_IGN)
 
 
-def main(description: str, steps: Steps, success: str) -> int:
-    """Returns the exit code."""
+def new_parser(description: str) -> argparse.ArgumentParser:
+    """Returns a parser with the options that every script has."""
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--keep", action="store_true", help="keep the configurations and logs")
-    keep = parser.parse_args().keep
+    return parser
+
+
+def main(description: str, steps: Steps, success: str) -> int:
+    """Runs a script that has no options of its own, and returns the exit code."""
+    return run_and_report(steps, success, keep=new_parser(description).parse_args().keep)
+
+
+def run_and_report(steps: Steps, success: str, *, keep: bool) -> int:
+    """Runs the steps in a new directory, and returns the exit code."""
     for number in STOP_SIGNALS:
         signal.signal(number, signal.default_int_handler)
     directory = Path(tempfile.mkdtemp(prefix="quorate-kubernetes-"))
@@ -63,6 +72,10 @@ def main(description: str, steps: Steps, success: str) -> int:
         print(f"failed: {error}", file=sys.stderr)
         keep = keep or any(directory.glob("*.log"))
         return 1
+    except Exception:
+        # A mistake in the script must not cost the logs of a long run.
+        keep = True
+        raise
     finally:
         if keep:
             print(f"the configurations and logs are in {directory}", file=sys.stderr)

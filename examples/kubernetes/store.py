@@ -8,7 +8,7 @@ from machine import Machine, find_quorate
 
 CONFIG = """\
 [cluster]
-name = "kubernetes-example"
+name = "{name}"
 
 [tls]
 mode = "require"
@@ -30,6 +30,8 @@ class Node:
 
     number: int
     api: Api
+    peer_port: int
+    binary: str
 
     @property
     def name(self) -> str:
@@ -48,45 +50,71 @@ class Node:
 class Store:
     """The cluster that holds Kubernetes' objects."""
 
-    def __init__(self, machine: Machine) -> None:
+    def __init__(
+        self, machine: Machine, name: str = "kubernetes-example", binary: str | None = None
+    ) -> None:
+        """`binary` runs the nodes and makes their certificates, in place of the usual one."""
         self._machine = machine
         self._quorate = find_quorate()
         self.ca = machine.directory / "certs" / "ca.pem"
         self.client_cert = machine.directory / "certs" / "client-kube.pem"
         self.client_key = machine.directory / "certs" / "client-kube.key"
-        ports = {number: next(machine.ports) for number in (1, 2, 3)}
-        config = CONFIG
-        for number, port in ports.items():
-            config += NODE_CONFIG.format(number=number, client=port, peer=next(machine.ports))
-        (machine.directory / "config.toml").write_text(config)
-        machine.run(self._quorate, "certs", "init")
-        machine.run(self._quorate, "certs", "node", "1", "2", "3")
-        machine.run(self._quorate, "certs", "client", "kube")
-        tls = ssl.create_default_context(cafile=self.ca)
-        tls.load_cert_chain(self.client_cert, self.client_key)
-        self.nodes = [Node(number, Api(f"n{number}", port, tls)) for number, port in ports.items()]
+        self.settings = CONFIG.format(name=name)
+        self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        binary = binary or self._quorate
+        self.nodes = [self.new_node(number, binary) for number in (1, 2, 3)]
+        self.write_config()
+        machine.run(binary, "certs", "init")
+        machine.run(binary, "certs", "node", "1", "2", "3")
+        machine.run(binary, "certs", "client", "kube")
+        self._tls.load_verify_locations(self.ca)
+        self._tls.load_cert_chain(self.client_cert, self.client_key)
+
+    def new_node(self, number: int, binary: str) -> Node:
+        """Chooses the ports of a node."""
+        api = Api(f"n{number}", next(self._machine.ports), self._tls)
+        return Node(number, api, next(self._machine.ports), binary)
+
+    def write_config(self) -> None:
+        """Writes `settings` and `nodes` in one step, because running nodes read the file."""
+        config = self.settings
+        for node in self.nodes:
+            config += NODE_CONFIG.format(
+                number=node.number, client=node.api.port, peer=node.peer_port
+            )
+        draft = self._machine.directory / "config.new"
+        draft.write_text(config)
+        draft.replace(self._machine.directory / "config.toml")
 
     def urls(self) -> list[str]:
         """Returns the client addresses."""
         return [node.api.url for node in self.nodes]
 
+    def launch(self, node: Node, *options: str) -> None:
+        """Starts a node, and does not wait for it."""
+        self._machine.start(node.name, [node.binary, "node", "--id", str(node.number), *options])
+
     def start(self, *nodes: Node) -> None:
         """Starts nodes, and waits until they are ready."""
         for node in nodes:
-            self._machine.start(node.name, [self._quorate, "node", "--id", str(node.number)])
+            self.launch(node)
         self._machine.wait_for(
             "Quorate to be ready", lambda: all(node.api.answers("/readyz") for node in nodes)
         )
 
+    def restart(self, node: Node) -> None:
+        """Restarts a node as docs/upgrading.md says."""
+        self.wait_until_safe_to_stop(node)
+        self._machine.stop(node.name)
+        self.start(node)
+
     def limit(self, room_bytes: int) -> None:
         """Restarts the nodes with a quota that leaves this much room."""
         size = int(self.leader().api.call("GET", "/v1/status")["size_bytes"])
-        with (self._machine.directory / "config.toml").open("a") as config:
-            config.write(f"\n[storage]\nquota_bytes = {size + room_bytes}\n")
+        self.settings += f"\n[storage]\nquota_bytes = {size + room_bytes}\n"
+        self.write_config()
         for node in self.nodes:
-            self.wait_until_safe_to_stop(node)
-            self._machine.stop(node.name)
-            self.start(node)
+            self.restart(node)
 
     def wait_until_safe_to_stop(self, node: Node) -> None:
         """Waits until writes would continue without the node."""
