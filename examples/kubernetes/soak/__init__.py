@@ -1,0 +1,1 @@
+"""The parts of long_run.py."""

@@ -1,0 +1,38 @@
+"""A counter, which shows a write that is executed twice. A guarded write cannot show that."""
+
+from machine import ExampleError, Machine, find_quorate
+from soak.worker import Worker
+
+KEY = "long-run/counter"
+UNKNOWN_OUTCOME = 64
+# No leader, and overloaded.
+NOT_EXECUTED = (69, 75)
+
+
+class Counter(Worker):
+    """Runs `quorate incr` again and again. The command itself retries through a fault."""
+
+    def __init__(self, machine: Machine) -> None:
+        super().__init__("the counter", pause_seconds=0.3)
+        self.value = 0
+        # How many increments with an unknown outcome may still be executed.
+        self.unknown = 0
+        self._machine = machine
+        self._quorate = find_quorate()
+
+    def step(self) -> None:
+        """Adds one, and checks the sum."""
+        result = self._machine.attempt(self._quorate, "incr", KEY, "--timeout-ms=30000")
+        if result.returncode == 0:
+            self._check(int(result.stdout))
+        elif result.returncode == UNKNOWN_OUTCOME:
+            self.unknown += 1
+        elif result.returncode not in NOT_EXECUTED:
+            raise ExampleError(f"incr has exited with {result.returncode}: {result.stderr}")
+
+    def _check(self, value: int) -> None:
+        extra = value - self.value - 1
+        if not 0 <= extra <= self.unknown:
+            raise ExampleError(f"{value} came after {self.value} and {self.unknown} unknown writes")
+        self.value = value
+        self.unknown -= extra
