@@ -13,11 +13,11 @@ from soak.worker import Worker
 from store import Node
 
 RAISE_SECONDS = 60
-# The default of `log.slow_sync_ms`.
-SLOW_SYNC_SECONDS = 0.1
-DISK_ALARMS = ("slow_disk", "disk_hangs")
-# How long a slow sync explains these alarms.
-SLOW_DISK_SECONDS = 30
+# How long a sync of the probe must take to explain an alarm. A node needs a second for the latter,
+# but the probe's sync may have begun later.
+SLOW_SYNC_SECONDS = {"slow_disk": 0.1, "disk_hangs": 0.5}
+# For how long such a sync explains it.
+EXPLAINS_SECONDS = 10
 
 
 class DiskProbe(Worker):
@@ -27,7 +27,7 @@ class DiskProbe(Worker):
         super().__init__("the disk probe", pause_seconds=0.25)
         self._file = machine.directory / "disk-probe"
         self._sync_began: float | None = None
-        self._slow_until = 0.0
+        self._explains_until: dict[str, float] = {}
 
     def step(self) -> None:
         """Times one sync."""
@@ -36,14 +36,17 @@ class DiskProbe(Worker):
             file.truncate(0)
             file.write(b"x")
             os.fdatasync(file)
-        if time.monotonic() - started > SLOW_SYNC_SECONDS:
-            self._slow_until = time.monotonic() + SLOW_DISK_SECONDS
+        now = time.monotonic()
+        for alarm, seconds in SLOW_SYNC_SECONDS.items():
+            if now - started > seconds:
+                self._explains_until[alarm] = now + EXPLAINS_SECONDS
         self._sync_began = None
 
-    def is_slow(self) -> bool:
-        """Whether the current sync, or a recent one, is slow."""
+    def explains(self, alarm: str) -> bool:
+        """Whether the current sync, or a recent one, is slow enough for this alarm."""
         now = time.monotonic()
-        return now - (self._sync_began or now) > SLOW_SYNC_SECONDS or now < self._slow_until
+        is_slow = now - (self._sync_began or now) > SLOW_SYNC_SECONDS.get(alarm, float("inf"))
+        return is_slow or now < self._explains_until.get(alarm, 0)
 
 
 class Poller(Worker):
@@ -121,8 +124,7 @@ class Alarms:
     def _report(self, node: str, alarm: str, status: Json) -> None:
         self._raised[alarm] += 1
         self._seen.add(alarm)
-        is_disk_slow = alarm in DISK_ALARMS and self._probe.is_slow()
-        if (node, alarm) not in self._explained and not is_disk_slow:
+        if (node, alarm) not in self._explained and not self._probe.explains(alarm):
             cause = status.get("causes", {}).get(alarm, "")
             self._fail(f"{node} raised {alarm} without a cause in {self.event}. {cause}")
 

@@ -3,6 +3,7 @@
 import json
 from contextlib import ExitStack
 
+from api import Json
 from machine import ExampleError, Machine, find_quorate, flags
 from soak.cluster import Cluster
 from soak.verdict import Verdict, judge
@@ -33,9 +34,9 @@ class Archive:
         Old files are removed, so one check at the end would miss most gaps.
         """
         revision = self._cluster.mark()
-        self._machine.wait_for("the archive to catch up", lambda: self._newest() >= revision)
+        self._machine.wait_for("the archive to catch up", lambda: self._reaches(revision))
         spans = self._cluster.ask("backup", "verify", str(self.directory))["spans"]
-        if len(spans) != 1 or spans[0]["line"] != 1:
+        if is_broken(spans):
             raise ExampleError(f"the archive has a gap, or a new line: {spans}")
         self._checks += 1
 
@@ -58,8 +59,13 @@ class Archive:
         evidence = f"{len(live)} equal keys in a new cluster; verified {self._checks} times"
         return judge(RESTORE_CLAIM, faults, evidence)
 
-    def _newest(self) -> int:
-        """Returns the newest revision that can be restored, or 0."""
+    def _reaches(self, revision: int) -> bool:
+        """Whether the archive has all moments up to a revision, or will never have them."""
         shown = self._machine.attempt(find_quorate(), "backup", "show", "--json", "archive")
         spans = json.loads(shown.stdout)["spans"] if shown.returncode == 0 else []
-        return max((int(span["to"]["revision"]) for span in spans), default=0)
+        return bool(spans) and (spans[0]["to"]["revision"] >= revision or is_broken(spans))
+
+
+def is_broken(spans: list[Json]) -> bool:
+    """A second span alone is not a gap: a new base can be ahead of the logs for a moment."""
+    return any(span["gap"] or span["line"] != 1 for span in spans)

@@ -46,7 +46,8 @@ LOG = Measure("log, MiB", 4)
 VALUES = Measure("value files, MiB", 4, limit=64 + 16 + 2 * HISTORY_BYTES / MIB)
 # The checkpoint's file grows and shrinks in steps of 8 MiB.
 OTHER_DISK = Measure("other files, MiB", 16)
-ARCHIVE = Measure("archive, MiB", 4)
+# It has three or four bases, and each holds the history.
+ARCHIVE = Measure("archive, MiB", 4 + HISTORY_BYTES / MIB)
 
 
 class Growth(Worker):
