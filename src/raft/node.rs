@@ -20,7 +20,7 @@ use crate::notes::Note;
 use crate::random::Random;
 use crate::reads::Asking;
 use crate::shortcut::Reports;
-use crate::slowness::Slowness;
+use crate::slowness::{PAUSE, Slowness};
 use crate::status::Status;
 use crate::types::{
     HardState, Index, MemberRole, Membership, Moment, NodeId, Position, Term, Ticket,
@@ -345,8 +345,12 @@ impl Node {
     /// Checks the timers. A long gap since the last drain means that this process was paused, so it
     /// gets time to read its sockets before it suspects other nodes.
     fn check_deadlines(&mut self, now: Moment) {
-        let absent = now.since(self.last_drain) > self.config.election_timeout / 2;
+        let gap = now.since(self.last_drain);
+        let absent = gap > self.config.election_timeout / 2;
         self.last_drain = now;
+        if absent || gap > PAUSE {
+            self.excuse_disk(now);
+        }
         self.measure_delays(now, absent);
         if absent {
             let grace = now + self.config.heartbeat;

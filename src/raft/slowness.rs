@@ -30,6 +30,9 @@ const WIDEST_SPREAD: u32 = 8;
 /// The shortest silence of a disk that counts as a hang.
 pub(super) const HANGS: Duration = Duration::from_secs(1);
 
+/// While it waits for its disk, a running node drains far more often than this.
+pub(super) const PAUSE: Duration = Duration::from_millis(500);
+
 /// How long a node waits for a leader or a snapshot before it sends its clients to other nodes.
 const SHORT_OUTAGE: Duration = Duration::from_millis(2_500);
 
@@ -94,12 +97,17 @@ impl Node {
             self.slowness.timed.get_or_insert((earlier_last.next(), now));
         }
         self.disk.note_stored_elsewhere(now, self.stored_elsewhere());
-        if absent {
-            self.disk.answered = now;
-        }
         let elects = self.leader.is_none() && (is_new_term || !self.disk.holds(self.hard_state));
         if absent || elects || (self.reaches_leader() && !self.waits_for_snapshot(now)) {
             self.slowness.able_at = now;
+        }
+    }
+
+    /// Times the disk anew after a pause of this process, during which it could not have answered.
+    pub(super) fn excuse_disk(&mut self, now: Moment) {
+        self.disk.answered = now;
+        if let Role::Leader(leader) = &mut self.role {
+            leader.excuse_disk();
         }
     }
 

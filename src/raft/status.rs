@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::election::priority::Trouble;
 use super::leader::progress::ProgressState;
 use super::node::{Node, Role};
-use super::slowness::{HANGS, Inability};
+use super::slowness::{HANGS, Inability, PAUSE};
 use crate::types::{Index, Membership, Moment, NodeId, Term};
 
 /// A node's state, for people, metrics and tests.
@@ -37,6 +37,8 @@ pub struct Status {
     pub durable_index: Index,
     /// Since when the disk has had pending writes without completing one; `None` if it has none.
     pub disk_silent_since: Option<Moment>,
+    /// When the node last drained.
+    pub drained_at: Moment,
     /// Whether the node leads, and its disk has lacked committed entries for longer than a
     /// follower's may.
     pub disk_lags: bool,
@@ -136,6 +138,8 @@ impl Status {
     #[must_use]
     pub fn disk_hangs(&self, now: Moment) -> bool {
         let longest = HANGS + self.write_delay * 2;
+        // After a pause of the process, other threads may read this status before Raft has run again.
+        let now = now.min(self.drained_at + PAUSE);
         self.inability == Some(Inability::DiskHangs)
             || self.disk_lags
             || self.disk_silent_since.is_some_and(|since| now.since(since) >= longest)
@@ -179,6 +183,7 @@ impl Status {
             newest_terms: node.log.newest_terms(NEWEST),
             durable_index: node.log.durable(),
             disk_silent_since: node.disk.silent_since(),
+            drained_at: node.last_drain,
             disk_lags: matches!(&node.role, Role::Leader(it) if it.own_disk.is_overdue()),
             write_delay: node.slowness.write_delay,
             inability: node.inability(node.last_drain),

@@ -142,6 +142,27 @@ fn a_follower_whose_disk_hangs_cannot_serve_until_it_answers_again() {
 }
 
 #[test]
+fn the_time_that_a_process_was_paused_does_not_count_as_a_hanging_disk() {
+    for id in [1, 2] {
+        let mut cluster = Cluster::with(3, 1, |it| it.election_timeout = Duration::from_secs(9));
+        cluster.elect_node(1);
+        cluster.run(200);
+        slow_down(&mut cluster, &[id], 100);
+        cluster.propose(1);
+        cluster.run(50);
+        cluster.pause(id, 60_000);
+        for pause_ms in [3_000, 40_000] {
+            cluster.run(pause_ms);
+            let hangs = |it: &Cluster| it.node(id).status().disk_hangs(it.moment());
+            assert!(!hangs(&cluster), "other threads read the status from before the pause");
+            // The tick may arrive before the disk's answer.
+            cluster.feed(id, Input::Tick);
+            assert!(!hangs(&cluster), "node {id} after {pause_ms} ms");
+        }
+    }
+}
+
+#[test]
 fn a_node_that_is_cut_off_cannot_serve_after_three_seconds() {
     let mut cluster = Cluster::new(3);
     cluster.elect_node(1);

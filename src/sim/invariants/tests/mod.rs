@@ -174,6 +174,7 @@ fn status(id: u64, role: RoleKind, term: u64, indexes: [u64; 4]) -> Status {
         newest_terms: vec![],
         durable_index: durable,
         disk_silent_since: None,
+        drained_at: Moment(0),
         disk_lags: false,
         write_delay: std::time::Duration::ZERO,
         inability: None,
