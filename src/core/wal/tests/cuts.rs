@@ -410,8 +410,11 @@ fn what_was_cut_does_not_come_back_after_what_is_written_in_its_place() {
     let end = used();
     wal.append(&[entry(2, 1, 64), entry(3, 1, 64)]).unwrap();
     wal.sync().unwrap();
-    let third = end.midpoint(used());
     fs.crash(Crash::SyncedOnly);
+    // The crash has removed the mark after these two records, which are padded to eight bytes.
+    let third = end.midpoint(used().next_multiple_of(8));
+    let kind_and_length = |offset| fs.contents(path).unwrap()[offset..offset + 8].to_vec();
+    assert_eq!(kind_and_length(third), kind_and_length(end));
     // Nothing vouches for the last batch, and its first record is torn.
     assert!(fs.flip(path, end + 60, 1));
     let (mut wal, found) = open(&fs, 1 << 20).unwrap();
