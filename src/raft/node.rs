@@ -348,8 +348,10 @@ impl Node {
         let gap = now.since(self.last_drain);
         let absent = gap > self.config.election_timeout / 2;
         self.last_drain = now;
+        // The disk could not have answered during a pause. A leader's lag behind its followers still
+        // counts, because a disk that was slow before must not seem well afterwards.
         if absent || gap > PAUSE {
-            self.excuse_disk(now);
+            self.disk.answered = now;
         }
         self.measure_delays(now, absent);
         if absent {

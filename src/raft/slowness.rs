@@ -103,14 +103,6 @@ impl Node {
         }
     }
 
-    /// Times the disk anew after a pause of this process, during which it could not have answered.
-    pub(super) fn excuse_disk(&mut self, now: Moment) {
-        self.disk.answered = now;
-        if let Role::Leader(leader) = &mut self.role {
-            leader.excuse_disk();
-        }
-    }
-
     /// Records how long a write or an election took. A short time counts as no delay.
     pub(super) fn set_write_delay(&mut self, took: Duration) {
         let delay = if self.is_slow(took) { took.min(LONGEST_WRITE_DELAY) } else { Duration::ZERO };

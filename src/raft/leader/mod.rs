@@ -57,11 +57,6 @@ pub(super) struct Leader {
 }
 
 impl Leader {
-    /// Forgets for how long its own disk has lacked committed entries.
-    pub(super) fn excuse_disk(&mut self) {
-        self.own_disk = KeepingUp::default();
-    }
-
     pub(super) fn followers(&self) -> Vec<Follower> {
         self.progress
             .iter()

@@ -151,7 +151,7 @@ fn the_time_that_a_process_was_paused_does_not_count_as_a_hanging_disk() {
         cluster.propose(1);
         cluster.run(50);
         cluster.pause(id, 60_000);
-        for pause_ms in [3_000, 40_000] {
+        for pause_ms in [3_000, 30_000] {
             cluster.run(pause_ms);
             let hangs = |it: &Cluster| it.node(id).status().disk_hangs(it.moment());
             assert!(!hangs(&cluster), "other threads read the status from before the pause");

@@ -40,7 +40,7 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "4f72fc4df55c2882 852f2301713910c8"
+        "4f72fc4df55c2882 8f4fa5d9ae167614"
     );
 }
 
