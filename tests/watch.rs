@@ -117,7 +117,7 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
     const WRITES: u64 = 3_000;
     // No checkpoints: each takes as much memory as the history, at a time that depends on the load.
     let more = "history_bytes = 40_000_000\n[raft]\nsnapshot_bytes = 1_000_000_000\n\
-                [limits]\nwatch_lag_events = 100\n";
+                snapshot_entries = 1_000_000_000\n[limits]\nwatch_lag_events = 100\n";
     let cluster = Cluster::start(quorate(), 1, more);
     cluster.leader().await;
     let mut deaf = Deaf::connect(&cluster.addresses[&1]).unwrap();
@@ -152,6 +152,7 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
         resident.push(resident_kib(cluster.pid(1)));
     }
     println!("resident {resident:?} KiB");
+    assert_eq!(cluster.status(1).await.unwrap().snapshot_index, 0, "a checkpoint was made");
     assert!(resident[5] < resident[3] + (16 << 10), "{resident:?}");
     let last = client.put("a", "the last one").await.unwrap().revision;
     let resume = read_until(&mut deaf, last).unwrap_err();
