@@ -115,9 +115,9 @@ fn read_until(socket: &mut Deaf, last: u64) -> Result<Vec<u64>, u64> {
 #[tokio::test]
 async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
     const WRITES: u64 = 3_000;
-    // No checkpoints: each takes as much memory as the history, at a time that depends on the load.
+    // Few checkpoints: each takes extra memory, at a time that depends on the load.
     let more = "history_bytes = 40_000_000\n[raft]\nsnapshot_bytes = 1_000_000_000\n\
-                snapshot_entries = 1_000_000_000\n[limits]\nwatch_lag_events = 100\n";
+                [limits]\nwatch_lag_events = 100\n";
     let cluster = Cluster::start(quorate(), 1, more);
     cluster.leader().await;
     let mut deaf = Deaf::connect(&cluster.addresses[&1]).unwrap();
@@ -152,8 +152,8 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
         resident.push(resident_kib(cluster.pid(1)));
     }
     println!("resident {resident:?} KiB");
-    assert_eq!(cluster.status(1).await.unwrap().snapshot_index, 0, "a checkpoint was made");
-    assert!(resident[5] < resident[3] + (16 << 10), "{resident:?}");
+    // The files of values still need a checkpoint. It can raise one sample, while a leak raises both.
+    assert!(resident[4].min(resident[5]) < resident[2] + (16 << 10), "{resident:?}");
     let last = client.put("a", "the last one").await.unwrap().revision;
     let resume = read_until(&mut deaf, last).unwrap_err();
     assert!((WRITES + 2..=last).contains(&resume), "{resume} of {last}");
