@@ -117,7 +117,7 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
     const WRITES: u64 = 3_000;
     // Few checkpoints: each takes extra memory, at a time that depends on the load.
     let more = "history_bytes = 40_000_000\n[raft]\nsnapshot_bytes = 1_000_000_000\n\
-                [limits]\nwatch_lag_events = 100\n";
+                snapshot_entries = 1_000_000_000\n[limits]\nwatch_lag_events = 100\n";
     let cluster = Cluster::start(quorate(), 1, more);
     cluster.leader().await;
     let mut deaf = Deaf::connect(&cluster.addresses[&1]).unwrap();
