@@ -153,7 +153,9 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
     }
     println!("resident {resident:?} KiB");
     // The files of values still need a checkpoint. It can raise one sample, while a leak raises both.
-    assert!(resident[4].min(resident[5]) < resident[2] + (16 << 10), "{resident:?}");
+    // The allocator can lower any early sample, by giving memory back for a moment.
+    let early = resident[..3].iter().max().unwrap();
+    assert!(resident[4].min(resident[5]) < early + (16 << 10), "{resident:?}");
     let last = client.put("a", "the last one").await.unwrap().revision;
     let resume = read_until(&mut deaf, last).unwrap_err();
     assert!((WRITES + 2..=last).contains(&resume), "{resume} of {last}");
