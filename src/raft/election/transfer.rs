@@ -175,6 +175,10 @@ impl Node {
 /// is in severe trouble.
 const CHOICE_LASTS: u32 = 120;
 
+/// The most election timeouts that a leader in severe trouble waits for a voter with less trouble.
+/// Staying is a certain outage, and a voter's earlier failures only make one likely.
+const LONGEST_RELIEF_WAIT: u32 = 6;
+
 /// A follower's latest bid.
 #[derive(Clone, Debug)]
 pub(crate) struct Bidder {
@@ -269,9 +273,17 @@ impl Node {
     fn ready_bid(&self, now: Moment, id: NodeId) -> Option<(Rank, Duration)> {
         self.level_voter(now, id)?;
         let Bidder { bid, fit_since, .. } = self.bidder(now, id)?;
-        let wait = self.priorities.failures.wait(now, self.config.election_timeout, id);
+        let wait = self.required_wait(now, id, bid);
         let is_ready = bid.is_caught_up && self.could_lead(now, id, bid);
         is_ready.then(|| (bid.trouble.rank(bid.priority), (*fit_since + wait).since(now)))
+    }
+
+    /// How long a bidder must have been fit before it takes over.
+    fn required_wait(&self, now: Moment, id: NodeId, bid: &Bid) -> Duration {
+        let timeout = self.config.election_timeout;
+        let wait = self.priorities.failures.wait(now, timeout, id);
+        let ends_outage = self.trouble() == Trouble::Severe && bid.trouble < Trouble::Severe;
+        if ends_outage { wait.min(timeout * LONGEST_RELIEF_WAIT) } else { wait }
     }
 
     /// Whether the bidder is fit and reaches every voter that this leader hears. With only a

@@ -208,6 +208,22 @@ fn a_leader_in_trouble_steps_aside_and_its_priority_does_not_bring_it_back() {
 }
 
 #[test]
+fn a_leader_that_refuses_writes_soon_hands_over_to_a_voter_that_has_often_failed() {
+    let mut cluster = cluster(&[0, 0, 5]);
+    for _ in 0..3 {
+        cluster.run_until(10_000, "a transfer", |it| it.node(1).status().transfers_to.is_some());
+        cluster.cut(1, 3);
+        cluster.run(520);
+        cluster.heal();
+    }
+    trouble(&mut cluster, 2, Trouble::Severe);
+    trouble(&mut cluster, 1, Trouble::Minor);
+    stays(&mut cluster, 1, 1_000);
+    trouble(&mut cluster, 1, Trouble::Severe);
+    await_leader(&mut cluster, 3, 3_000);
+}
+
+#[test]
 fn leadership_stays_if_all_are_in_the_same_trouble() {
     for shared in [Trouble::Minor, Trouble::Severe] {
         let mut cluster = cluster(&[0; 3]);

@@ -16,6 +16,8 @@ use crate::known::{Known, is_quorum};
 struct Bidder {
     /// The highest rank in its fit bids.
     rank: Option<Rank>,
+    /// The worst trouble in its fit bids.
+    trouble: Trouble,
     echoed_by: BTreeSet<NodeId>,
 }
 
@@ -32,6 +34,17 @@ pub(super) struct Priorities {
 }
 
 impl Priorities {
+    fn check_relief(&self, leader: &Status) -> Result<(), String> {
+        let Some((to, wait)) = leader.successor else { return Ok(()) };
+        let bidder = self.bidders.get(&(to, leader.term));
+        let is_relief = leader.trouble == Trouble::Severe
+            && bidder.is_some_and(|it| it.trouble < Trouble::Severe);
+        if is_relief && wait > leader.election_timeout * 6 {
+            return Err(format!("node {} refuses writes, and lets node {to} wait", leader.id));
+        }
+        Ok(())
+    }
+
     fn check_leader(&mut self, now: Moment, leader: &Status) -> Result<(), String> {
         let began = *self.began.entry(leader.term).or_insert(now);
         let is_asked = self.orders.iter().any(|(node, _)| *node == leader.id);
@@ -61,7 +74,8 @@ impl Invariant for Priorities {
 
     fn claim(&self) -> &'static str {
         "a leader hands over unasked only after a wait, to a fit voter with less trouble, or with \
-         as much and a higher priority, that has reached a majority"
+         as much and a higher priority, that has reached a majority; the wait is short if the \
+         leader refuses writes"
     }
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
@@ -75,8 +89,9 @@ impl Invariant for Priorities {
             Fact::Stopped { node, .. } => self.orders.retain(|(at, _)| *at != node),
             Fact::Sent { from, to, message: Message::Priority { term, step } } => match step {
                 PriorityStep::Bid(bid) if bid.is_fit => {
-                    let best = &mut self.bidders.entry((from, *term)).or_default().rank;
-                    *best = Some(bid.trouble.rank(bid.priority)).max(*best);
+                    let bidder = self.bidders.entry((from, *term)).or_default();
+                    bidder.rank = Some(bid.trouble.rank(bid.priority)).max(bidder.rank);
+                    bidder.trouble = bid.trouble.max(bidder.trouble);
                 }
                 PriorityStep::Echo => {
                     self.bidders.entry((to, *term)).or_default().echoed_by.insert(from);
@@ -87,6 +102,7 @@ impl Invariant for Priorities {
                 | PriorityStep::Wanted => {}
             },
             Fact::Drained { now, status, .. } if status.role == RoleKind::Leader => {
+                self.check_relief(status)?;
                 return self.check_leader(now, status);
             }
             _ => {}
