@@ -176,7 +176,8 @@ impl Node {
 const CHOICE_LASTS: u32 = 120;
 
 /// The most election timeouts that a leader in severe trouble waits for a voter with less trouble.
-/// Staying is a certain outage, and a voter's earlier failures only make one likely.
+/// If that leader stays, an outage is certain. A voter's earlier failures only make one likely. The
+/// usual wait is shorter, so a voter without failures still comes first.
 const LONGEST_RELIEF_WAIT: u32 = 6;
 
 /// A follower's latest bid.
@@ -186,6 +187,8 @@ pub(crate) struct Bidder {
     heard: Moment,
     /// Since when it has reported itself fit without a gap. Restarts if its trouble decreases.
     fit_since: Moment,
+    /// Since when its bids have offered to relieve a leader in severe trouble, without a gap.
+    relieves_since: Option<Moment>,
 }
 
 impl Priorities {
@@ -201,24 +204,37 @@ impl Node {
         let Role::Leader(leader) = &self.role else { return };
         let is_free = leader.transfer.is_none() && self.is_settled_leader();
         let previous = self.bidder(now, from).filter(|it| it.bid.is_fit);
+        let relieves_since = previous.and_then(|it| it.relieves_since).unwrap_or(now);
+        let relieves_since = self.ends_outage(&bid).then_some(relieves_since);
         let previous = previous.filter(|it| it.bid.trouble <= bid.trouble);
         let fit_since = previous.map_or(now, |it| it.fit_since);
         let is_relief = bid.trouble < self.trouble();
-        self.priorities.bidders.insert(from, Bidder { bid, heard: now, fit_since });
+        self.priorities.bidders.insert(from, Bidder { bid, heard: now, fit_since, relieves_since });
         if is_free && self.next_by_rank(now) == Some((from, Duration::ZERO)) {
             let cause = if is_relief { TransferCause::Trouble } else { TransferCause::Priority };
             self.start_transfer(now, None, from, cause);
         }
     }
 
+    /// Whether the bidder would accept the writes that this leader refuses.
+    fn ends_outage(&self, bid: &Bid) -> bool {
+        self.trouble() == Trouble::Severe && bid.trouble < Trouble::Severe
+    }
+
     /// Whether a voter with less trouble may soon take over from this leader. A new leader has not
-    /// heard the bids yet.
+    /// heard the bids yet, and a new bidder has not probed the other voters yet.
     #[must_use]
     pub fn expects_relief(&self, now: Moment) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
-        let is_new = now.since(leader.since) < self.config.election_timeout;
-        let is_better = |it: &Bidder| it.bid.is_fit && it.bid.trouble < self.trouble();
-        let may_relieve = |id: NodeId| is_new || self.bidder(now, id).is_some_and(is_better);
+        let is_new = |since: Moment| now.since(since) < self.config.election_timeout;
+        let is_better = |id: NodeId, it: &Bidder| {
+            let may_lead =
+                it.relieves_since.is_none_or(is_new) || self.could_lead(now, id, &it.bid);
+            it.bid.is_fit && it.bid.trouble < self.trouble() && may_lead
+        };
+        let may_relieve = |id: NodeId| {
+            is_new(leader.since) || self.bidder(now, id).is_some_and(|it| is_better(id, it))
+        };
         self.membership.voters().any(|id| id != self.config.id && may_relieve(id))
     }
 
@@ -272,18 +288,19 @@ impl Node {
     /// The rank and the remaining wait of a voter that could take over without an outage.
     fn ready_bid(&self, now: Moment, id: NodeId) -> Option<(Rank, Duration)> {
         self.level_voter(now, id)?;
-        let Bidder { bid, fit_since, .. } = self.bidder(now, id)?;
-        let wait = self.required_wait(now, id, bid);
+        let bidder @ Bidder { bid, .. } = self.bidder(now, id)?;
         let is_ready = bid.is_caught_up && self.could_lead(now, id, bid);
-        is_ready.then(|| (bid.trouble.rank(bid.priority), (*fit_since + wait).since(now)))
+        is_ready
+            .then(|| (bid.trouble.rank(bid.priority), self.wait_end(now, id, bidder).since(now)))
     }
 
-    /// How long a bidder must have been fit before it takes over.
-    fn required_wait(&self, now: Moment, id: NodeId, bid: &Bid) -> Duration {
+    /// When a bidder has been fit for long enough to take over.
+    fn wait_end(&self, now: Moment, id: NodeId, bidder: &Bidder) -> Moment {
         let timeout = self.config.election_timeout;
         let wait = self.priorities.failures.wait(now, timeout, id);
-        let ends_outage = self.trouble() == Trouble::Severe && bid.trouble < Trouble::Severe;
-        if ends_outage { wait.min(timeout * LONGEST_RELIEF_WAIT) } else { wait }
+        let usual = bidder.fit_since + wait;
+        let latest = bidder.relieves_since.unwrap_or(now) + timeout * LONGEST_RELIEF_WAIT;
+        if self.ends_outage(&bidder.bid) { usual.min(latest) } else { usual }
     }
 
     /// Whether the bidder is fit and reaches every voter that this leader hears. With only a

@@ -207,8 +207,8 @@ fn a_leader_in_trouble_steps_aside_and_its_priority_does_not_bring_it_back() {
     await_leader(&mut cluster, 1, 2_000);
 }
 
-#[test]
-fn a_leader_that_refuses_writes_soon_hands_over_to_a_voter_that_has_often_failed() {
+/// A cluster in which three transfers to the preferred node 3 have failed.
+fn after_failed_transfers() -> Cluster {
     let mut cluster = cluster(&[0, 0, 5]);
     for _ in 0..3 {
         cluster.run_until(10_000, "a transfer", |it| it.node(1).status().transfers_to.is_some());
@@ -216,11 +216,49 @@ fn a_leader_that_refuses_writes_soon_hands_over_to_a_voter_that_has_often_failed
         cluster.run(520);
         cluster.heal();
     }
+    cluster
+}
+
+#[test]
+fn a_leader_that_refuses_writes_soon_hands_over_to_a_voter_that_has_often_failed() {
+    let mut cluster = after_failed_transfers();
     trouble(&mut cluster, 2, Trouble::Severe);
     trouble(&mut cluster, 1, Trouble::Minor);
-    stays(&mut cluster, 1, 1_000);
+    stays(&mut cluster, 1, 4_000);
     trouble(&mut cluster, 1, Trouble::Severe);
-    await_leader(&mut cluster, 3, 3_000);
+    await_leader(&mut cluster, 3, 3_300);
+}
+
+#[test]
+fn a_leader_that_refuses_writes_prefers_a_voter_that_has_not_failed() {
+    let mut cluster = after_failed_transfers();
+    stays(&mut cluster, 1, 4_000);
+    trouble(&mut cluster, 1, Trouble::Severe);
+    await_leader(&mut cluster, 2, 2_000);
+}
+
+#[test]
+fn a_voter_whose_minor_trouble_comes_and_goes_relieves_a_leader_that_refuses_writes() {
+    let mut cluster = cluster(&[0; 3]);
+    (1..=2).for_each(|id| trouble(&mut cluster, id, Trouble::Severe));
+    for own in [Trouble::Minor, Trouble::None].repeat(4) {
+        trouble(&mut cluster, 3, own);
+        cluster.run(450);
+    }
+    assert_eq!(cluster.leader(), Some(3));
+}
+
+#[test]
+fn a_leader_expects_no_relief_from_voters_that_cannot_reach_each_other() {
+    let mut cluster = cluster(&[0; 3]);
+    let expects_relief = |it: &Cluster| it.node(1).expects_relief(it.node(1).last_drain);
+    cluster.cut(2, 3);
+    cluster.run(1_000);
+    trouble(&mut cluster, 1, Trouble::Severe);
+    stays(&mut cluster, 1, 4_000);
+    assert!(!expects_relief(&cluster));
+    cluster.heal();
+    cluster.run_until(1_000, "node 1 to step aside", |it| matches!(it.leader(), Some(2 | 3)));
 }
 
 #[test]
