@@ -27,7 +27,7 @@ pub struct Settings {
     pub restored_history: Option<u64>,
     /// The incarnation of this node's disk.
     pub incarnation: u64,
-    /// The level that a version needed to open the data directory, when this node started.
+    /// The lowest level that could open the data directory when this node started.
     pub directory_level: u64,
     /// Whether the node joined an existing cluster.
     pub joined: bool,
@@ -63,7 +63,7 @@ pub struct Settings {
     pub client_threads: usize,
     /// How long a stopping leader tries to transfer leadership; zero disables the transfer.
     pub transfer_on_stop: Duration,
-    /// Whether a leader in trouble hands over.
+    /// Whether a leader in trouble hands leadership over to another node.
     pub step_aside: bool,
     /// A leader with less space left than this on its disk refuses writes; 0: never.
     pub min_free_bytes: u64,
@@ -75,7 +75,8 @@ pub struct Settings {
     pub close_wait: Duration,
     /// The playground's folder, if this node is a part of one.
     pub playground: Option<PathBuf>,
-    /// Where a node with a name in etcd's API records that its cluster runs without it.
+    /// The file in which the node records that its cluster runs without it. Only a node with an
+    /// etcd name has this file.
     pub outlived_file: Option<PathBuf>,
     /// Returns the resource usage of the process, for the metrics.
     pub process: fn() -> ProcessUse,
@@ -85,8 +86,8 @@ pub struct Settings {
 const FEW_ENTRIES: u64 = 2_000;
 
 impl Settings {
-    /// The number of entries whose usual time makes a checkpoint due. It is never reached if
-    /// checkpoints are frequent anyway.
+    /// The entry count from which the limit on replay time is derived. If checkpoints are frequent
+    /// anyway, it is `u64::MAX`, which disables that limit.
     pub(crate) fn timed_entries(&self) -> u64 {
         Some(self.raft.snapshot_entries).filter(|it| *it > FEW_ENTRIES).unwrap_or(u64::MAX)
     }
@@ -112,25 +113,26 @@ impl std::fmt::Debug for Settings {
     }
 }
 
-/// A node's memory, and what follows from it.
+/// A node's memory, and the limits that are derived from it.
 #[derive(Clone, Copy, Debug)]
 pub struct Room {
     /// How much memory the node may use.
     pub memory_bytes: u64,
-    /// What it reports to the other members, until it has measured its disk.
+    /// The capacity that the node reports to the other members, until it has measured its disk.
     pub capacity: Capacity,
-    /// How it combines the members' reports.
+    /// How the node combines the members' reports.
     pub policy: Policy,
-    /// Measures the process again. `None` for a node that shares it with another program.
+    /// Measures the process's memory again. `None` if the node shares its process with another
+    /// program.
     pub measure: Option<fn() -> Memory>,
 }
 
 /// A measurement of the node's process.
 #[derive(Clone, Copy, Debug)]
 pub struct Memory {
-    /// What it uses, apart from what the kernel can drop.
+    /// The memory in use, apart from what the kernel can reclaim.
     pub used_bytes: u64,
-    /// What it may use now; `None` if the configuration says that.
+    /// The current memory limit; `None` if the configuration sets the limit.
     pub limit_bytes: Option<u64>,
 }
 
@@ -184,7 +186,8 @@ pub struct Queues {
     pub watches: Bounds,
     /// Bytes of recent events kept for watches; 0 disables watches.
     pub history_bytes: usize,
-    /// Whether changes get times even if that keeps the nodes from going back to version 0.3.0.
+    /// Whether the history records the time of each change, even if that prevents a downgrade to
+    /// version 0.3.0.
     pub history_times: bool,
 }
 
@@ -229,9 +232,9 @@ pub struct Web {
     pub etcd_streams: u64,
     /// The addresses for probes and metrics alone.
     pub probe_addresses: Vec<FurtherAddress>,
-    /// The addresses for clients, beside the node's own.
+    /// Additional addresses on which clients are served.
     pub client_addresses: Vec<FurtherAddress>,
-    /// The same for peers.
+    /// Additional addresses on which peers are served.
     pub peer_addresses: Vec<FurtherAddress>,
     /// How long a stopping node says that it is not ready, before it sends its clients away.
     pub stop_delay: Duration,
@@ -241,7 +244,7 @@ pub struct Web {
     pub allowed_origins: Vec<String>,
 }
 
-/// An address to listen on, beside a node's two.
+/// An address to listen on, in addition to a node's client and peer addresses.
 #[derive(Clone, Debug)]
 pub struct FurtherAddress {
     /// Its key in config.toml.

@@ -1,4 +1,5 @@
-//! Three copies of this program keep one store among them. One is killed, and nothing is lost.
+//! Three copies of this program share one replicated store. One copy is killed, and nothing is
+//! lost.
 
 use quorate_node::{Config, Node};
 use tokio::process::Command;

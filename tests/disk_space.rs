@@ -194,7 +194,7 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
     );
     let (cluster, small) = one_on_a_small_disk(80 * MIB, &more);
     let client = cluster.client().await;
-    // It goes by the index, because the node adds entries of its own as time passes.
+    // Count by log index, not by writes, because the node adds its own entries as time passes.
     let mut keys = (0..).map(|number| format!("key/{number}"));
     let mut write_until = async |index: u64| {
         for key in keys.by_ref() {
@@ -400,7 +400,8 @@ async fn a_leader_without_inodes_steps_aside_and_follows_until_its_reserve_is_us
     cluster.settled().await;
 }
 
-/// A write is refused for lack of space. Once space is back, a later write arrives before its retry.
+/// A write is refused for lack of space. Once there is space again, a later write arrives before
+/// the retry of the refused one.
 #[tokio::test]
 #[ignore = "needs root, to mount"]
 async fn a_write_that_is_out_of_space_is_never_executed_once_another_has_passed_it() {

@@ -16,7 +16,7 @@ fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-/// How often the leader is killed; QUORATE_KILLS=100 for the long run.
+/// How many times the leader is killed; QUORATE_KILLS=100 for the long run.
 fn kills() -> u32 {
     std::env::var("QUORATE_KILLS").ok().and_then(|text| text.parse().ok()).unwrap_or(4)
 }
@@ -235,6 +235,6 @@ async fn a_client_that_is_given_one_address_outlives_that_node_unless_it_must_no
     learning.put("a", "2").await.unwrap();
     let get = Op::Get(Get { key: "a".into(), ..Get::default() });
     let found = keeping.call(get, Some(Duration::from_secs(2))).await;
-    // After an election, a redirect may have shown it another node.
+    // After an election, a redirect may have given this client the address of another node.
     assert!(found.is_err() || !is_undisturbed, "{found:?}");
 }

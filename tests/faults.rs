@@ -108,7 +108,7 @@ async fn a_follower_whose_disk_hangs_says_so_and_watches_leave_it() {
     let leader = cluster.leader().await;
     let client = cluster.client().await;
     let follower = others(&cluster, leader)[0];
-    // Clients pick a random node to watch. With a seed for each node, one watch starts at that
+    // Clients pick a random node to watch. Three seeds cover all nodes, so one watch starts at that
     // follower.
     let endpoints = cluster.endpoints();
     let watchers = futures_util::future::join_all((0..3).map(async |seed| {

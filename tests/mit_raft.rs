@@ -83,7 +83,7 @@ async fn basic_agree_3b() {
     lab.check_one_leader().await;
     let mut before = lab.one(3).await;
     for _ in 0..3 {
-        // Only the leader's wall clock may come between consecutive commands.
+        // Only an entry with the leader's wall-clock time may come between consecutive commands.
         let index = lab.one(3).await;
         assert!((before + 1..=before + 2).contains(&index), "{index} after {before}");
         before = index;
@@ -318,7 +318,7 @@ async fn persist_2_3c() {
         lab.revive(ring[1]);
         lab.revive(ring[2]);
         sleep(ELECTION).await;
-        // Neither of the two has the newest entry. This node completes a quorum that has it.
+        // Neither revived node has the newest entry. This third one has it, and completes a quorum.
         lab.revive(ring[3]);
         lab.one(3).await;
         lab.revive(ring[4]);
@@ -423,8 +423,8 @@ async fn figure_8_unreliable_3c() {
         }
     }
     lab.connect_all();
-    // The course requires all five nodes, but it has no connections. Here, a lost handshake delays
-    // a node by three seconds. The final check still covers all five.
+    // The course requires all five nodes, but its network has no connections to set up. Here, a
+    // lost handshake delays a node by three seconds. The final check still covers all five.
     lab.one(majority_of(&lab)).await;
     for (number, pending) in offered {
         lab.note(number, &pending.await);

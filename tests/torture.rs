@@ -61,8 +61,9 @@ memory_bytes = 1_048_576
 catch_up_bytes = 1_048_576
 ";
 
-/// Generated plans run with four client threads and stored ones with one, unless
-/// `QUORATE_TORTURE_THREADS` has a number. With 0 the key is left out, which older builds need.
+/// Generated plans run with four client threads and stored plans with one, unless
+/// `QUORATE_TORTURE_THREADS` gives a number. With 0 the setting is left out, as older builds
+/// require.
 fn settings(threads: u64) -> String {
     let asked = std::env::var("QUORATE_TORTURE_THREADS").ok().map(|asked| asked.parse().unwrap());
     match asked.unwrap_or(threads) {
@@ -97,9 +98,9 @@ struct Run {
     covered: BTreeMap<String, u64>,
 }
 
-/// Runs a plan against real processes and checks the history. The load goes on after the last fault
-/// until it has `answers` and has reached the `needed` situations, for which a busy machine takes
-/// longer.
+/// Runs a plan against real processes and checks the history. After the last fault, the load
+/// continues until `answers` calls were answered and the `needed` situations have occurred. That
+/// takes longer on a busy machine.
 async fn run(plan: &Plan, threads: u64, answers: u64, needed: &[&str]) -> Run {
     let shim = Shim::compile().unwrap();
     let setup = Setup::new(&program(), plan.nodes).proxies(plan.seed).disk_faults(shim);
@@ -286,7 +287,7 @@ async fn the_stored_fault_plans_pass() {
         println!("{}: {}", path.file_stem().unwrap().to_string_lossy(), run.line());
         run.judgement.assert_ok();
         if plan.distance_ms > 0 {
-            // With three nodes, the leader and a follower need nobody to confirm.
+            // With three nodes, the leader and one follower are a quorum, so no `Confirm` is sent.
             run.assert_covers(&ONE_TRIP[..3]);
         }
     }

@@ -152,8 +152,9 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
         resident.push(resident_kib(cluster.pid(1)));
     }
     println!("resident {resident:?} KiB");
-    // The files of values still need a checkpoint. It can raise one sample, while a leak raises both.
-    // The allocator can lower any early sample, by giving memory back for a moment.
+    // The files of values still need a checkpoint, which can raise one of the last two samples; a
+    // leak raises both. The allocator can lower any early sample, by giving memory back for a
+    // moment.
     let early = resident[..3].iter().max().unwrap();
     assert!(resident[4].min(resident[5]) < early + (16 << 10), "{resident:?}");
     let last = client.put("a", "the last one").await.unwrap().revision;

@@ -77,7 +77,7 @@ pub(crate) fn describe(op: &WriteOp) -> Option<String> {
     }
 }
 
-/// The kind that an action has in the timeline, by its first word.
+/// Chooses an action's kind in the timeline, by the first word of its description.
 fn kind_of(what: &str) -> &'static str {
     match what.split([' ', '_']).next().unwrap_or_default() {
         "token" | "access" | "user" | "role" | "auth" => timeline::ACCESS,
@@ -96,7 +96,7 @@ pub(crate) struct Act {
     text: String,
     kind: &'static str,
     timeline: Arc<Timeline>,
-    /// If this is not 0, it is logged only if it removes that many keys.
+    /// If this is not 0, the action is logged only if it removes at least that many keys.
     least_removed: u64,
 }
 
@@ -121,7 +121,8 @@ impl Act {
         Self { least_removed: LARGE_DELETE, ..self }
     }
 
-    /// Marks a revocation of another client's lease, logged if it removes any key, such as `key`.
+    /// Marks the action as the revocation of another client's lease, which is logged if it removes
+    /// any key. The log names `key` as an example.
     pub(crate) fn breaking(self, key: Option<&[u8]>) -> Self {
         let key = key.map(|key| format!(" with the key {}", shown(key))).unwrap_or_default();
         Self { text: self.text + &key, least_removed: 1, ..self }
@@ -157,7 +158,7 @@ impl Act {
                 log::info!("audit: {}: done, at log index {index}", self.text);
             }
             Ok(()) => log::info!("audit: {}: done", self.text),
-            // The client retries, and that attempt is logged.
+            // The client retries after these errors, and the retry is logged instead.
             Err(failure) if failure.code.is_refusal() => {}
             Err(failure) => log::info!("audit: {}: refused, {}", self.text, failure.code),
         }

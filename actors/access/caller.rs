@@ -34,8 +34,9 @@ pub struct Caller {
 /// What a caller presented.
 #[derive(Clone, Debug)]
 enum Proof {
-    /// One of Quorate's own tokens, or the login token of `root`. Other users can lose rights
-    /// within a session, and a native client would take a refused retry for "never executed".
+    /// One of Quorate's own tokens, or the login token of `root`. Other users are not accepted,
+    /// because they can lose rights within a session. Their retry would then be refused, and a
+    /// native client would conclude that the write was never executed.
     Token(Presented),
     /// One of Quorate's own tokens, or the login token of any user.
     Login(Presented),
@@ -52,7 +53,7 @@ struct Identity<'a> {
 
 impl Proof {
     fn user<'a>(&self, access: &'a Access, store: StoreId) -> Option<Identity<'a>> {
-        // The time of a look-up depends only on the hash, which does not reveal a token.
+        // The duration of this look-up depends only on the hash, so it does not reveal a token.
         let name = match self {
             Self::Token(token) => login(token, access, store).filter(|name| *name == ROOT)?,
             Self::Login(token) => login(token, access, store)?,
@@ -193,7 +194,8 @@ impl Caller {
         self.rights.as_ref().is_some_and(gateway::may_gain_rights)
     }
 
-    /// How often the caller's rights have shrunk from all keys to some, as when tokens begin to count.
+    /// How many times the caller's rights have shrunk from all keys to some, as when authentication
+    /// is turned on.
     pub(crate) fn narrowings(&self) -> u64 {
         self.narrowings
     }

@@ -1,7 +1,8 @@
 //! Ties a user's login token to the store that gave it out: `SECRET.STORE`.
 //!
-//! The secret follows from the password, so a restored store has the same one. The suffix makes the
-//! client log in again there. It protects nothing, because the password still works.
+//! The secret is derived from the password, so it is the same in a restored store. The suffix makes
+//! the client log in again at the restored store. The suffix adds no security, because the password
+//! still works.
 
 use quorate_core::levels::V0_4;
 use quorate_core::types::StoreId;
@@ -10,7 +11,8 @@ use sha2::{Digest, Sha256};
 
 use crate::view::View;
 
-/// The token that a login returns. It has no suffix while an older member would refuse one.
+/// The token that a login returns. It has no store suffix while any member is too old to accept
+/// suffixes.
 pub fn issue(secret: String, view: &View) -> String {
     let store = view.store();
     if store.is_known() && view.members_reach(V0_4) {
@@ -25,7 +27,7 @@ pub fn issue(secret: String, view: &View) -> String {
 pub(super) struct Presented {
     /// The hash of the whole text, by which Quorate's own tokens are known.
     pub(super) hash: TokenHash,
-    /// The store that the text names, and the hash of what precedes it.
+    /// The store that the token's suffix names, and the hash of the secret before that suffix.
     login: Option<(StoreId, TokenHash)>,
 }
 

@@ -50,15 +50,17 @@ impl Strangers {
         }
     }
 
-    /// Waits until this address may try another unknown token. It is not refused: behind a proxy, a
-    /// client whose token is outdated must hear exactly that, so that it logs in again.
+    /// Waits until this address may try another unknown token. The attempt is delayed, not refused:
+    /// a client behind a shared proxy must still learn that its token is outdated, so that it logs
+    /// in again.
     pub async fn slow_down(&self, from: Option<IpAddr>, now: Moment) {
         if let Some(pause) = self.pause(from, now) {
             tokio::time::sleep(pause).await;
         }
     }
 
-    /// The rest of the second in which the address has sent too many wrong tokens.
+    /// How long the address must wait: until the end of the second in which it sent too many wrong
+    /// tokens.
     fn pause(&self, from: Option<IpAddr>, now: Moment) -> Option<Duration> {
         let all = self.lately.lock().unwrap_or_else(PoisonError::into_inner);
         let lately = all.get(&from).filter(|lately| lately.count >= MOST)?;

@@ -1,10 +1,10 @@
 //! Decides who gets a part of a budget, and who is next.
 //!
-//! A connection gets more only while it holds less than is free. One greedy connection therefore
-//! ends at half of the total and two at a third each, which leaves room for a newcomer (the dynamic
-//! thresholds of Choudhury and Hahne, 1998). After a large amount is taken, as much again must be
-//! free. The connections of one token get no more once they hold seven eighths. Waiting tokens take
-//! turns, and so do the connections of each.
+//! A connection gets more only while it holds less than is free. So one greedy connection can take
+//! at most half of the total, and two can take a third each, which leaves room for a newcomer (the
+//! dynamic thresholds of Choudhury and Hahne, 1998). A large amount is granted only if at least the
+//! same amount stays free. The connections of one token get no more once they hold seven eighths.
+//! Waiting tokens take turns, and so do the connections of each token.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -13,10 +13,11 @@ use tokio::sync::oneshot;
 /// A token gets more only while it holds less than this many times what is free.
 const TOKEN_FACTOR: usize = 7;
 
-/// Whose share a turn counts towards.
+/// The token and the connection that a turn is charged to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Owner {
-    /// The token's number. 0 stands for all callers without one, and has no share of its own.
+    /// The token's number. 0 stands for all callers without a token, and the limit per token does
+    /// not apply to it.
     pub token: u64,
     /// The connection's number.
     pub connection: u64,
@@ -41,7 +42,7 @@ struct Account<T> {
     waiting: VecDeque<T>,
 }
 
-/// An amount, and where its turn goes.
+/// The requested amount, and the channel that receives the turn.
 type Waiter<T> = (usize, oneshot::Sender<T>);
 
 impl<T> Accounts<T> {
@@ -109,7 +110,7 @@ impl<T> Accounts<T> {
             }
             connections.push_back(owner.connection);
         } else if self.waiting >= most && queue.len() >= most / self.waiting_connections {
-            // The place of a caller that has given up is free.
+            // A caller that has given up waiting no longer needs its place in the queue.
             queue.front().filter(|(_, to)| to.is_closed())?;
             queue.pop_front();
             self.waiting -= 1;

@@ -1,5 +1,6 @@
-//! What the clients of a node share and can use up. A caller that finds a budget busy waits for its
-//! turn. Budgets are taken in the order of the fields, so no two callers wait for each other.
+//! The resources that the clients of a node share and can use up. A caller that finds a budget busy
+//! waits for its turn. Budgets are taken in the order of the fields of `Budgets`, so no two callers
+//! wait for each other.
 
 mod accounts;
 mod queue;
@@ -17,13 +18,14 @@ use crate::settings::Queues;
 const WAITING_PER_CALL: usize = 16;
 /// The most calls without a valid token that run at a time.
 const STRANGERS: usize = 64;
-/// The most renewals in progress. One advance of the cluster's clock carries all of them.
+/// The most lease renewals in progress. They are all applied with one advance of the cluster clock.
 const RENEWALS: usize = 4_096;
 /// The most large ranges that are read at a time, and the most transactions that hold some.
 const LARGE_READS: usize = 8;
-/// The most keys that a write counts as visiting. A connection may have two such writes in progress.
+/// The most visited keys that one write is charged for. A connection may have two writes of this
+/// size in progress.
 pub(crate) const LONG_WRITE_KEYS: usize = 1 << 16;
-/// Requests up to this size need no turn; the limit on calls bounds their total.
+/// Requests up to this size need no turn; the limit on calls bounds their total size.
 pub const SMALL_REQUEST_BYTES: usize = 64 << 10;
 
 /// A node's budgets.

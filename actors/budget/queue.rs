@@ -15,7 +15,7 @@ pub struct Budget(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// A greater amount counts as this, so that it can get a turn.
+    /// Larger amounts are counted as this amount, so that they can still get a turn.
     largest: usize,
     most_waiting: usize,
     /// The key of config.toml that a refusal names.
@@ -24,7 +24,7 @@ struct Inner {
     refusals: Mutex<Repeated>,
 }
 
-/// A part of a budget, until it is dropped.
+/// A part of a budget, which is held until this value is dropped.
 #[derive(Debug)]
 #[must_use]
 pub struct Turn {
@@ -56,7 +56,8 @@ impl Budget {
         }))
     }
 
-    /// Waits for a turn. An amount counts as at most a quarter of the total, so that it always fits.
+    /// Waits for a turn. A large amount is capped, by default at a quarter of the total, so that it
+    /// always fits.
     ///
     /// # Errors
     /// If too many callers wait, and this connection has its share of them.
@@ -108,8 +109,8 @@ impl Budget {
         Arc::strong_count(&self.0) == 1
     }
 
-    /// The error for a caller that cannot wait. etcd's clients match the text of theirs, so the log
-    /// names the setting too.
+    /// The error for a caller that cannot wait. The log names the setting too, because etcd's
+    /// clients must get etcd's exact error text, which cannot name it.
     pub fn refusal(&self) -> Failure {
         let setting = self.0.setting;
         if self.0.refusals.lock().unwrap_or_else(PoisonError::into_inner).is_due(setting) {
@@ -144,7 +145,7 @@ impl Drop for Turn {
             left = left.saturating_sub(amount);
             granted.push((to, Turn { budget: self.budget.clone(), owner, amount }));
         }
-        // A turn that nobody receives is dropped, which takes the lock again.
+        // Unlock first: a turn that nobody receives is dropped, and that takes the lock again.
         drop(accounts);
         granted.into_iter().for_each(|(to, turn)| drop(to.send(turn)));
     }

@@ -1,4 +1,4 @@
-//! The shares of a budget, and that nobody is forgotten.
+//! Tests that a budget is shared fairly, and that every waiter gets its turn.
 
 use std::pin::Pin;
 
@@ -13,7 +13,7 @@ fn owner(token: u64, connection: u64) -> Owner {
     Owner { token, connection }
 }
 
-/// The turn if there is one now, or else the waiting call.
+/// Returns the result if it is ready at once, or else the call that is still waiting.
 fn ask(budget: &Budget, owner: Owner, amount: usize) -> Result<Result<Turn, Failure>, Taking> {
     let budget = budget.clone();
     let mut taking: Taking = Box::pin(async move { budget.take(owner, amount).await });

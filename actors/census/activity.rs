@@ -13,7 +13,7 @@ pub(super) enum Reach {
     /// The operation has no key.
     Nothing,
     Key,
-    /// Some or all keys that begin with it.
+    /// Some or all keys that begin with the key.
     Prefix,
 }
 
@@ -59,7 +59,7 @@ impl Activity {
         Self { is_write: true, ..activity }
     }
 
-    /// The first write stands for a transaction, or else its first comparison.
+    /// A transaction is represented by its first write or, if it has none, by its first comparison.
     fn of_transaction(transaction: &Transaction) -> Self {
         let operation = "transaction";
         if let Some(write) = transaction.writes().next() {

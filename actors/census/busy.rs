@@ -12,7 +12,7 @@ const DEPTH: usize = 6;
 /// A key needs this many samples to be listed. A sample stands for many requests, so one alone could
 /// make a rare key look busy.
 const FEWEST_SAMPLES: usize = 3;
-/// A prefix is left out if a longer one has this part of its requests.
+/// A prefix is left out if a longer prefix accounts for at least this fraction of its requests.
 const EXPLAINED: f64 = 0.9;
 
 /// The rates of keys, or of prefixes. Add all samples of a client before those of the next.
@@ -104,9 +104,9 @@ pub(super) fn merged(rows: Vec<Busy>) -> Vec<Busy> {
     all
 }
 
-/// Leaves out each prefix that is busy only because of one below it.
+/// Leaves out each prefix that is busy only because of a longer prefix below it.
 pub(super) fn most_specific(prefixes: &[Busy]) -> Vec<Busy> {
-    // The empty prefix counts only the requests for all keys, not those below it.
+    // The empty prefix counts only requests for all keys, so no longer prefix can explain it.
     let explains = |inner: &Busy, outer: &Busy| {
         (1..inner.key.len()).contains(&outer.key.len())
             && inner.key.starts_with(&outer.key)

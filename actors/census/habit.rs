@@ -8,7 +8,7 @@ use super::samples::Sample;
 use super::tally::Tally;
 use super::text::printable;
 
-/// The bytes at which people divide keys.
+/// The characters that usually separate the parts of a key.
 const SEPARATORS: &[u8] = b"/:.-_";
 
 impl Habit {
@@ -21,7 +21,8 @@ impl Habit {
     }
 }
 
-/// What these connections mostly do. If they make no requests, that is a watch that they hold.
+/// What these connections mostly do. If they make no requests, the result is a watch that they
+/// hold.
 pub(super) fn habit(tallies: &[&Tally], rates: &Rates) -> Option<Habit> {
     let watched = tallies.iter().find_map(|tally| tally.watched.as_ref());
     let watched = watched.filter(|_| rates.watches > 0);

@@ -33,12 +33,13 @@ pub struct Meter {
     received_bytes: AtomicU64,
     sent_bytes: AtomicU64,
     waited_us: AtomicU64,
-    /// The number of the request that was last looked at, and of the next one.
+    /// The numbers of the last sampled request, and of the next request to sample.
     sampled: AtomicU64,
     next_sample: AtomicU64,
     /// The state machine's thread counts these.
     pub(super) watches: AtomicUsize,
-    /// These four repeat what the tally has, so that it is locked only when one of them changes.
+    /// These four fields are copies of values in the tally, so that the tally is locked only when
+    /// one of them changes.
     slowest_us: AtomicU64,
     way: AtomicU8,
     token: AtomicU64,
@@ -139,7 +140,7 @@ impl Meter {
         }
     }
 
-    /// Records how long a request took, if no other of this period was slower.
+    /// Records how long a request took, if it is the slowest of this period.
     pub(crate) fn finished(&self, activity: &Activity, took: Duration) {
         if micros(took) > self.slowest_us.load(Relaxed) {
             self.slowest_us.store(micros(took), Relaxed);

@@ -53,12 +53,14 @@ const PERIOD: Duration = Duration::from_secs(5);
 const SLOW_TIME: Duration = Duration::from_secs(60);
 /// The most slow requests that a thread keeps of one period.
 const SLOW_PER_PERIOD: usize = 10;
-/// The most groups of closed connections on a thread. Any others share one more.
+/// The most groups of closed connections on a thread. All further connections share one extra
+/// group.
 const GROUPS: usize = 256;
-/// The most meters that begin a new period before the thread's clients get a turn.
+/// How many meters start their new period in one step, before the task yields to the thread's
+/// clients.
 const METERS_PER_TURN: usize = 64;
 
-/// The client connections of one thread, and the way to those of the node's other threads.
+/// The client connections of one thread, with access to those of the node's other threads.
 #[derive(Clone)]
 pub struct Census {
     own: Arc<Register>,
@@ -109,8 +111,8 @@ impl Census {
         lock(&self.own.entries).open.get(&from?)?.upgrade()
     }
 
-    /// Closes the connection from an address, on any thread. Returns whether `scope` has one. The
-    /// caller has checked the rights.
+    /// Closes the connection from an address, on any thread. Returns whether such a connection
+    /// exists in `scope`. The caller has checked the rights.
     #[must_use]
     pub fn close(&self, address: &str, scope: Scope) -> bool {
         let meters = self.registers().into_iter().flat_map(|register| register.meters());

@@ -39,7 +39,8 @@ pub(super) fn standing_out(
     clients: &[ClientRow],
     total: &Rates,
 ) -> Vec<ClientRow> {
-    // A program's largest part comes first, and so provides its node and its habit.
+    // Sort the largest parts first, so that each program's row gets the node and the habit of its
+    // largest part.
     rank(&mut parts, |part| part, Order::Share, total);
     let mut all: Vec<ClientRow> = Vec::new();
     for part in parts {

@@ -8,10 +8,11 @@ use super::report::{ClientRow, Order, Rates, SlowRow, Top};
 pub(super) const CLIENTS: usize = 200;
 /// The most keys, prefixes and slow requests in a cluster's report.
 const ROWS: usize = 20;
-/// A client stands out if it has this share of something.
+/// A client stands out if it uses at least this share of some resource.
 const NOTABLE: f64 = 0.3;
 
-/// Something that clients use: its order, an amount that is harmless, and the words for it.
+/// A resource that clients use: the order that sorts by it, an amount that is harmless, and its
+/// name.
 type Resource = (Order, f64, &'static str);
 
 const RESOURCES: [Resource; 6] = [
@@ -55,7 +56,8 @@ impl Rates {
         self.measure(*order, total) / (total.measure(*order, total) + harmless)
     }
 
-    /// Names the resources of which this has a notable share, unless one of `reported` has that too.
+    /// Names the resources of which these rates have a notable share. Skips a resource if one of
+    /// `reported` has a notable share of it too.
     pub(super) fn remark(&self, total: &Self, reported: &[&Self]) -> Option<String> {
         let notable = RESOURCES.iter().filter(|resource| {
             let is_notable = |rates: &Self| rates.share(resource, total) >= NOTABLE;
@@ -83,7 +85,7 @@ pub(super) fn rank<T>(
     all.drain(CLIENTS.min(all.len())..).count()
 }
 
-/// Keeps the slowest requests, but of each kind only one, so that one program cannot fill the list.
+/// Keeps the slowest requests, but only one of each kind, so that one program cannot fill the list.
 pub(super) fn slowest(mut all: Vec<SlowRow>) -> Vec<SlowRow> {
     all.sort_by(|a, b| b.took_ms.total_cmp(&a.took_ms));
     let mut kept: Vec<SlowRow> = Vec::new();

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub enum Scope {
     /// Those of all clients.
     All,
-    /// Those that have shown this token or user, and no other.
+    /// Only the connections that have presented this token or user, and no other.
     Token(u64),
 }
 
@@ -26,9 +26,9 @@ pub enum Order {
     Watches,
     /// Leases.
     Leases,
-    /// The time spent waiting for a share.
+    /// The time spent waiting for a share of a budget.
     Waiting,
-    /// The largest part that a client has of any of the others.
+    /// The client's largest share of any resource that the other variants name.
     #[default]
     #[serde(other)]
     Share,
@@ -66,7 +66,7 @@ impl Order {
 pub struct Question {
     /// The connections to report.
     pub scope: Scope,
-    /// Decides which are left out, if there are too many.
+    /// Decides which clients are left out, if there are too many.
     pub order: Order,
 }
 
@@ -80,8 +80,9 @@ pub struct Top {
     pub clients: Vec<ClientRow>,
     /// How many clients are not listed.
     pub more_clients: usize,
-    /// The programs that stand out only in the sum of their connections. The address is a host, and
-    /// the node is the one with the largest part. A single node's report has the candidates.
+    /// The programs that stand out only when their connections are added up. In each row, the
+    /// address is a host, and the node is the one that the program uses most. A single node's
+    /// report lists the candidates for this.
     pub programs: Vec<ClientRow>,
     /// The busiest keys.
     pub keys: Vec<Busy>,
@@ -99,7 +100,8 @@ pub struct Who {
     pub node: u64,
     /// `HOST:PORT`, or only the host for a group of closed connections.
     pub address: String,
-    /// The name of its token or user; empty for none. `NAME and others` if it has shown several.
+    /// The name of its token or user; empty for none. `NAME and others` if it has presented
+    /// several.
     pub user: String,
     /// The name that the program gives itself; empty for none.
     pub program: String,

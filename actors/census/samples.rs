@@ -1,7 +1,8 @@
 //! A bounded sample of a client's requests.
 //!
-//! Each sample stands for a run of consecutive requests, and is one of them by chance. When the list
-//! is full, neighbours are joined, so the runs double in length. A quiet client is recorded exactly.
+//! Each sample stands for a run of consecutive requests, and is picked from that run at random.
+//! When the list is full, neighbouring samples are merged, so the runs double in length. All
+//! requests of a quiet client are recorded.
 
 use super::activity::Activity;
 
@@ -10,7 +11,7 @@ pub(super) const MOST: usize = 64;
 /// The most requests between two samples.
 const LONGEST_GAP: u64 = 128;
 
-/// One request, and how many it stands for.
+/// One sampled request, and the number of requests that it stands for.
 #[derive(Clone, Debug)]
 pub(super) struct Sample {
     pub(super) activity: Activity,
@@ -31,7 +32,8 @@ impl Samples {
         Self { chance: seed, ..Self::default() }
     }
 
-    /// Adds a request that stands for `weight` of them. `activity` is called only if it is kept.
+    /// Adds a sample that stands for `weight` requests. `activity` is called only if the sample is
+    /// kept.
     pub(super) fn add(&mut self, weight: u64, activity: impl FnOnce() -> Activity) {
         let run = self.run();
         let chance = self.draw();
@@ -44,8 +46,8 @@ impl Samples {
         self.list.push(Sample { activity: activity(), weight });
     }
 
-    /// After how many requests to call [`Self::add`] again. It is random, because a fixed gap would
-    /// always meet the same step of a client's loop.
+    /// After how many requests to call [`Self::add`] again. The gap is random, because a fixed gap
+    /// would always sample the same step of a client's loop.
     pub(super) fn next_gap(&mut self) -> u64 {
         1 + self.draw() % self.run().min(LONGEST_GAP)
     }

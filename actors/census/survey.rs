@@ -23,7 +23,8 @@ const BUSY_ROWS: usize = 100;
 const HOLDERS: usize = 4_000;
 /// How many of a client's written keys are looked up, to see whether they are new.
 const LOOKUPS: usize = 8;
-/// A shorter time would turn a connection's first request into a high rate.
+/// The shortest time over which a rate is computed. A shorter time would turn a connection's first
+/// request into a high rate.
 const SHORTEST: Duration = Duration::from_secs(1);
 
 /// One client of the report.
@@ -134,14 +135,15 @@ impl Census {
         }
     }
 
-    /// Estimates the part of a client's requests that have created a key, by checking whether some
-    /// of the written keys are at their first version.
+    /// Estimates the fraction of a client's requests that have created a key, by checking whether
+    /// some of the written keys are at their first version.
     fn part_of_new_keys(&self, tally: &Tally, page: Page) -> f64 {
         let writes_key = |Sample { activity, .. }: &&Sample| {
             activity.is_write && !activity.is_refused && activity.reach == Reach::Key
         };
         let mut writes: Vec<&Sample> = tally.samples().filter(writes_key).collect();
-        // Repeated writes that leave a key at its first version have failed, as when a lock is taken.
+        // Skip keys that were written several times. If such a key is still at its first version,
+        // the writes have failed, as with attempts to take a lock that is held.
         writes.sort_by_key(|sample| &sample.activity.key);
         let by_key = writes.chunk_by(|a, b| a.activity.key == b.activity.key);
         let once: Vec<&Sample> = by_key.filter(|all| all.len() == 1).map(|all| all[0]).collect();
@@ -155,7 +157,7 @@ impl Census {
 
     fn is_new(&self, key: &[u8], page: Page) -> bool {
         let keys = KeyRange::between(key.to_vec(), [key, &[0]].concat());
-        // Without its value, which may be in a file.
+        // Do not read the value, because it may be in a file.
         let range = Range { keys_only: true, ..Range::of(keys) };
         match self.own.view.state.read().range(&range, page) {
             Ok(Success::Range { entries, .. }) => entries.iter().any(|entry| entry.version == 1),

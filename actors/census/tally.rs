@@ -13,7 +13,7 @@ use super::samples::{Sample, Samples};
 /// The most leases that are counted for one client.
 const LEASES: usize = 1_000;
 
-/// Whose token a connection has shown.
+/// Which token or user a connection has presented.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Owner {
     #[default]
@@ -24,7 +24,7 @@ pub(super) enum Owner {
     Several,
 }
 
-/// Who a client is. Closed connections that agree in this count as one client.
+/// Who a client is. Closed connections with the same identity count as one client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Identity {
     pub(super) host: Option<IpAddr>,
@@ -37,12 +37,13 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// Collects the groups that exceed the limit.
+    /// The shared identity of the closed connections that exceed the limit on groups.
     pub(super) fn others() -> Self {
         Self { owner: Owner::Several, protocol: "any", ..Self::default() }
     }
 
-    /// The name to show. The latest user alone would be blamed for the requests of the others.
+    /// The user name to show. It ends in "and others" if there were several users, so that the
+    /// latest one is not blamed for all requests.
     pub(super) fn users(&self) -> String {
         let is_shared = self.owner == Owner::Several && !self.user.is_empty();
         format!("{}{}", self.user, if is_shared { " and others" } else { "" })
@@ -123,8 +124,8 @@ impl Tally {
     }
 
     pub(super) fn hold(&mut self, lease: u64) {
-        // A full set drops another lease, not the new one. A group of closed connections never
-        // removes its ended leases, and they would otherwise fill the set for good.
+        // If the set is full, drop another lease and keep the new one. A group of closed
+        // connections never removes its ended leases, so they would otherwise fill the set forever.
         if self.leases.insert(lease) && self.leases.len() > LEASES {
             let first = self.leases.first().copied();
             _ = if first == Some(lease) { self.leases.pop_last() } else { self.leases.pop_first() };

@@ -8,7 +8,8 @@ use quorate_net::secrets::redact;
 
 /// The most bytes kept of a program's name.
 const PROGRAM_BYTES: usize = 64;
-/// How much of a program's name is searched for secrets, so that none is cut in two and missed.
+/// How much of a program's name is searched for secrets. This is more than is kept, so that a
+/// secret that crosses the cut is still found.
 const SEARCHED_BYTES: usize = 512;
 
 /// Whether a character controls a terminal, breaks the line or changes the direction of text.
@@ -45,7 +46,8 @@ pub(super) fn program(name: &[u8]) -> String {
     printable(&name.as_bytes()[..name.len().min(PROGRAM_BYTES)])
 }
 
-/// An IPv4 client of a listener for IPv6 is shown with the address that it knows itself.
+/// Formats a client's address. An IPv4 client of an IPv6 listener is shown with its plain IPv4
+/// address.
 pub(super) fn address(from: SocketAddr) -> String {
     SocketAddr::new(from.ip().to_canonical(), from.port()).to_string()
 }

@@ -93,7 +93,8 @@ impl CheckpointActor {
         self.metrics.checkpoint_seconds.observe(took.as_secs_f64());
         self.view.space.checkpoint_bytes.store(self.store.bytes(), Ordering::Relaxed);
         log::debug!("checkpoint: durable up to {position} in {} ms", took.as_millis());
-        // The time for values does not count: after a pause, there would only be more values to write.
+        // The time spent on writing values does not lengthen the pause: a longer pause would only
+        // leave more values to write.
         self.rest(took.saturating_sub(self.store.values_time()), room)
     }
 

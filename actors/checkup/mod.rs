@@ -42,13 +42,14 @@ pub trait Inspector: Send {
     /// Reads the timeline of the node's earlier runs.
     fn load_timeline(&self) -> Vec<Record>;
 
-    /// Saves records. Returns whether the next call should get all, as after a failure.
+    /// Saves timeline records. Returns whether the next call must be given all records, as after a
+    /// failure.
     fn save_timeline(&self, records: Unsaved) -> bool;
 
-    /// Reads what the node has heard in its earlier runs.
+    /// Reads the notes that the node saved in its earlier runs.
     fn load_notes(&self) -> Notes;
 
-    /// Saves that. Returns whether it is saved.
+    /// Saves the notes. Returns whether that succeeded.
     fn save_notes(&self, notes: &Notes) -> bool;
 }
 
@@ -63,7 +64,7 @@ pub struct Notes {
 /// The result of [`Inspector::reload`].
 #[derive(Debug, Default)]
 pub struct Reloaded {
-    /// Why the node would not come back after a restart.
+    /// Why the node would fail to start if it were restarted.
     pub fault: Option<String>,
     /// The nodes in the configuration.
     pub listed: Vec<NodeId>,
@@ -76,7 +77,7 @@ struct Checkup {
     dialler: Dialler,
     /// Whether the previous reload found a fault.
     had_fault: bool,
-    /// The alarms that are in the log.
+    /// The alarms that have been logged.
     logged: BTreeMap<String, String>,
     /// Whether the timeline's file must be written anew.
     wants_all_records: bool,

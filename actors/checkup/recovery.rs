@@ -1,7 +1,8 @@
 //! Creates an admin token for somebody who has lost theirs.
 //!
 //! The node acts in the name of an admin that the cluster still has on record, so the log gets only
-//! entries that a client could have caused too. A cluster that asks for tokens always has such an admin.
+//! entries that a client could have caused too. A cluster that requires tokens always has such an
+//! admin.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::access::audit::Act;
 use crate::forward::Call;
 use crate::gateway::Gateway;
 
-/// Longer than the three calls can take.
+/// The timeout of a recovery, which is longer than its three calls can take.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Executes a request of the system's user `user`, and blocks until its outcome is known.

@@ -1,5 +1,5 @@
-//! Follows the damage to the files of large values: raises the alarm, and has a checkpoint save what
-//! is left of a damaged file.
+//! Tracks damage to the files of large values: raises the alarm, and requests a checkpoint to save
+//! what is left of a damaged file.
 
 use std::time::{Duration, Instant};
 
@@ -33,8 +33,9 @@ impl Values {
             let history = view.state.read().history().clone();
             history.review_losses();
         } else if damage.needs_checkpoint && !self.has_asked && !view.shared.is_directory_lost() {
-            // This waits one round, because the rest of the directory may disappear too. Raft would
-            // not ask for a checkpoint without a new entry.
+            // Request the checkpoint one round after the damage, because the rest of the directory
+            // may disappear too. It is requested here, because Raft asks for no checkpoint without
+            // a new entry.
             self.has_asked = true;
             gateway.local.state_machine.do_send(Capture { purpose: Purpose::Checkpoint });
         }

@@ -1,5 +1,5 @@
 //! Handles `hello`: checks the token, enters a tunnel if the client is relayed, and then opens a
-//! session, resumes one, or goes without.
+//! session, resumes one, or continues without a session.
 
 use std::rc::Rc;
 
@@ -127,7 +127,8 @@ impl ClientSessionActor {
             Greeting::Binds(session) => {
                 if let tunnel @ 1.. = outcome.index.0 {
                     self.client.bind(Some(Bound { connection: self.connection, tunnel }));
-                    // An older follower also welcomes a sessionless client, but does not relay.
+                    // The sign shows the client that it is relayed. An older follower also accepts
+                    // a sessionless client, but does not relay.
                     self.output.send_sign();
                 }
                 return self.enter(session, ctx);

@@ -59,7 +59,7 @@ impl Handler<Answered> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
         self.timers.advance(self.gateway.view.clock.now());
-        // This notices rights that have shrunk while the reads were waiting.
+        // Called for its side effect: it notices if the rights shrank while the reads were waiting.
         self.token_refusal();
         for (id, outcome) in outcomes {
             self.unanswered -= 1;

@@ -180,8 +180,9 @@ impl ClientSessionActor {
         Some(Command::KeepAlive { session })
     }
 
-    /// The error for a client whose token is no longer valid. A connection keeps no requests to check
-    /// again, so if its rights have shrunk, its client must repeat the pending reads and watches.
+    /// The error for a client whose token is no longer valid. A connection does not keep its
+    /// requests, so it cannot check them again. If its rights have shrunk, the client must repeat
+    /// the pending reads and watches.
     pub(super) fn token_refusal(&mut self) -> Option<Failure> {
         let Phase::Open(_) = self.phase else { return None };
         let narrowings = match self.client.caller() {

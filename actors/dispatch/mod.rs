@@ -2,9 +2,9 @@
 //!
 //! * **Writes** of all its clients go to Raft in one message, and their answers return in one.
 //! * **Reads** stay on this thread. Those that arrive together wait for one confirmation that the
-//!   node has caught up, and are then answered from the [shared state](crate::view::state). A later
-//!   state than the confirmed one is as good.
-//! * A busy thread holds both back for a moment, so that they share a round
+//!   node has caught up, and are then answered from the [shared state](crate::view::state). That
+//!   state may be newer than the confirmed one, which is also correct.
+//! * A busy thread holds writes and reads back for a moment, so that more of them share a round
 //!   ([`gathering`](crate::forward::gathering)).
 //! * **Events** are handed to their connections a few at a time (`notices`).
 
@@ -144,7 +144,8 @@ impl DispatchActor {
         Reply::session(&self.own, self.last_tag)
     }
 
-    /// Leaves it to the state machine to answer the questions that must wait for a newer state.
+    /// Answers the questions for which the state is new enough, and passes the others to the state
+    /// machine.
     fn answer_if_applied(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
         let view = &self.local.view;
         let mark = view.shared.mark();
@@ -159,7 +160,7 @@ impl DispatchActor {
         self.answer(questions, ctx);
     }
 
-    /// Answers the questions about one key at once, and the others as time allows.
+    /// Answers single-key questions at once, and the others as time allows.
     fn answer(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
         self.ranges.extend(questions.extract_if(.., |question| question.key().is_none()));
         let view = &self.local.view;

@@ -9,7 +9,7 @@ use quorate_core::watch::{Notice, StreamNotice};
 
 use crate::messages::{Inbox, Listener, Noticed};
 
-/// The work that is started at a time, in small events: a few milliseconds.
+/// How much work is started at a time, measured in small events. It takes a few milliseconds.
 const WORK: usize = 256;
 /// Sending this many bytes is about as much work as one more event.
 const EVENT_BYTES: usize = 4 << 10;
@@ -37,7 +37,8 @@ impl Notices {
         }
     }
 
-    /// A socket's turn lasts until the work is used up, so that its events leave in few writes.
+    /// Delivers one portion of notices. A socket keeps its turn until the portion or its queue is
+    /// used up, so that its events are sent in few writes.
     pub(super) fn deliver_some(&mut self) {
         let mut work = 0;
         while work < WORK

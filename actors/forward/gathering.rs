@@ -28,7 +28,8 @@ impl Gathering {
         self.in_flight -= finished;
     }
 
-    /// New calls are sent at once if they are as many as the calls in flight, to keep the disks busy.
+    /// Whether the new calls should wait for more. Once they are as many as the calls in flight,
+    /// they are sent at once, to keep the disks busy.
     pub(crate) fn should_wait(&self) -> bool {
         self.in_flight >= BUSY && self.new < self.in_flight
     }

@@ -76,7 +76,7 @@ pub(crate) async fn serve(
 struct Senders {
     /// For the other node's own requests.
     own: Arc<Connection>,
-    /// For each connection that it relays, by its number there.
+    /// One for each connection that the other node relays, by the connection's number on that node.
     relayed: BTreeMap<u64, Arc<Connection>>,
     window: u64,
 }

@@ -25,13 +25,14 @@ pub(crate) const LOCAL: u64 = 0;
 
 /// The pause after a failed attempt to connect.
 const REDIAL: Duration = Duration::from_millis(100);
-/// The timeout of the first handshake, which leaves a call time for another.
+/// The timeout of the first handshake. It is short, so that a second attempt fits within a call's
+/// deadline.
 const FIRST_HANDSHAKE: Duration = Duration::from_secs(1);
 
 type Requests = Vec<(u64, Request)>;
 
-/// The connections to the leader and to recent leaders. Those may still answer, for example the
-/// request to hand leadership over.
+/// The connections to the leader and to recent leaders. A former leader may still send answers, for
+/// example to the request to hand leadership over.
 pub(crate) struct Links {
     dialler: Dialler,
     owner: Owner,
@@ -71,7 +72,8 @@ impl Links {
         Self { dialler, owner, open: BTreeMap::new(), last_number: LOCAL }
     }
 
-    /// The way to the current leader, if there is one. Starts dialling if a way is needed.
+    /// The route to the current leader, if there is one. Starts dialling if there is no link and
+    /// `is_needed` returns true.
     pub(crate) fn route(&mut self, now: Moment, is_needed: impl FnOnce() -> bool) -> Option<Route> {
         let status = self.dialler.view.lock();
         let leader = status.leader;
@@ -159,7 +161,8 @@ async fn run(
     owner.changed.do_send(Drain);
 }
 
-/// Writes and reads at the same time: the leader stops reading while its answers are not taken.
+/// Writes and reads at the same time, because the leader stops reading requests while this node
+/// does not read its answers.
 async fn carry(
     socket: Socket,
     mut queue: mpsc::UnboundedReceiver<Requests>,
@@ -173,7 +176,7 @@ async fn carry(
             let requests: Requests = batches.drain(..).flatten().collect();
             let messages = encoder.requests(&requests).into_iter().map(Message::Binary);
             let mut messages = futures_util::stream::iter(messages.map(Ok));
-            // This bounds the queue: it holds only what was sent during one such wait.
+            // The timeout also bounds the queue, which holds only what was added during one send.
             let bytes = requests.iter().map(|(_, request)| request.command_bytes()).sum();
             let patience = TIMEOUT + transfer_time(bytes);
             let sent = tokio::time::timeout(patience, sink.send_all(&mut messages)).await;

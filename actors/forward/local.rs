@@ -24,7 +24,7 @@ pub(crate) struct Local {
 }
 
 impl Local {
-    /// Starts requests for the leader. They are refused if that is another node.
+    /// Starts requests that need the leader. They are refused if this node is not the leader.
     pub(crate) fn execute(&self, requests: impl Iterator<Item = (Request, Reply)>) {
         let mut proposals = Vec::with_capacity(requests.size_hint().0);
         let mut renewals = Vec::new();

@@ -2,7 +2,7 @@
 //! that serves clients has its own.
 //!
 //! `link` is the connection to another node that leads, and `lane` is its accepting side. `local`
-//! hands requests to this node's actors. The [tunnel](crate::tunnel) uses the same three.
+//! hands requests to this node's actors. The [tunnel](crate::tunnel) uses the same three modules.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,11 +30,12 @@ use local::Local;
 pub(crate) use quorate_core::forward::Call;
 
 /// How many calls may wait in addition to `limits.http_requests`, for renewals and locks. The
-/// gateway makes callers wait before that.
+/// gateway queues callers before this limit is reached.
 const STREAM_CALLS: usize = 16_384;
 /// How many replies one of the node's sessions may cache.
 const WINDOW: u64 = 8_192;
-/// How long a node's sessions outlive it. The setting for clients is not used: a call may take longer.
+/// The time to live of the node's own sessions. The setting for clients' sessions is not used,
+/// because a call may take longer than that.
 const SESSION_TTL_MS: u64 = 60_000;
 /// The tag of the query that reports the applied index. The forwarder's tags start at 1.
 pub(crate) const APPLIED: u64 = 0;
@@ -135,7 +136,8 @@ impl ForwardActor {
         self.set_timer(ctx);
     }
 
-    /// Sends requests to another node. If it is distant, this node may have the results first.
+    /// Sends requests to the leader on another node. If the leader is distant, this node may apply
+    /// a write before the answer arrives, and then uses its own result.
     fn send(&self, now: Moment, leader: NodeId, requests: Vec<(u64, Request)>) {
         if self.local.view.peers.round_trips.is_distant(leader) {
             for (tag, request) in &requests {

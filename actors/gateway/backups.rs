@@ -1,4 +1,5 @@
-//! The calls of `quorate backup`: the whole state, the committed log, and a follower's reports.
+//! The calls of `quorate backup`: the whole state, the committed log, and the reports of
+//! `backup follow`.
 
 use std::sync::{Arc, PoisonError};
 
@@ -43,7 +44,8 @@ impl Client {
         Ok((state, slot))
     }
 
-    /// The inner result says whether the caller has the right to a backup.
+    /// Checks the caller's right to a backup, and returns the verdict as the inner result. The
+    /// outer result is an error if this node cannot catch up.
     async fn check_backup_rights(&self, is_stale: bool) -> Result<Result<(), Failure>, Failure> {
         if !is_stale && self.permit(may_back_up).await.is_ok() {
             self.catch_up().await?;
@@ -94,7 +96,8 @@ impl Client {
         Ok(Excerpt { head, entries })
     }
 
-    /// A follower calls every second, so the audit log names it once a minute.
+    /// Writes to the audit log at most once a minute for each caller, because `backup follow` calls
+    /// every second.
     fn audit_now_and_then(&self, what: &str, result: &Result<(), Failure>) {
         let name = self.caller().map(|caller| caller.name().to_owned()).unwrap_or_default();
         let mut named = self.gateway.log_readers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -113,7 +116,8 @@ impl Client {
         Ok(())
     }
 
-    /// Forgets all archives. Those whose followers still run come back with their next report.
+    /// Forgets all archives. An archive whose `backup follow` still runs reappears with its next
+    /// report.
     pub async fn forget_archives(&self) -> Result<(), Failure> {
         let allowed = self.permit(may_back_up).await;
         self.audit("backup forget", allowed.as_ref().copied());

@@ -26,7 +26,7 @@ pub(crate) struct Batch<'a> {
     encoded: BytesMut,
     /// For each command: its reply handle, its place in the order of writes, and its end offset.
     commands: Vec<(Reply, Option<Place>, usize)>,
-    /// The other requests for the leader that go the same way.
+    /// The other requests for the leader, which take the same route as the commands.
     requests: Vec<(Request, Reply)>,
     calls: Vec<(Call, Reply)>,
     questions: Vec<(ReadRoute, Question)>,
@@ -51,8 +51,8 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Counts a request, and chooses whether it is timed for the list of slow ones. Requests for
-    /// single keys that arrive together take equally long, so the first stands for the others.
+    /// Counts a request, and decides whether to time it for the list of slow requests. Single-key
+    /// requests that arrive together take equally long, so only the first of them is timed.
     fn count(&mut self, is_simple: bool, activity: impl Fn() -> Activity) {
         self.client.count(&activity);
         if !(is_simple && self.has_timed) && self.client.known_caller().is_authenticated() {
@@ -67,8 +67,8 @@ impl<'a> Batch<'a> {
         *self.at.get_or_insert_with(|| self.client.gateway.view.clock.now())
     }
 
-    /// Adds a write, and returns whether it was admitted. Those of one websocket take effect in the
-    /// order in which they are added.
+    /// Adds a write, and returns whether it was admitted. The writes of one websocket take effect
+    /// in the order in which they are added.
     pub(crate) fn write(&mut self, op: WriteOp, id: WriteId, reply: Reply) -> bool {
         let client = self.client;
         let admitted = client.admit(|admission| admission.write(&op));

@@ -26,7 +26,8 @@ impl Client {
                 .admit(|admission| admission.write(&op))
                 .is_err_and(|it| is_lack_of_space_or_level(&it))
         {
-            // If the batch refuses the write too, it looks for the first reply in this node's state.
+            // The batch will probably refuse the write too, and then looks for its first reply in
+            // this node's state. So apply any earlier attempts first.
             Box::pin(self.apply_earlier_attempts(id)).await?;
         }
         let _turn = self.take_work(&op).await?;
@@ -46,7 +47,7 @@ impl Client {
         }
         self.refresh(|caller| caller.may_read(&op)).await?;
         let result = self.send(|batch, reply| batch.read(op.clone(), false, reply)).await.result;
-        // This node may have been behind at the first check.
+        // Check the rights again, because this node may have been behind at the first check.
         self.caller()?.may_read(&op)?;
         self.shown(result?)
     }
@@ -60,7 +61,7 @@ impl Client {
         Ok(success)
     }
 
-    /// What must precede the renewal of a lease.
+    /// Which check is required before this client renews a lease.
     pub(crate) fn renewal_check(&self) -> Result<RenewalCheck, Failure> {
         let caller = self.caller()?;
         Ok(self.way().renewal_check(caller.token() != 0, caller.is_limited()))
@@ -91,8 +92,8 @@ impl Client {
         Ok(())
     }
 
-    /// Refuses one of etcd's users that may not read every key of a lease, as etcd does. A token
-    /// sees the keys that it covers instead.
+    /// Refuses an etcd user that may not read every key of a lease, as etcd does. A caller with a
+    /// token is not refused, but sees only the keys that the token covers.
     pub async fn may_list_keys_of(&self, lease: u64) -> Result<(), Failure> {
         if self.caller()?.is_limited_user()
             && let Success::Lease(mut found) = self.confirm(ReadOp::Lease(lease, true)).await?
@@ -146,7 +147,7 @@ impl Client {
 
     /// Waits until this node has applied all that the cluster has committed.
     pub(super) async fn catch_up(&self) -> Result<(), Failure> {
-        // Boxed, so that the future of every request that does not need it stays small.
+        // Boxed, so that the futures of requests that never catch up stay small.
         Box::pin(self.confirm(ReadOp::catch_up())).await.map(drop)
     }
 

@@ -58,7 +58,8 @@ impl Client {
         Self::on_socket(gateway, gateway.new_number(), way, caller, from)
     }
 
-    /// Like [`Self::new`], for one of several clients of a socket. They have one share together.
+    /// Like [`Self::new`], for one of several clients of a socket. They count as one connection in
+    /// the budgets.
     pub fn on_socket(
         gateway: &Arc<Gateway>,
         socket: u64,
@@ -87,7 +88,8 @@ impl Client {
         self.bound.get()
     }
 
-    /// Sends what needs the leader through this tunnel from now on. Returns the previous one.
+    /// Sends all later requests that need the leader through this tunnel. Returns the previous
+    /// tunnel.
     pub(crate) fn bind(&self, bound: Option<Bound>) -> Option<Bound> {
         self.bound.replace(bound)
     }
@@ -97,7 +99,8 @@ impl Client {
         self.way().write_route() != WriteRoute::Direct || self.gateway.view.leads()
     }
 
-    /// Checks the token, and catches up before a refusal: it may be newer than this node's state.
+    /// Checks the token. Before refusing it, this node catches up, because the token may be newer
+    /// than the node's state.
     pub async fn authenticate(&self) -> Result<(), Failure> {
         if self.caller().is_ok() {
             self.identify();
@@ -125,7 +128,7 @@ impl Client {
         self.caller.borrow().token()
     }
 
-    /// Asks the core whether a request is executed.
+    /// Asks the core whether a request may be executed.
     pub(crate) fn admit(
         &self,
         ask: impl FnOnce(&Admission<'_>) -> Result<(), Failure>,
@@ -169,7 +172,8 @@ impl Client {
         allowed.inspect_err(|failure| self.audit(what, Err(failure)))
     }
 
-    /// Raises or clears etcd's NOSPACE alarm by `change`, which returns whether it holds afterwards.
+    /// Raises or clears etcd's NOSPACE alarm by calling `change`, which returns whether the alarm
+    /// is raised afterwards.
     pub async fn change_alarm(
         &self,
         what: &str,

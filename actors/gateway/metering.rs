@@ -71,7 +71,7 @@ impl Client {
         }
     }
 
-    /// Awaits a turn of a budget, and counts the time if there is none at once.
+    /// Awaits a turn of a budget, and records the waiting time if the turn is not granted at once.
     pub async fn waiting<T>(&self, turn: impl Future<Output = T>) -> T {
         let mut turn = pin!(turn);
         let mut wait = None;
@@ -129,7 +129,7 @@ impl Drop for Client {
     }
 }
 
-/// Counts its time when it is dropped, so that a call that gives up is counted too.
+/// Records the waiting time when it is dropped, so that a call that gives up is counted too.
 struct Wait<'a> {
     meter: &'a Meter,
     began: Instant,

@@ -1,4 +1,4 @@
-//! The one way from a client to the actors.
+//! The only path from a client to the actors.
 //!
 //! A protocol makes a [`Client`] for each connection or request, and calls its `write`, `read`,
 //! `renew`, `admin` or `watches`. Those ask [`quorate_core::gateway`] what to do, and do it. Outside
@@ -86,7 +86,7 @@ pub struct Gateway {
     has_space_alarm: Arc<AtomicBool>,
     pub(crate) local: Local,
     pub(crate) tunnel: Addr<TunnelActor>,
-    /// What waits in the tunnel.
+    /// The size of the commands that wait in the tunnel.
     pub(crate) tunnel_load: Load,
     backups: Arc<Semaphore>,
     /// The callers that the audit log has lately named as readers of the log.
@@ -157,12 +157,12 @@ impl Gateway {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A number for a socket or a stream, which no other on this node gets.
+    /// A new number for a socket or a stream, unique on this node.
     pub fn new_number(&self) -> u64 {
         self.last_number.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// The way of an HTTP request that asks to be relayed.
+    /// The `Way` (protocol and route) of an HTTP request that asks to be relayed.
     pub fn relayed_http(&self) -> Way {
         let status = self.view.lock();
         let levels = self.view.level_rows(&status.membership);
@@ -176,7 +176,7 @@ impl Gateway {
         self.revision_by(ReadRoute::Retried).await
     }
 
-    /// The revision on this node, once that is above its floor. It needs no leader.
+    /// This node's revision. Waits until the state has reached its floor, but needs no leader.
     pub async fn revision(&self) -> Result<u64, Failure> {
         let mark = self.view.shared.mark();
         if mark.is_above_floor {
@@ -223,7 +223,7 @@ impl Gateway {
         Ok(self.view.state.read().point_in_time())
     }
 
-    /// The first sessions, leases and watches.
+    /// The sessions, leases and watches for the web UI. Each list is cut to its first items.
     pub async fn holdings(&self) -> Result<Holdings, Failure> {
         self.revision().await?;
         self.local.state_machine.send(ListHoldings).await.map_err(|_| leaving())

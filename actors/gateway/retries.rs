@@ -1,5 +1,6 @@
-//! Finds the first reply of a write that this node would refuse before it reaches the leader. The
-//! leader does the same for its own refusals ([`quorate_core::gateway::Doubts`]).
+//! Handles a retried write that this node would refuse before it reaches the leader, by finding the
+//! reply to its first attempt. The leader does the same for its own refusals
+//! ([`quorate_core::gateway::Doubts`]).
 
 use std::sync::atomic::Ordering;
 
@@ -11,8 +12,9 @@ use super::client::{Client, WriteId};
 use crate::messages::reply::Outcome;
 
 impl Client {
-    /// The answer to a write that cannot be executed because of `refusal`. That is the first reply
-    /// if the write is a retry, and only space or a member's level is lacking.
+    /// The answer to a write that cannot be executed because of `refusal`. If the write is a retry,
+    /// and is refused only for lack of space or because a member's level is too low, the answer is
+    /// the reply to its first attempt.
     pub async fn first_reply(&self, op: WriteOp, id: WriteId, refusal: Failure) -> OpResult {
         if id.session != 0 && is_lack_of_space_or_level(&refusal) {
             self.apply_earlier_attempts(id).await?;
@@ -20,7 +22,8 @@ impl Client {
         self.refused(op, id, refusal).result
     }
 
-    /// Whether this node may refuse a write for space or for a member's level.
+    /// Whether this node may refuse a write for lack of space, or because a member's level is too
+    /// low.
     pub(super) fn may_lack_space_or_level(&self) -> bool {
         let gateway = &self.gateway;
         gateway.has_space_alarm.load(Ordering::Relaxed) || !gateway.view.shared.allows_everything()
@@ -41,8 +44,9 @@ impl Client {
         }
     }
 
-    /// The renewal enters the log after every attempt that has reached a leader. It fails if the
-    /// session has ended, and with it the knowledge of what was executed.
+    /// Waits until this node has applied all earlier attempts of a write. To do so it renews the
+    /// session: the renewal enters the log after every attempt that has reached a leader. Fails if
+    /// the session has ended, because it is then unknown what was executed.
     pub(super) async fn apply_earlier_attempts(&self, id: WriteId) -> Result<(), Failure> {
         self.renew_session(id.session).await?;
         self.catch_up().await

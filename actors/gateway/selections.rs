@@ -11,16 +11,18 @@ use quorate_core::replica::refusals::leaving;
 
 /// The most keys and changes that a small read visits.
 const STEPS: u64 = 4_096;
-/// The estimated memory of an entry in a list, with a small value that only the list still has.
+/// The estimated memory of an entry in a list, including a small value that only the list keeps
+/// alive.
 const ENTRY_BYTES: usize = 384;
-/// A list of at most this many entries needs no turn; the limit on calls bounds their total.
+/// A list of at most this many entries needs no turn; the limit on calls bounds their total size.
 const FEW_ENTRIES: usize = 128;
 /// Smaller counts are not remembered, because counting again is as fast.
 const REMEMBERED_FROM: u64 = 256;
 
 impl Client {
-    /// Like [`Self::read`] for a selection, but leaves its large values for the caller to read. Those
-    /// in files are verified, because a response that has begun cannot become a failure.
+    /// Like [`Self::read`] for a selection, but leaves its large values for the caller to read.
+    /// Values in files are verified first, because a response cannot report a failure once it has
+    /// begun.
     pub async fn select(&self, selection: Box<Selection>) -> Result<Found, Failure> {
         let revision = selection.range.revision;
         let selected = self.select_unverified(selection).await?;
@@ -44,13 +46,14 @@ impl Client {
         self.refresh(|caller| caller.may_read(&op)).await?;
         let began = self.gateway.view.clock.now();
         let result = self.select_checked(&op, &selection).await;
-        // This node may have been behind at the first check.
+        // Check the rights again, because this node may have been behind at the first check.
         self.caller()?.may_read(&op)?;
         self.finished(&Activity::of_range(&selection.range.keys), began);
         result
     }
 
-    /// Values that are in files are read on another thread, if the response has room for them.
+    /// Reads a selection with all its values. Values in files are read on another thread, unless
+    /// they are too large for one response.
     pub(super) async fn select_whole(&self, selection: Box<Selection>) -> OpResult {
         let revision = selection.range.revision;
         let selected = self.select_unverified(selection).await?;
@@ -75,7 +78,7 @@ impl Client {
     /// Executes `op`, which is this selection.
     async fn select_checked(&self, op: &ReadOp, selection: &Selection) -> Result<Found, Failure> {
         let Range { consistency, revision, min_revision, max_age_ms, .. } = selection.range;
-        // First read no key at all: that read waits, or fails, exactly as the selection would.
+        // Start with a read of no key: it waits, or fails, exactly as the selection would.
         let nothing = Get { consistency, revision, min_revision, max_age_ms, ..Get::default() };
         let ready = self.send(|batch, reply| match batch.admit_read(op, false) {
             Ok(route) => batch.route_read(ReadOp::Get(nothing), route, reply),
@@ -115,7 +118,8 @@ impl Client {
         self.select_from_copy(selection).await
     }
 
-    /// Counts the keys of a range without a low limit, which is far cheaper than listing them.
+    /// The most entries that a range can return. Unless the range has a low limit, its keys are
+    /// counted, which is far cheaper than listing them.
     async fn most_entries(&self, range: &Range) -> Result<usize, Failure> {
         let most = match range.limit {
             _ if range.count_only => 0,

@@ -10,8 +10,8 @@ use crate::runtime::tasks;
 use quorate_core::replica::refusals::leaving;
 
 impl Client {
-    /// Runs `survey` on a state with every acknowledged write. It must leave out all that the rights
-    /// do not cover.
+    /// Runs `survey` on a state with every acknowledged write. `survey` must leave out everything
+    /// that the caller's rights do not cover.
     pub async fn survey<T: Send + 'static>(
         &self,
         survey: impl FnOnce(&StateMachine, &Rights) -> Result<T, Failure> + Send + 'static,

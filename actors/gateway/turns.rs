@@ -1,4 +1,4 @@
-//! What one call holds of the node's [budgets](crate::budget).
+//! The parts of the node's [budgets](crate::budget) that one call holds.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub(super) struct Turns {
 }
 
 impl Client {
-    /// Whose share of the budgets this client uses.
+    /// The owner that this client's turns are charged to.
     pub fn owner(&self) -> Owner {
         Owner { token: self.token(), connection: self.socket }
     }
@@ -63,7 +63,8 @@ impl Client {
         self.keep(&self.turns.slot, budget, 1).await
     }
 
-    /// Waits until the client may send a request of this many bytes, unless it may already.
+    /// Waits until the client may send a request of this many bytes. Returns at once if it already
+    /// has that turn.
     pub async fn take_large_request(&self, bytes: usize) -> Result<(), Failure> {
         self.keep(&self.turns.large_request, &self.gateway.budgets.requests, bytes).await
     }
@@ -85,14 +86,17 @@ impl Client {
         }
     }
 
-    /// Waits until the client may hold several ranges in memory, unless it may already.
+    /// Waits until the client may hold several ranges in memory. Returns at once if it already has
+    /// that turn.
     pub async fn take_large_read(&self) -> Result<(), Failure> {
-        // Budgets are taken in order, and the next range takes a list of its own size.
+        // Give the list's turn back first, because budgets must be taken in order. The next range
+        // takes a new turn for its own size.
         self.turns.list.take();
         self.keep(&self.turns.large_read, &self.gateway.budgets.large_reads, 1).await
     }
 
-    /// Waits until the client may hold a list of this many bytes, unless it may hold one already.
+    /// Waits until the client may hold a list of this many bytes. Returns at once if it already has
+    /// a turn for a list.
     pub(super) async fn take_list(&self, bytes: usize) -> Result<(), Failure> {
         self.keep(&self.turns.list, &self.gateway.budgets.lists, bytes).await
     }
@@ -104,8 +108,8 @@ impl Client {
         turn.is_some()
     }
 
-    /// Ends a read. A call with a slot keeps the turn for its response; one that may wait
-    /// indefinitely must not.
+    /// Ends a read. A call with a slot keeps its list's turn for the response. A call without a
+    /// slot may wait indefinitely, so it gives that turn back.
     pub(super) fn end_read(&self) {
         if self.turns.slot.borrow().is_none() {
             self.turns.list.take();

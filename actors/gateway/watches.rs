@@ -57,7 +57,7 @@ impl Watches {
         self.send(Attention::Asked(id, op, Arc::clone(&self.listener)));
     }
 
-    /// Sends a stream's request. `why` is the reason if that ends a watch.
+    /// Sends a stream's request. If the request ends a watch, `why` is the reason.
     pub fn ask_for_stream(&self, op: StreamOp, why: WatchEnd) {
         match &op {
             StreamOp::Begin(_, watch) => self.count(Some(watch)),
@@ -79,8 +79,8 @@ impl Watches {
         self.gateway.local.state_machine.do_send(Watching { connection: self.connection, what });
     }
 
-    /// Counts events that have left. They are reported at a quarter of the limit, because a report
-    /// costs as much as an event.
+    /// Counts events that were sent. They are reported only when they reach a quarter of the lag
+    /// limit, because a report costs as much as an event.
     pub fn sent(&mut self, events: usize, bytes: usize) {
         self.events += events;
         self.bytes += bytes;
@@ -90,7 +90,7 @@ impl Watches {
         }
     }
 
-    /// Reports the events that have left now, as [`Notice::Report`](quorate_core::watch::Notice) asks.
+    /// Reports the sent events at once, as [`Notice::Report`](quorate_core::watch::Notice) asks.
     pub fn report(&mut self) {
         if self.events > 0 {
             let events = std::mem::take(&mut self.events);

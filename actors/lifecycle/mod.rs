@@ -74,7 +74,7 @@ pub struct Start {
 /// The actors of a running node.
 #[derive(Clone)]
 pub struct Actors {
-    /// The way to them for the clients of one thread.
+    /// The gateway to the actors, for the clients of one thread.
     pub gateway: Arc<Gateway>,
     /// Prepares connections to the peers.
     pub dialler: Dialler,
@@ -138,7 +138,7 @@ impl Actors {
         }
     }
 
-    /// Gives the cluster this node's addresses, if it has others on record.
+    /// Gives the cluster this node's addresses, if the cluster has different ones on record.
     ///
     /// # Errors
     /// If the cluster refuses the change, or cannot commit it.
@@ -169,15 +169,17 @@ async fn await_answers(what: &str, actors: &[Recipient<CountWaiting>]) {
     }
 }
 
-/// Whether the member's client address is known. etcd's `member add` names only a peer address, which
-/// stands in until the node has joined, because older programs expect a valid one.
+/// Whether the member's client address is known. etcd's `member add` names only a peer address.
+/// Until the node has joined, that is also recorded as its client address, because older programs
+/// expect a valid address there.
 #[must_use]
 pub fn is_announced(member: &MemberInfo) -> bool {
     member.client != member.peer
 }
 
-/// Gives the cluster the client address of a member that was added without one, or of one with a
-/// name. Never returns: a node that catches up may first see an earlier member with its id.
+/// Gives the cluster this node's client address, if the node was added without one or has an etcd
+/// name. Never returns, because a node that catches up may first see an earlier member with the
+/// same id.
 async fn announce(gateway: Arc<Gateway>) {
     let settings = &gateway.settings;
     let id = settings.id;
@@ -198,7 +200,7 @@ async fn announce(gateway: Arc<Gateway>) {
                 }
             }
         } else if std::mem::take(&mut is_starting) {
-            // Programs that start etcd wait for these words.
+            // Programs that start etcd wait for this exact log line.
             log::info!("node: ready to serve client requests");
         }
     }

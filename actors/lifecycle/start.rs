@@ -138,8 +138,9 @@ impl Incarnations for GatedIncarnations {
         self.0.met(node, incarnation)
     }
     fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()> {
-        // A waiting node relies on no peer's disk yet, and must not refuse the real disk later.
-        // Nor does one that has lost its directory, which a failed write would end.
+        // A node that waits for its first start relies on no peer's disk yet, and must not refuse
+        // the real disk later. A node that has lost its directory records nothing either, because
+        // the failed write would halt it.
         if self.1.first_start.is_closed() || self.1.shared.is_directory_lost() {
             return Ok(());
         }

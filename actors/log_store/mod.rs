@@ -170,8 +170,8 @@ impl Actor for LogStoreActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        // When space is short, free the trimmed segments that were kept for reuse. They stay if only
-        // inodes are short, because the log then needs no new files.
+        // When space is short, free the trimmed segments that were kept for reuse. Keep them if
+        // only inodes are short, because reusing them saves the log from creating files.
         ctx.run_interval(POLL_INTERVAL, |actor, ctx| {
             actor.trim(ctx);
             if actor.view.space.lacks_bytes(actor.store.bytes()) {

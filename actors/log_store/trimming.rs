@@ -14,9 +14,11 @@ const RECLAIM_BYTES: u64 = 4 << 20;
 const RECLAIM_PAUSE: Duration = Duration::from_millis(10);
 
 impl LogStoreActor {
-    /// Trims the needless entries, except those that an archive lacks while there is room for them.
+    /// Trims the entries that Raft no longer needs. Entries that an archive still lacks are kept
+    /// while there is room for them.
     pub(super) fn trim(&mut self, ctx: &mut Context<Self>) {
-        // A missing file would end the node, whose memory may be the last copy. A later trim catches up.
+        // Do not trim if the directory is lost: a missing file would halt the node, whose memory
+        // may be the last copy of the data. A later trim catches up.
         if self.needless <= self.trimmed || self.view.shared.is_directory_lost() {
             return;
         }

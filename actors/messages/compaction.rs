@@ -58,8 +58,8 @@ pub struct Discard {
     pub reader: Recipient<Reload>,
 }
 
-/// Read these values into memory. The thread that will free them does it, because allocators reuse
-/// memory for the thread that took it.
+/// Read these values into memory. This runs on the thread that will later free them, because
+/// allocators reuse freed memory for the thread that allocated it.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Reload(pub LargeValues);

@@ -13,7 +13,7 @@ use quorate_core::wire::forward::{Answer, Request};
 
 use super::reply::Reply;
 
-/// Execute these calls, whichever node leads.
+/// Execute these calls, no matter which node leads.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Submit(pub Vec<(Call, Reply)>);

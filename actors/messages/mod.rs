@@ -242,13 +242,13 @@ pub(crate) struct Vouch;
 #[rtype(result = "()")]
 pub struct Flush;
 
-/// Answer these repeated writes from their sessions.
+/// Answer these retried writes with the replies that their sessions have kept.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Recall {
-    /// The writes, whose first copies are applied.
+    /// The retries. The first attempt of each is already applied.
     pub repeats: Vec<Proposal>,
-    /// Receives those that need an entry after all.
+    /// Receives the retries that need a log entry after all.
     pub otherwise: Recipient<ProposeAgain>,
 }
 

@@ -14,12 +14,12 @@ use super::reply::Reply;
 /// For each watch, its connection's number and a description of its keys.
 pub type Watches = Vec<(u64, String)>;
 
-/// List the first sessions, leases and watches.
+/// List the sessions, leases and watches, up to a limit for each list.
 #[derive(Message)]
 #[rtype(result = "Holdings")]
 pub struct ListHoldings;
 
-/// The first sessions, leases and watches, for display in the web UI.
+/// The sessions, leases and watches for the web UI. Each list is cut to its first items.
 #[derive(Debug)]
 pub struct Holdings {
     /// The sessions.
@@ -28,7 +28,7 @@ pub struct Holdings {
     pub leases: Vec<Lease>,
     /// The watches on this node.
     pub watches: Watches,
-    /// Who has each of the watches' connections.
+    /// The client behind each connection that has one of these watches.
     pub owners: BTreeMap<u64, String>,
 }
 

@@ -38,7 +38,7 @@ pub(crate) struct ClientThread {
 #[derive(Debug)]
 pub struct Reply {
     waiter: Option<Waiter>,
-    /// The waiter's thread, while the handle is on another.
+    /// The waiter's thread, while the handle is on a different thread.
     thread: Option<Arc<ClientThread>>,
 }
 

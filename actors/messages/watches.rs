@@ -41,13 +41,13 @@ pub(crate) enum Attention {
 /// Where the answers and events of some watches go.
 pub(crate) struct Listener {
     pub(crate) thread: Arc<ClientThread>,
-    /// The socket's number. All streams of a gRPC connection have the same.
+    /// The socket's number. All streams of a gRPC connection have the same number.
     pub(crate) socket: u64,
     pub(crate) meter: Option<Arc<Meter>>,
     pub(crate) inbox: Inbox,
 }
 
-/// What receives notices. The watches bound what waits there.
+/// The receiver of notices. The limits on watches bound its queue.
 pub enum Inbox {
     /// A websocket's actor.
     Session(Recipient<Noticed>),

@@ -1,8 +1,9 @@
 //! What a scrape needs to know of the past: when the log grew, and the state's recent hashes.
 //!
-//! The growth turns a follower's lag into seconds. Busy nodes are never scraped at the same index, so
-//! each keeps its hash at the latest multiple of several strides. At any write rate, one of those stays
-//! the same for several scrapes.
+//! The log's growth is used to express a follower's lag in seconds. Busy nodes are never scraped at
+//! the same index, so each node keeps, for several strides, its hash at the latest index that is a
+//! multiple of the stride. At any write rate, one of those indexes stays the same for several
+//! scrapes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,7 +33,7 @@ impl LogGrowth {
         self.0.drain(..self.first_after(slowest));
     }
 
-    /// For how long, at least, this leader has had an entry after `stored`.
+    /// A lower bound for how long this leader has had an entry after the index `stored`.
     pub(super) fn lag(&self, now: Moment, stored: Index) -> Duration {
         self.0.get(self.first_after(stored)).map_or(Duration::ZERO, |(_, at)| now.since(*at))
     }
@@ -47,7 +48,7 @@ pub(crate) const HASH_STRIDE: u64 = 1 << 10;
 
 const STRIDES: [u64; 6] = [1, HASH_STRIDE, 1 << 14, 1 << 18, 1 << 22, 1 << 26];
 
-/// Prometheus stores floats, which hold these bits exactly.
+/// The bits of a hash that are reported. Prometheus stores floats, which hold 52 bits exactly.
 const EXACT_BITS: u64 = (1 << 52) - 1;
 
 /// The latest index and hash for each stride.

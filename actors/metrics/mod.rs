@@ -225,7 +225,8 @@ impl Metrics {
         own.register_collector(Box::new(HealthGauges(assess(&[status]))));
         own.register_collector(Box::new(Ends(view.tls.clone())));
         let sample = self.sample(view);
-        // A copy: a scrape waits for the state, and the state machine locks the history meanwhile.
+        // Copy the history instead of holding its lock: a scrape waits for the state, and the state
+        // machine locks the history meanwhile.
         let history = self.history().clone();
         Scrape { registry: own, status, view, history: &history }.register(&sample);
         now.register_collector(Box::new(process));

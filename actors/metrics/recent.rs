@@ -11,7 +11,8 @@ const SAMPLE_EVERY: Duration = Duration::from_secs(15);
 const SHORT: Duration = Duration::from_secs(5 * 60);
 /// The window for leader changes and disk use.
 const LONG: Duration = Duration::from_secs(15 * 60);
-/// Fewer bad events than this are ignored, since on a quiet node each is a large share.
+/// Bad events are ignored if there are fewer than this, since on a quiet node each one is a large
+/// share.
 const FEWEST: u64 = 3;
 
 /// Counts of one kind of work since the node started.

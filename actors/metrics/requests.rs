@@ -133,7 +133,7 @@ impl Requests {
     fn finish(&self, position: usize, outcome: Outcome, took: Duration) {
         let operation = &self.operations[position];
         operation.outcomes[outcome as usize].inc();
-        // Instant redirects would make a slow cluster look fast.
+        // Rejections are not timed, because instant redirects would make a slow cluster look fast.
         if outcome == Outcome::Rejected {
             return;
         }
@@ -212,7 +212,7 @@ impl Timers {
         self.pending.push_back(Pending { id, operation, started: now, activity: None });
     }
 
-    /// Says what the request that was started last does.
+    /// Records the activity of the most recently started request.
     pub(crate) fn describe(&mut self, activity: Activity) {
         if let Some(last) = self.pending.back_mut() {
             last.activity = Some(activity);
@@ -234,7 +234,8 @@ impl Timers {
         }
     }
 
-    /// Most answers come in order, and ids ascend unless a client resends a request.
+    /// Removes a pending request. Most answers come in order, and ids ascend unless a client
+    /// resends a request.
     fn take(&mut self, id: u64) -> Option<Pending> {
         if self.pending.front()?.id == id {
             return self.pending.pop_front();

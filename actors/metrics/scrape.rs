@@ -185,8 +185,8 @@ impl Scrape<'_> {
     }
 }
 
-/// A quota with its prefix as a label. The encoder writes labels as they are, so what could end one
-/// is written as in a URL.
+/// A quota with its prefix as a label. The encoder does not escape labels, so bytes that could end
+/// a label are percent-encoded, as in a URL.
 fn named((prefix, quota): (&Bytes, &Quota)) -> (String, Quota) {
     let written = |byte: &u8| match byte {
         b'"' | b'\\' | b'%' | ..b' ' | 0x7f.. => format!("%{byte:02X}"),

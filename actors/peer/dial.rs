@@ -93,7 +93,8 @@ const HEARD: Duration = Duration::from_secs(2);
 const WELCOME: Duration = Duration::from_secs(10);
 
 impl Dial {
-    /// Whether this node started from its list, and has neither voted nor heard a leader since.
+    /// Whether this node started without data, from its configured member list, and has neither
+    /// voted nor heard a leader since.
     pub(super) fn is_empty(&self) -> bool {
         self.view.first_start.was_closed() && self.view.lock().term == FIRST_TERM
     }
@@ -149,10 +150,10 @@ impl Dial {
     /// The peer's configured address, if the whole cluster seems to have moved.
     ///
     /// Addresses normally change through the log, which needs a quorum. If all nodes have moved,
-    /// only the configuration has the new addresses. It is trusted only if this node hears no
-    /// leader and no majority of the voters kept its address. An outdated file may list a few old
-    /// addresses, at which a copy of an old disk could still answer. The handshake verifies the
-    /// peer's id and disk in any case.
+    /// only the configuration has the new addresses. The configuration is trusted only if this node
+    /// hears no leader, and no majority of the voters kept their addresses. An outdated file may
+    /// list a few old addresses, at which a copy of an old disk could still answer. The handshake
+    /// verifies the peer's id and disk in any case.
     fn moved_to(&self) -> Option<String> {
         let configured = self.settings.configured.get(&self.peer)?;
         let hears = self.view.contact_age().is_some_and(|age| age < HEARD);

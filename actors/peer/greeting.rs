@@ -34,9 +34,9 @@ pub(super) async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<
     }
 }
 
-/// Handles a refusal. The node halts if the peer knows this node with another disk, since its
-/// log and votes are then lost, or knows that it was removed. The exception is a node that hears a
-/// leader: it is a member, and the refusing peer is out of date.
+/// Handles a refusal. This node halts if the peer says that it was removed, or that it had another
+/// disk, since its log and votes are then lost. It does not halt while it hears a leader: then it
+/// is a member, and the refusing peer is out of date.
 fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {
     let Handshake::Refused(refused) = answer else {
         return NoConnection::unverified("an unexpected answer during the handshake".to_owned());

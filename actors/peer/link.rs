@@ -40,9 +40,9 @@ const ANSWERS_READ_BYTES: usize = 8 << 10;
 /// the websocket library moves the rest of the frame, which is slow for large frames.
 const WRITE_BYTES: usize = 2 << 20;
 
-/// No message is packed together with others beyond this size.
+/// Messages are packed together only up to this size.
 const PACK_BYTES: usize = 256 << 10;
-/// The longest report of a peer. One about its clients may have several hundred rows.
+/// The size limit of a peer's report. A report about its clients may have several hundred rows.
 const PICTURE_BYTES: usize = 2 << 20;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
@@ -51,7 +51,7 @@ const FIRST_START_PAUSE: Duration = Duration::from_millis(80);
 /// The first handshake timeout. A proxy can lose a message, so the handshake is then restarted.
 /// Later attempts get more time, for slow links.
 const SHORTEST_HANDSHAKE: Duration = Duration::from_secs(1);
-/// How long it may take to open a websocket, and again to shake hands on it.
+/// The longest timeout for opening a websocket. The handshake on it then gets the same time.
 pub const LONGEST_HANDSHAKE: Duration = Duration::from_secs(4);
 
 /// Keeps a connection to the peer open, dialling again after each failure.
@@ -111,8 +111,8 @@ pub(crate) async fn keep_connected(
     }
 }
 
-/// Opens a websocket within `patience`, and then completes the handshake within as much again. On a
-/// slow link the two together take five round trips.
+/// Opens a websocket within `patience`, and then completes the handshake within another `patience`.
+/// On a slow link the two together take five round trips.
 ///
 /// # Errors
 /// If the peer cannot be reached in time, or refuses this node.
@@ -176,8 +176,8 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
     upgraded.map_err(no_peer)
 }
 
-/// Keeps a backlog in this process. The kernel would continue to send it after a crash, and the
-/// followers would think that the leader is alive.
+/// Limits the unsent bytes in the kernel, so that a backlog stays in this process. The kernel would
+/// continue to send it after a crash, and the followers would think that the leader is alive.
 fn limit_unsent(stream: &tokio::net::TcpStream) {
     #[cfg(target_os = "linux")]
     if let Err(error) = socket2::SockRef::from(stream).set_tcp_notsent_lowat(128 << 10) {

@@ -1,7 +1,7 @@
 //! PeerActor owns the outgoing connection to one other member, which a task dials (`link.rs`). It
 //! limits the queued bytes, and drops messages while disconnected, because Raft resends them.
-//! Messages from the peer arrive at the server, on a connection that the peer dials. Only its fast
-//! heartbeats arrive on this one.
+//! Messages from the peer arrive at the server, on a connection that the peer dials. Only the
+//! peer's fast heartbeats arrive on the outgoing connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -14,7 +14,8 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use crate::view::View;
 use crate::view::traffic::PeerTraffic;
 
-/// The shortest of this many samples counts, so that one stall is not taken for distance.
+/// The round trip is the shortest of this many samples, so that one stall is not mistaken for
+/// distance.
 const SAMPLES: usize = 3;
 /// The pause between an answer and the next ping.
 const PAUSE: Duration = Duration::from_secs(2);

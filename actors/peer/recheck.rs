@@ -43,7 +43,8 @@ pub(crate) async fn keep_checking(dialler: Dialler) {
     }
 }
 
-/// The other members that have an open connection. Older versions have no path for a short one.
+/// The other members that have an open connection. Empty while any member is too old to serve the
+/// URL path that the check uses.
 fn connected(view: &View) -> Vec<Member> {
     if view.first_start.is_closed() || !view.members_reach(V0_3) {
         return Vec::new();

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 type Secret = Option<Vec<u8>>;
 
-/// The secret that a node proves when it accepts a connection, and another that it accepts when it
-/// dials. Clones share them.
+/// A node's two secrets. It proves its own secret when it accepts a connection. When it dials, it
+/// also accepts the other secret. Clones share both.
 #[derive(Clone, Default)]
 pub struct Secrets(Arc<Mutex<[Secret; 2]>>);
 

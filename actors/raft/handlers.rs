@@ -11,7 +11,7 @@ use crate::messages::{
     SnapshotSent, SnapshotStarted, Stop, Tick,
 };
 
-/// Writes the handler of each message that needs nothing but its input.
+/// Generates the handler of each message that only has to be turned into an input.
 macro_rules! inputs {
     ($($message:ident $fields:tt => $input:expr,)*) => {$(
         impl Handler<$message> for RaftActor {

@@ -137,7 +137,7 @@ impl RaftActor {
         effects.write_took.inspect(|took| self.view.pulses.writes.beat(now, *took));
     }
 
-    /// Sends the state machine its entries, and then what depends on them.
+    /// Sends the state machine its entries, and then the requests that depend on them.
     fn change_state(&self, effects: &mut Effects, ctx: &Context<Self>) {
         let state_machine = &self.below.state_machine;
         if let Some(replica::Apply { entries, waiting }) = effects.apply.take() {
@@ -158,7 +158,7 @@ impl RaftActor {
         }
     }
 
-    /// Passes on the orders about the log and snapshots.
+    /// Passes on the replica's commands about the log and snapshots.
     fn compact(&self, effects: &mut Effects) {
         if let Some(through) = effects.trim.take() {
             self.below.log_store.do_send(Trim(through));

@@ -1,8 +1,8 @@
 //! The node's clock, which measures only elapsed time.
 //!
-//! It keeps running while the machine is suspended, because the other nodes do too: a heartbeat or
-//! read lease from before the suspension is out of date. `std::time::Instant` does not guarantee
-//! this, and on Linux it stops (clock_gettime(2), `CLOCK_MONOTONIC`).
+//! It keeps running while the machine is suspended, because the other nodes keep running too: a
+//! heartbeat or read lease from before the suspension is out of date. `std::time::Instant` does not
+//! guarantee this, and on Linux it stops (clock_gettime(2), `CLOCK_MONOTONIC`).
 
 use std::time::Duration;
 

@@ -6,7 +6,7 @@
 //! 1. The failing thread marks the node's [`Fate`]. Every task checks that mark before it runs
 //!    (`tasks.rs`), and none runs again.
 //! 2. Once the threads that serve connections have seen the mark, the listeners close.
-//! 3. The node's owner hears the reason. The binary exits here.
+//! 3. The reason is reported to the node's owner. The binary exits here.
 //! 4. The failing call unwinds, and the owner ends the threads with [`Fate::join_threads`]. That
 //!    frees the node's memory, sockets and files. No actor handles another message meanwhile.
 //!
@@ -140,7 +140,7 @@ impl Fate {
         self.0.threads.join();
     }
 
-    /// If the node has halted, waits until its owner has heard why.
+    /// If the node has halted, waits until the reason has been reported to its owner.
     pub fn await_report(&self) {
         if self.has_halted() {
             self.0.reported.wait();
@@ -156,7 +156,8 @@ impl Fate {
         if self.0.has_halted.swap(true, Ordering::AcqRel) {
             return;
         }
-        // The logger is the program's. If it panics, the owner must still hear of the end.
+        // The logger belongs to the host program. Even if it panics, the halt must be reported to
+        // the owner.
         drop(catch_unwind(|| log::error!("{}", halted.why)));
         self.await_silent_workers();
         for server in &self.serving().servers {
@@ -212,7 +213,7 @@ pub fn disk_failed(error: &StoreError) -> ! {
 
 /// Whether the calling thread's node has halted.
 pub(crate) fn has_halted() -> bool {
-    // Tasks may be dropped after their thread's locals.
+    // Use `try_with`, because a task may be dropped after its thread's locals are destroyed.
     CURRENT.try_with(|fate| fate.get().is_some_and(Fate::has_halted)).unwrap_or(false)
 }
 

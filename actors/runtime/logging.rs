@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use quorate_core::kv::Command;
 use quorate_core::types::{Entry, Payload};
 
-/// The same sentence is logged again after this time.
+/// The same line is logged again only after this time.
 const EVERY: Duration = Duration::from_secs(60);
-/// The most different sentences in that time. It bounds the log and the memory.
+/// The most distinct lines that are logged within `EVERY`. This bounds the log and the memory.
 const MOST: usize = 100;
 
 /// The lines logged in the last minute.

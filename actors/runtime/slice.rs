@@ -1,4 +1,4 @@
-//! Cuts long work by time, so that the other tasks of a thread never wait long.
+//! Splits long work into time slices, so that the other tasks of a thread never wait long.
 
 use std::time::{Duration, Instant};
 

@@ -150,7 +150,7 @@ pub(crate) fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) {
     fate.threads().add(Thread::Plain(handle));
 }
 
-/// Whether the calling thread's node still needs it. Never returns if the node has halted.
+/// Whether the node still needs the calling thread. Never returns if the node has halted.
 pub(crate) fn goes_on() -> bool {
     unwind_if_halted();
     !Fate::current().threads().are_ending()

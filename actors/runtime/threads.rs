@@ -42,7 +42,8 @@ impl Threads {
         self.all.lock().unwrap_or_else(PoisonError::into_inner).push(thread);
     }
 
-    /// Ends the threads in the order in which they began, so that each outlives its senders.
+    /// Ends the threads in the order in which they were started, so that each outlives the threads
+    /// that send to it.
     pub(super) fn join(&self) {
         self.are_ending.store(true, Ordering::Release);
         let all = std::mem::take(&mut *self.all.lock().unwrap_or_else(PoisonError::into_inner));

@@ -1,4 +1,5 @@
-//! Reads values from files on other threads, so that a slow disk holds up only those who need them.
+//! Reads values from files on other threads, so that a slow disk delays only the requests that need
+//! those values.
 
 use std::sync::Arc;
 
@@ -7,14 +8,15 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::tasks;
 
-/// The most reads that one thread has under way. More would take the pool from its other long work.
+/// The most reads that one thread has in progress. More would crowd out the pool's other long work.
 const READS: usize = 8;
 
 thread_local! {
     static TURNS: Arc<Semaphore> = Arc::new(Semaphore::new(READS));
 }
 
-/// Brings values into memory for as long as the result is held. Without any, it returns at once.
+/// Loads values into memory, where they stay while the result is held. Returns at once if there are
+/// no values.
 pub async fn load(values: Option<LargeValues>) -> Loan {
     match values {
         // Boxed, because it is rare, and would enlarge the future of every call.

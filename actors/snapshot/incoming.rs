@@ -34,8 +34,8 @@ const NO_ROOM: &str = "too little space on the disk for the state, or too few in
 const PATIENCE: Duration = Duration::from_secs(300);
 
 pub(super) struct Whole {
-    /// The state, until it is installed. It is the original: a point-in-time copy would block the
-    /// node while rebuilding its index.
+    /// The received state, until it is installed. This is the original, because a point-in-time
+    /// copy would block the node while it rebuilds its index.
     pub(super) state: Option<StateMachine>,
     /// Answered once the snapshot is installed.
     pub(super) reply: oneshot::Sender<SnapshotMessage>,
@@ -122,9 +122,9 @@ impl SnapshotActor {
         Ok((done < all).then(|| Bytes::copy_from_slice(receiving.builder.last())))
     }
 
-    /// Whether a state of this size may be saved as the checkpoint now. Waiting for room would
-    /// block log replication, which may work instead. A node without any state has no such
-    /// alternative.
+    /// Whether a state of this size may be saved as the checkpoint now. If there is no room,
+    /// refusing is better than waiting, which would block log replication: the node may still catch
+    /// up from the log. A node without any state cannot, so it always accepts.
     fn may_store(&self, bytes: u64) -> bool {
         self.view.measure_disk();
         self.view.raft().lacks_state || self.view.space.has_room_for(bytes + ROUNDED)

@@ -21,8 +21,8 @@ use crate::view::View;
 pub const PIECE_BYTES: usize = 256 << 10;
 /// The most unacknowledged pieces.
 const AHEAD: usize = 4;
-/// The timeout for an answer, after which the transfer resumes on a new connection. For slow links,
-/// it doubles with each attempt without progress after the first.
+/// The timeout for an answer, after which the transfer resumes on a new connection. To allow for
+/// slow links, it doubles after each attempt that makes no progress, except the first.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(200);
 /// After this many attempts without progress, the transfer restarts with a newer state.
@@ -151,8 +151,8 @@ async fn transfer(
 impl Lane {
     /// Describes an answer that ends this attempt.
     fn refused(&mut self, answer: SnapshotMessage) -> String {
-        // An installation may outlast all attempts, so it counts as progress. A refusal may be
-        // permanent.
+        // An installation may take longer than all attempts together, so it counts as progress. A
+        // refusal does not, because it may be permanent.
         self.progressed = answer == SnapshotMessage::Installing;
         match answer {
             SnapshotMessage::Refused(why) => why,

@@ -13,7 +13,8 @@ const UNACKNOWLEDGED: Duration = Duration::from_secs(5);
 const PROBES: u32 = 3;
 
 /// Makes the kernel close a dead connection, whether idle or busy. The kernel also closes it if the
-/// other end stops reading, which the tasks cannot detect. Clients get `patience` as the timeout.
+/// other end stops reading, which the tasks cannot detect. For a client's connection, `patience` is
+/// the timeout.
 pub fn watch(stream: &TcpStream, patience: Option<Duration>) {
     let socket = SockRef::from(stream);
     let time = patience.unwrap_or(UNACKNOWLEDGED);
@@ -27,9 +28,9 @@ pub fn watch(stream: &TcpStream, patience: Option<Duration>) {
 }
 
 /// Schedules all keepalive probes within `time`. After that time Linux closes the connection if the
-/// last probe was unanswered, however few were sent (tcp(7), `TCP_USER_TIMEOUT`).
+/// last probe was unanswered, no matter how few were sent (tcp(7), `TCP_USER_TIMEOUT`).
 fn probes(time: Duration) -> TcpKeepalive {
-    // The system takes whole seconds.
+    // The operating system accepts only whole seconds.
     let between = Duration::from_secs((time / (PROBES + 2)).as_secs().max(1));
     let first = time.saturating_sub(between * PROBES).max(between);
     TcpKeepalive::new().with_time(first).with_interval(between).with_retries(PROBES)

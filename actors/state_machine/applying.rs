@@ -1,4 +1,5 @@
-//! Changes the state so that its readers never wait long, and never see a state before its mark.
+//! Changes the state so that its readers never wait long, and never see a state whose mark is not
+//! published yet.
 
 use quorate_core::health::member_rows;
 use quorate_core::kv::{Replaced, StateMachine};
@@ -18,9 +19,9 @@ const PART_ENTRIES: usize = 128;
 const PART_BYTES: usize = 1 << 20;
 
 impl StateMachineActor {
-    /// Applies entries and collects the answers to their requests. What does not fit in a slice of
-    /// time is applied [aside](Self::aside). Returns the values that are left to [spill](Self::spill),
-    /// and the copy that readers had meanwhile.
+    /// Applies entries and collects the answers to their requests. Entries that do not fit in a
+    /// time slice are applied [aside](Self::aside). Returns the values that are left to
+    /// [spill](Self::spill), and the copy of the state that readers used meanwhile.
     pub(super) fn apply(
         &self,
         entries: &[Entry],
@@ -100,8 +101,8 @@ impl StateMachineActor {
         result
     }
 
-    /// Makes a long change, while readers use a copy of the state before it. Also returns that copy,
-    /// because dropping it takes long too.
+    /// Makes a long change, while readers use a copy of the state from before the change. Also
+    /// returns that copy, because dropping it takes long too.
     pub(super) fn aside<T>(
         &self,
         change: impl FnOnce(&mut StateMachine) -> T,
@@ -119,7 +120,7 @@ impl StateMachineActor {
     }
 }
 
-/// Splits entries into short parts. One ends at each index whose hash is recorded.
+/// Splits entries into short parts. A part ends at each index whose hash is recorded.
 fn parts(entries: &[Entry]) -> impl Iterator<Item = &[Entry]> {
     let mut count = 0;
     let mut bytes = 0;

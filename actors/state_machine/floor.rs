@@ -50,7 +50,7 @@ impl Gate {
 }
 
 impl StateMachineActor {
-    /// Keeps a message about watches if it must wait.
+    /// Returns a message about watches if it can be handled at once. Otherwise keeps it for later.
     pub(super) fn pass_watching(
         &mut self,
         message: Watching,
@@ -61,7 +61,7 @@ impl StateMachineActor {
         }
         if matches!(message.what, Attention::Ended(_)) {
             self.gate.watches.retain(|(_, held)| held.connection != message.connection);
-            // Its watches may have begun before the gate closed.
+            // Handle it anyway: the connection may have watches from before the gate closed.
             return Some(message);
         }
         self.gate.watches.push((self.view.clock.now() + PATIENCE, message));
@@ -80,8 +80,8 @@ impl StateMachineActor {
         }
     }
 
-    /// Refuses the requests that have waited too long, again and again until the floor is reached.
-    /// Streams go on waiting, because etcd's clients never retry a refused watch.
+    /// Refuses the requests that have waited too long, and repeats this check until the floor is
+    /// reached. Streams keep waiting, because etcd's clients never retry a refused watch.
     pub(super) fn refuse_overdue(&mut self, ctx: &mut Context<Self>) {
         self.gate.is_checking = !self.view.shared.admits_watches();
         if !self.gate.is_checking {

@@ -74,7 +74,7 @@ impl StateMachineActor {
         actor
     }
 
-    /// Publishes what follows from a new state in the view: its tokens and its mark.
+    /// Publishes a new state's tokens and mark in the view.
     fn show(&self, state: &StateMachine) {
         self.view.access.show(state.access(), state.position());
         self.view.shared.set_mark(Mark::of(state, self.gate.floor));

@@ -43,8 +43,9 @@ pub(crate) fn answer(
     }
 }
 
-/// Answers the confirmed questions that only ask whether their index is applied, if it is. They then
-/// wait for nothing that the state machine does meanwhile. Returns the other questions.
+/// Answers the confirmed reads that only wait for their index to be applied, if that index is
+/// applied. These reads then do not wait for the state machine's current work. Returns the other
+/// questions.
 pub(crate) fn answer_from_mark(view: &View, all: Vec<(Index, Question)>) -> Vec<(Index, Question)> {
     let Mark { summary, answerable, .. } = view.shared.mark();
     let mut answers = Answers::default();

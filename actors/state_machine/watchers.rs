@@ -88,8 +88,8 @@ impl Watchers {
         self.send(notices);
     }
 
-    /// Logs and counts the end of some watches. What a client did itself is not worth a line by
-    /// default.
+    /// Logs and counts the end of some watches. By default, watches that the client ended itself
+    /// are not logged.
     fn ended(&self, connection: u64, count: usize, why: WatchEnd) {
         self.metrics.watches.set(i64::try_from(self.publisher.count()).unwrap_or(i64::MAX));
         if count > 0 {
@@ -157,7 +157,8 @@ impl StateMachineActor {
         }
     }
 
-    /// Prepares the history for a watch that starts long ago, without holding up the readers.
+    /// Prepares the history for a watch that starts at an old revision, without holding up the
+    /// readers.
     fn open_history(&mut self, what: &Attention) {
         let (watch, is_stream) = match what {
             Attention::Asked(_, WatchOp::Begin(begin), _) => (&begin.watch, false),

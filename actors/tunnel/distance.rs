@@ -10,7 +10,7 @@ use crate::view::View;
 
 /// With a shorter round trip to the leader, relaying costs more than it saves.
 const FAR: Duration = Duration::from_millis(2);
-/// The same for a loopback address, where a few milliseconds mean a busy machine.
+/// Like `FAR`, for a loopback address, where a few milliseconds only mean that the machine is busy.
 const FAR_ON_LOOPBACK: Duration = Duration::from_millis(15);
 
 /// The voters that are far away, with their round trips.
@@ -37,8 +37,8 @@ pub(super) fn is_close(view: &View, members: &Membership, leader: Option<NodeId>
     measured(view, leader).is_some_and(|(leader, time)| time < far_from(members, leader) / 2)
 }
 
-/// Whether a client runs on this node's machine, and the cluster on several. That is more reliable
-/// than timing a program that has just started.
+/// Whether a client runs on this node's machine, while all other members run elsewhere. This test
+/// is more reliable than timing a program that has just started.
 pub(super) fn is_beside(members: &Membership, own: NodeId, client: IpAddr) -> bool {
     let client = client.to_canonical();
     let is_here = |ip: IpAddr| ip.is_loopback() || Some(ip) == address(members, own);
@@ -59,7 +59,7 @@ fn far_from(members: &Membership, peer: NodeId) -> Duration {
     if address(members, peer).is_some_and(|ip| ip.is_loopback()) { FAR_ON_LOOPBACK } else { FAR }
 }
 
-/// A member's IP address, if that takes no look-up.
+/// A member's IP address, if it is known without a DNS look-up.
 fn address(members: &Membership, id: NodeId) -> Option<IpAddr> {
     match members.member(id)?.peer.rsplit_once(':')?.0 {
         "localhost" => Some([127, 0, 0, 1].into()),

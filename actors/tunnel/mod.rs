@@ -42,7 +42,7 @@ pub(crate) struct TunnelActor {
     applicants: Vec<(Moment, Bind)>,
     /// The connections of the open tunnel, by number.
     bound: BTreeMap<u64, Bound>,
-    /// After a stuck tunnel or a snapshot, clients are sent to the leader until then.
+    /// After a stuck tunnel or a snapshot, clients are redirected to the leader until this moment.
     suspended_until: Moment,
     is_drain_due: bool,
     has_timer: bool,
@@ -108,7 +108,7 @@ impl TunnelActor {
         let is_fit = now >= self.suspended_until && self.local.view.is_kept_up();
         let route = self.links.route(now, || false).filter(|it| is_fit && it.connection != LOCAL);
         let Some(ended) = self.tunnels.follow(route) else { return };
-        // The leader then forgets the link's connections.
+        // Closing the link makes the leader forget the connections that it carried.
         self.links.close(ended);
         for bound in std::mem::take(&mut self.bound).into_values() {
             bound.unbound.do_send(Unbound);

@@ -1,7 +1,7 @@
 //! Finds two processes that claim to be one member, as when a copy of its disk was started too.
 //!
-//! A process gives up its Raft connection before it opens the next. So if an older connection goes on
-//! sending pings beside a newer one, they belong to two processes.
+//! A process closes its Raft connection before it opens the next. So if an older connection keeps
+//! sending pings while a newer one is open, the two belong to different processes.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,7 +11,7 @@ use quorate_core::types::{Moment, NodeId};
 
 /// A connection that was given up can still deliver a late ping or two.
 const PINGS: u32 = 3;
-/// Pings that arrive closer together count once.
+/// Pings that arrive closer together than this count as one.
 const APART: Duration = Duration::from_secs(1);
 /// A connection without a ping for this long no longer counts.
 const SILENCE: Duration = Duration::from_secs(10);
@@ -56,7 +56,7 @@ impl Duplicates {
         });
     }
 
-    /// A member with two processes, and where these connect from.
+    /// A member that runs as two processes, and the addresses that they connect from.
     pub(super) fn find(&self, now: Moment) -> Option<(NodeId, [String; 2])> {
         self.lock().iter().find_map(|(peer, open)| {
             let mut alive = open.iter().filter(|it| now.since(it.pinged) < SILENCE);

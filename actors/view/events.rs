@@ -26,8 +26,8 @@ pub struct Event {
     pub other: u64,
     /// Human-readable details.
     pub why: String,
-    /// The last sign of life before a silence, on the node's clock. In an election it is that of
-    /// the previous leader.
+    /// The time of the last sign of life before a silence, on the node's clock. In an election, it
+    /// is when the previous leader was last heard.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
     /// In an election, the last index in the node's log.
@@ -142,7 +142,7 @@ fn refusal_reason(why: &NoVote) -> String {
 #[derive(Debug, Default)]
 pub struct EventLog {
     kept: Mutex<Kept>,
-    /// What an operator needs to know afterwards. It outlasts the process.
+    /// The events that an operator may need later. They survive a restart.
     pub timeline: Arc<super::timeline::Timeline>,
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use quorate_core::types::{Membership, Moment};
 
-/// How long an address is remembered. Another server may get it, so the trust must end.
+/// How long an address is remembered. It cannot be trusted forever, because another server may get
+/// it.
 const GRACE: Duration = Duration::from_secs(600);
 
 /// When each address was last a member's.

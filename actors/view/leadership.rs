@@ -1,4 +1,4 @@
-//! Follows the changes of leader and members, for those who wait for one.
+//! Tracks changes of the leader and the members, for the tasks that wait for such a change.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Exchanges the members' [levels](quorate_core::levels) and keeps them on the disk, and draws the
-//! random numbers of sessions, leases and stores, which depend on them.
+//! Exchanges the members' [levels](quorate_core::levels) and saves them on the disk. Also draws the
+//! random numbers of sessions, leases and stores, whose use depends on the levels.
 //!
 //! Each side of a connection between nodes sends its level in a header of the websocket's upgrade.
 //! Version 0.1.0 neither sends nor reads it, so a node without the header is at level 0.
@@ -58,8 +58,9 @@ impl SavedLevels {
 
     /// Saves a change in the background. Call it at each tick.
     ///
-    /// The used level makes older versions refuse the disk with a clear message. Safety does not
-    /// depend on it: without it they stop at the entry that they cannot read.
+    /// Saving the level that the data uses makes older versions refuse the disk with a clear
+    /// message. Safety does not depend on it: otherwise they stop at the first entry that they
+    /// cannot read.
     pub(crate) fn follow(&mut self, view: &View) {
         let used = view.shared.mark().used_level;
         if used > self.used {
@@ -76,7 +77,8 @@ impl SavedLevels {
         }
     }
 
-    /// Handshakes lock the disk on the network's threads, so it is not locked while it is written.
+    /// Saves in the background. `disk` is not locked during the write itself, because handshakes
+    /// take that lock on the network threads.
     fn save(
         &self,
         what: &'static str,

@@ -12,7 +12,7 @@ use quorate_core::wire::client::RoundTrip;
 use quorate_core::wire::peer::encode_message;
 use tokio::sync::watch;
 
-/// If a round trip takes at least this long, extra messages are sent to save one.
+/// If a round trip takes at least this long, extra messages are sent to avoid a round trip.
 const DISTANT: Duration = Duration::from_millis(1);
 
 /// The current round trip to each peer; `None` if its last ping went unanswered.
@@ -56,7 +56,7 @@ impl RoundTrips {
     }
 }
 
-/// The newest message for each peer. It replaces one that is not written yet.
+/// The newest message for each peer. A new message replaces an earlier one that is not written yet.
 #[derive(Debug, Default)]
 pub struct ReturnPaths(Mutex<BTreeMap<NodeId, watch::Sender<Bytes>>>);
 

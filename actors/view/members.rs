@@ -34,7 +34,7 @@ impl View {
         self.shared.members_reach(level)
     }
 
-    /// The members, as rows of `members`.
+    /// The members, as rows of the answer to a `members` request.
     pub fn members(&self) -> Vec<MemberInfo> {
         member_rows(&self.lock().membership)
     }

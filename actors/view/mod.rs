@@ -4,7 +4,8 @@
 //! checks again. The tokens and the store are exact: each is published before anything is answered
 //! that depends on it.
 //!
-//! A thread takes locks only from left to right, and none twice, not even the state's to read:
+//! A thread takes the locks below only from left to right. It takes no lock twice, not even the
+//! state's read lock:
 //!
 //! ```text
 //!   state ─► the metrics' history ─► Raft's status ─► levels, capacities or the mark
@@ -125,7 +126,7 @@ pub struct Transfers {
     /// The progress of the incoming snapshot in percent, or [`NOT_RECEIVING`].
     pub receiving: AtomicU64,
     /// The highest index of a snapshot that a leader has offered. Heartbeats do not show a follower
-    /// how far it is behind, because their commit index ends where its log does.
+    /// how far it is behind, because their commit index is capped at the end of the follower's log.
     pub(crate) offered: AtomicU64,
     /// When a backup was last downloaded to its end, in seconds since 1970; 0 if none was.
     pub(crate) backed_up: AtomicU64,
@@ -226,8 +227,8 @@ impl View {
         self.lock().is_kept_up(now)
     }
 
-    /// Whether a quorum may be at work without this node. A silent peer may be cut off or down, so
-    /// only one whose machine refuses connections counts as down.
+    /// Whether the other members may have a working quorum without this node. A silent peer may be
+    /// cut off or down, so a peer counts as down only if its machine refuses connections.
     pub fn others_may_serve(&self) -> bool {
         self.lock()
             .others_may_serve(|peer| self.peers.traffic.of(peer).is_down.load(Ordering::Relaxed))
@@ -244,8 +245,8 @@ impl View {
         self.shared.mark().store
     }
 
-    /// The number in entity tags and etcd's headers, which cannot leave it out. The cluster's id
-    /// stands in until the store has a number, which it gets only once no member runs 0.1.0.
+    /// The store's number for entity tags and etcd's headers, which always need one. The cluster's
+    /// id is used until the store has a number, which it gets only once no member runs 0.1.0.
     pub fn store_or_stand_in(&self) -> StoreId {
         Some(self.store()).filter(|store| store.is_known()).unwrap_or(StoreId(self.cluster_id().0))
     }

@@ -1,5 +1,6 @@
-//! The members' names, as etcd's API lists them. They decide nothing, so they are not in the log:
-//! a node sends its own when it connects to a peer, and each remembers what it has heard.
+//! The members' names, as etcd's API lists them. No decision depends on them, so they are not in
+//! the log. A node sends its own name when it connects to a peer, and each node remembers the names
+//! that it has received.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,9 +1,10 @@
 //! The applied state, which StateMachineActor changes and the client threads read.
 //!
-//! Readers share the state itself under a lock. A copy for each batch would cost every write a copy
-//! of the memory around its key, and has no hash index. Nobody holds the lock for more than a few
-//! milliseconds: a long read takes a copy, and a long change leaves one behind the lock meanwhile.
-//! Raft's thread never takes the lock; it reads the [mark](quorate_core::replica::Mark).
+//! Readers share the state itself under a lock. A copy for each batch would force every write to
+//! copy the memory around its key, and such a copy has no hash index. Nobody holds the lock for
+//! more than a few milliseconds: a long read takes a copy, and a long change leaves a copy under
+//! the lock for the readers. Raft's thread never takes the lock; it reads the
+//! [mark](quorate_core::replica::Mark).
 
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -12,7 +13,7 @@ use quorate_core::wire::client::{ErrorCode, Failure};
 
 use crate::runtime::logging::Repeated;
 
-/// A panic leaves the state half changed, and halts the node.
+/// Why the lock is not poisoned: a panic leaves the state half changed, and so halts the node.
 const WHOLE: &str = "no thread has failed while it changed the state";
 
 /// The state, and what its readers share.
@@ -34,13 +35,13 @@ impl SharedState {
         self.state.write().expect(WHOLE)
     }
 
-    /// The counts of earlier reads, from which those of later pages are derived.
+    /// The key counts of earlier range reads, from which the counts of later pages are derived.
     pub(crate) fn counts(&self) -> MutexGuard<'_, Counts> {
         lock(&self.counts)
     }
 
-    /// Logs which setting helps if a client asks for a revision that is gone, once a minute. etcd's
-    /// clients match the text of that error, so the error itself cannot name the setting.
+    /// If a client asks for a compacted revision, logs which setting helps, at most once a minute.
+    /// etcd's clients match the text of that error, so the error itself cannot name the setting.
     pub(crate) fn note_failure(&self, failure: &Failure) {
         if failure.code == ErrorCode::Compacted && lock(&self.compacted).is_due("compacted") {
             log::warn!(

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quorate_core::kv::Access;
 use quorate_core::types::Position;
 
-/// The newest tokens, and how often they have changed.
+/// The newest tokens, and how many times they have changed.
 #[derive(Debug, Default)]
 pub struct AppliedAccess {
     newest: Mutex<Newest>,
@@ -40,7 +40,7 @@ impl AppliedAccess {
         }
     }
 
-    /// How often the tokens have changed.
+    /// How many times the tokens have changed.
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::SeqCst)
     }

@@ -1,5 +1,6 @@
-//! Records events for the web UI and the timeline, including the ones that the core has no notes for: when a node
-//! was last heard, when it came back, and when this process stood still. Raft never reads them.
+//! Records events for the web UI and the timeline, including the ones that the core has no notes
+//! for: when a node was last heard, when it came back, and when this process was paused. Raft never
+//! reads them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use super::{View, timeline};
 
 /// A longer gap between two ticks means that the process did not run.
 const STANDSTILL: Duration = Duration::from_millis(500);
-/// A follower is missed after this many election timeouts. Shorter gaps are common under load.
+/// A follower counts as missing after this many election timeouts. Shorter gaps are common under
+/// load.
 const MISSED_TIMEOUTS: u32 = 4;
 
 pub(crate) struct Witness {
@@ -131,7 +133,8 @@ impl Witness {
         if std::mem::replace(logged_quota, quota) != quota {
             log::info!("quota: {}, the lowest of the members", in_words(quota));
         }
-        // A store may cross its quota with every write, so the log waits for some room.
+        // A store may cross its quota with every write, so the recovery is logged only once there
+        // is some room.
         if !*is_full && size >= quota {
             *is_full = true;
             log::warn!(
@@ -147,7 +150,8 @@ impl Witness {
         }
     }
 
-    /// The thread that logs the other alarms reads files, so it may hang with the disk.
+    /// Logs when the disk begins or ceases to hang. The thread that logs the other alarms cannot do
+    /// this, because it reads files and may hang too.
     fn log_disk(&mut self, hangs: bool) {
         match (std::mem::replace(&mut self.disk_hangs, hangs), hangs) {
             (false, true) => log::warn!(
@@ -185,7 +189,8 @@ impl Witness {
         self.record(Event { at: now.0, ..event });
     }
 
-    /// Followers would repeat what the leader records, so only some events are in the timeline.
+    /// Records an event. Only some events also go into the timeline, because followers would repeat
+    /// what the leader records.
     fn record(&self, event: Event) {
         let kind = match event.what {
             EventKind::Leads | EventKind::StepsDown | EventKind::HandsOver => {

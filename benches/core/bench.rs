@@ -45,7 +45,7 @@ fn entries(first: u64, count: u64, keys: u64) -> Vec<Entry> {
     numbers.map(entry).collect()
 }
 
-/// Three nodes, one thread: from the proposal to the leader's apply.
+/// Measures the time from a proposal until the leader applies it, with three nodes in one thread.
 fn commit(criterion: &mut Criterion) {
     let mut bench = criterion.benchmark_group("commit, three nodes");
     for outstanding in [1, 64, 256, 1_024] {

@@ -48,7 +48,7 @@ impl Group {
     /// Proposes `count` commands at once, and runs until the leader has applied them.
     ///
     /// # Panics
-    /// When they are not committed.
+    /// If the commands are not committed.
     pub(crate) fn commit(&mut self, count: u64, command: &Bytes) {
         self.now += 100;
         let tickets = self.next..self.next + count;

@@ -50,7 +50,7 @@ pub(crate) async fn run(writes: u64) {
     println!("{} writes failed; {:?}", writers.finish().await.len(), cluster.settled().await);
 }
 
-/// One follower is away for 200,000 writes, again and again, all under full load.
+/// Repeatedly takes one follower away for 200,000 writes, all under full load.
 pub(crate) async fn absences(count: u64, outstanding: u64) {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader_of(&[1, 2, 3]).await;

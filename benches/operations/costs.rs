@@ -33,7 +33,8 @@ enum Work {
     GrpcGets,
 }
 
-/// Exits with 1 if an operation costs more than is recorded, unless it `records` the new figures.
+/// Exits with 1 if an operation costs more than its recorded figure. If `records` is true, saves
+/// the new figures instead.
 pub(crate) async fn run(records: bool) {
     let found = measure().await;
     let text = std::fs::read_to_string(RECORD).expect("the recorded figures");
@@ -87,7 +88,8 @@ async fn instructions(work: Work) -> u64 {
     Command::new("kill").arg(node.id().to_string()).status().expect("the node can be stopped");
     assert!(node.wait().expect("it ends").success(), "the node has failed");
     let counts = std::fs::read_to_string(counts).expect("valgrind has written its counts");
-    // The threads of sled spin here at a start, for as long as the scheduler lets them.
+    // Skip this function: at startup, sled's threads spin in it for as long as the scheduler lets
+    // them.
     let functions = counts.split("\nfn=").skip(1).filter(|it| !it.starts_with("<sled::lazy::Lazy"));
     let lines = functions
         .flat_map(str::lines)

@@ -1,4 +1,5 @@
-//! What a node needs for its data, and whether greedy clients can make it exceed its memory.
+//! Measures how much memory and disk a node needs for its data, and whether greedy clients can make
+//! it exceed its memory.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -52,8 +53,9 @@ async fn follow_disk<T>(cluster: &Cluster, peak: &Cell<u64>) -> T {
     }
 }
 
-/// Fills three nodes to their quota beside other greedy clients, makes one of them receive a snapshot,
-/// restarts all, and deletes everything. Prints the highest memory of a node after each step.
+/// Fills three nodes to their quota while other greedy clients run, makes one node receive a
+/// snapshot, restarts all, and deletes everything. Prints the highest memory of a node after each
+/// step.
 pub(crate) async fn greedy(mebibytes: u64, value_bytes: u64) {
     let more = format!(
         "[raft]\ncatch_up_bytes = 67_108_864\n[runtime]\nmemory_bytes = {}\n",

@@ -1,4 +1,5 @@
-//! How long a modest reader waits beside the longest kinds of work, and whether the leader stays.
+//! Measures how long a light reader waits while the longest kinds of work run, and whether the
+//! leader changes.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +35,8 @@ impl Stage {
         let started = Instant::now();
         let result = work.await;
         let took = started.elapsed();
-        // Whatever the work has left behind, a write and its followers must get through it.
+        // The work may have left a backlog. Include it in the measurement, by making a write that
+        // must wait for it.
         self.node.put("last", 1).await.expect("a put");
         self.cluster.settled().await;
         let waits = reader.stop();

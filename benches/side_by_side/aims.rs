@@ -103,7 +103,7 @@ async fn delete_in(store: Store, keys: u64) -> io::Result<(f64, [f64; 2])> {
     if let Err(status) = heavy::try_delete_all(&node).await {
         assert!(heavy::has_timed_out(&status), "{status:?}");
     }
-    // The reads go on until a later write is through, since the delete may leave work behind.
+    // Keep reading until a later write has finished, since the delete may leave work behind.
     node.put("last", 1).await.expect("a put");
     let longest = reader.stop().linearizable;
     servers.await_idle().await;

@@ -1,4 +1,4 @@
-//! Times one request after another at the leader and at a follower, with the nodes far apart.
+//! Times sequential requests at the leader and at a follower, with the nodes far apart.
 
 use std::io;
 use std::time::Duration;

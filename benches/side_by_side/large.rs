@@ -1,5 +1,5 @@
-//! What a large store needs, and how long its rare events take: a backup, a failover, a start and a
-//! new member.
+//! Measures the resources that a large store needs, and how long its rare events take: a backup, a
+//! failover, a start and a new member.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -107,7 +107,8 @@ async fn fail_and_restart(servers: &mut Servers) -> io::Result<()> {
     let leader = Gateway::leader(&servers.addresses).await?;
     let other = servers.addresses[(leader + 1) % servers.addresses.len()].clone();
     let has_others = servers.addresses.len() > 1;
-    // A large process takes long to end, and the others must not wait for that.
+    // Time the failover on another thread, because a large process takes long to exit and the
+    // measurement must not wait for that.
     let failover = std::thread::spawn({
         let began = Instant::now();
         move || has_others.then(|| time_until_put(&other, began))
@@ -122,7 +123,7 @@ async fn fail_and_restart(servers: &mut Servers) -> io::Result<()> {
 }
 
 fn time_until_put(address: &str, began: Instant) -> Duration {
-    // The signal is sent long before this ends, so no put reaches the old leader.
+    // The kill signal is sent long before this sleep ends, so no put reaches the old leader.
     std::thread::sleep(Duration::from_millis(50));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let put =

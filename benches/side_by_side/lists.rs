@@ -41,7 +41,7 @@ pub(crate) async fn compare(rounds: u64, seconds: u64, megabytes: u64) -> io::Re
     Ok(())
 }
 
-/// The rate of one put at a time beside the lists.
+/// The rate of one put at a time, while a client reads the lists.
 pub(crate) async fn single_puts(store: Store, megabytes: u64, plan: Plan) -> io::Result<f64> {
     let servers = start(store, megabytes).await?;
     let mut runs = Runs::default();
@@ -53,7 +53,8 @@ async fn start(store: Store, megabytes: u64) -> io::Result<Servers> {
     let mut servers = crate::etcd_api::start(store).await?;
     let entries = megabytes * 1_000_000 / VALUE_BYTES as u64;
     fill_list(&servers.endpoints[0], entries, VALUE_BYTES).await?;
-    // Work that is left from the writes would slow the first run without lists.
+    // Run a warm-up load. Work left over from writing the list would otherwise slow the first run
+    // without lists.
     servers.choose_leader().await?;
     json_of(wire_load("gRPC", &servers, PUTS[0], 1 + megabytes / 200));
     Ok(servers)

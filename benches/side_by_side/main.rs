@@ -58,7 +58,7 @@ const KEYS: u64 = 10_000;
 /// The warm-up for ZooKeeper, which is slow until the JVM has compiled its hot code.
 const HEAT_SECONDS: u64 = 8;
 
-/// How long a rate is measured, and the size of the data in percent of the usual.
+/// How long a rate is measured, and the size of the data as a percentage of the default.
 #[derive(Clone, Copy)]
 struct Plan {
     rounds: u64,

@@ -50,7 +50,7 @@ impl Objects {
         objects
     }
 
-    /// Writes an object if nobody else has, which must hold.
+    /// Writes an object, guarded by its last revision. Panics if somebody else has changed it.
     async fn write(&self, node: &Grpc, number: usize) {
         let namespace = number as u64 % NAMESPACES;
         let key = Bytes::from(format!("/registry/pods/n{namespace:02}/pod-{number:08}"));
@@ -86,7 +86,8 @@ impl Objects {
         Seen { updates: writers.iter().map(|(count, _)| count).sum(), slowest, listed, compactions }
     }
 
-    /// Updates the writer's own objects. Returns how often, and the slowest time.
+    /// Updates the writer's own objects. Returns the number of updates, and the duration of the
+    /// slowest.
     async fn keep_writing(&self, node: &Grpc, writer: u64, end: Instant) -> (u64, Duration) {
         let mut chance = Random::new(writer);
         let mut turns = tokio::time::interval(PACE);
@@ -101,7 +102,8 @@ impl Objects {
         (count, slowest)
     }
 
-    /// Compacts up to the revision of the turn before. A short run has two turns.
+    /// Compacts periodically, each time up to the revision from one period earlier. A short run
+    /// compacts twice.
     async fn compact(&self, node: &Grpc, length: Duration) -> u64 {
         let every = COMPACT_EVERY.min(length * 2 / 5);
         let turns = length.as_millis() / every.as_millis().max(1);

@@ -1,4 +1,4 @@
-//! Starts processes, finds places for them, and reads what they use.
+//! Starts processes, finds addresses and directories for them, and reads their resource use.
 
 use std::io;
 use std::process::{Child, Command, Stdio};

@@ -18,7 +18,8 @@ const ZOOKEEPER: &str = "/usr/share/java/zookeeper.jar";
 /// The stores that serve etcd's API.
 pub(crate) const BOTH: [Store; 2] = [Store::Quorate, Store::Etcd];
 
-/// A store. Each write is on the disks of a majority before it is answered (Redis: on its own).
+/// A store. Each write is on the disks of a majority before it is answered (for Redis: on the disk
+/// of its single server).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Store {
     Quorate,
@@ -121,8 +122,9 @@ impl Store {
                 command
             }
             Self::ZooKeeper | Self::Nats => wire_load(self.name(), servers, load, seconds),
-            // Valkey and Redis are not pipelined. Waiting for a replica blocks the connection, and
-            // a pipeline would share one sync in a way that a client waiting for each answer cannot.
+            // Valkey and Redis are not pipelined. Waiting for a replica blocks the connection.
+            // Also, pipelined requests would share one sync, which is not possible for a client
+            // that waits for each answer.
             Self::Valkey | Self::Redis => {
                 let load = Load { connections: load.outstanding, ..load };
                 wire_load(self.name(), servers, load, seconds)

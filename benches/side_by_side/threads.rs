@@ -13,7 +13,7 @@ use super::table::ratio;
 /// A thread and its processor time.
 #[derive(Clone, Debug)]
 pub(crate) struct Thread {
-    /// Linux keeps only the first 15 bytes.
+    /// The thread's name. Linux keeps only the first 15 bytes.
     pub(crate) name: String,
     pub(crate) micros: f64,
 }
@@ -60,7 +60,7 @@ impl Costs {
         self.0.iter().map(|thread| thread.micros).sum()
     }
 
-    /// The busiest thread that cannot be multiplied.
+    /// The busiest thread that is not in a pool, and so cannot use more than one core.
     fn bottleneck(&self) -> &Thread {
         let single = self.0.iter().filter(|thread| !thread.can_be_multiplied());
         single.max_by(|a, b| a.micros.total_cmp(&b.micros)).expect("there is a main thread")
@@ -97,7 +97,7 @@ impl Costs {
             format!("{}, **{:.0} %**", bottleneck.name, 100.0 * self.share()),
             format!("{:.0}", ratio(1e6, bottleneck.micros)),
         ];
-        // actix has a bar in the names of its threads, which would end the cell.
+        // actix's thread names contain `|`, which would end the table cell.
         cells.map(|cell| cell.replace('|', "\\|")).join(" | ")
     }
 }

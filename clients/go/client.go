@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// askAgainAfter is how long writes go without a key once a server has given no session. The
-// cluster may be in the middle of an upgrade, or of a move from etcd.
+// askAgainAfter is how long writes are sent without an idempotency key after the servers have
+// refused a session. The cluster may be in the middle of an upgrade, or of a move from etcd.
 const askAgainAfter = 10 * time.Second
 
 // A client holds the sessions of one connection.
@@ -21,16 +21,18 @@ type client struct {
 	lifetime context.Context
 	// opening is a lock that a caller can stop waiting for.
 	opening chan struct{}
-	// isStrict says that no write may go without a key.
+	// isStrict says that no write may be sent without an idempotency key.
 	isStrict bool
 
 	mutex sync.Mutex
 	// A session belongs to the token that opened it.
 	sessions map[login]*session
 	askAfter time.Time
-	// linesAfter is when locks and elections get keys again, after no server has taken one.
+	// linesAfter is when lock and election calls get idempotency keys again, after no server has
+	// accepted such a key.
 	linesAfter time.Time
-	// lineRefusals counts the refusals in a row, over all calls: each may have time for only a few.
+	// lineRefusals counts the consecutive refusals of those keys. It spans all calls, because one call
+	// may have time for only a few attempts.
 	lineRefusals int
 	// doubts has the keys of the unlocks and resignations whose outcome is unknown.
 	doubts map[string]login
@@ -47,8 +49,8 @@ func newClient(lifetime context.Context, conn *grpc.ClientConn, isStrict bool) *
 	}
 }
 
-// session returns the caller's session, and opens it if necessary. If there can be none, it returns
-// nil, and an error unless the write may go without a key.
+// session returns the caller's session, and opens it if necessary. If no session can be opened, it
+// returns nil. It then also returns an error, unless the write may be sent without a key.
 func (c *client) session(ctx context.Context, sender *sender) (*session, error) {
 	login := loginOf(ctx)
 	hasRefused := map[string]bool{}
@@ -63,7 +65,8 @@ func (c *client) session(ctx context.Context, sender *sender) (*session, error) 
 		if result == answered {
 			continue
 		}
-		// Once the servers repeat, a client that can do without a session does not keep etcd waiting.
+		// If the same server refuses again, all have been asked. A client that may write without a
+		// session then stops asking, so that writes to etcd are not delayed.
 		hasAskedAll := result == unserved && hasRefused[sender.server] && !c.isStrict
 		hasRefused[sender.server] = result == unserved
 		if hasAskedAll || !odd.allowAnother(result) {
@@ -75,7 +78,8 @@ func (c *client) session(ctx context.Context, sender *sender) (*session, error) 
 	}
 }
 
-// doWithoutSession returns an error if no write may go without a key.
+// doWithoutSession stops asking for a session for a while. It returns an error instead if every
+// write must have a key.
 func (c *client) doWithoutSession(cause error) error {
 	if c.isStrict {
 		return unprotected{cause}
@@ -86,7 +90,8 @@ func (c *client) doWithoutSession(cause error) error {
 	return nil
 }
 
-// noteLineAttempt returns false once locks and elections should go without a key.
+// noteLineAttempt records an attempt of a lock or election call. It returns false once such calls
+// should be sent without a key.
 func (c *client) noteLineAttempt(result verdict) bool {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
@@ -103,7 +108,8 @@ func (c *client) noteLineAttempt(result verdict) bool {
 	return false
 }
 
-// hasKeysForLines returns false for a while after no server has taken the key of a lock.
+// hasKeysForLines returns false for a while after no server has accepted the idempotency key of a
+// lock or election call.
 func (c *client) hasKeysForLines() bool {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
@@ -168,8 +174,8 @@ func (c *client) start(opened message, login login) *session {
 	return s
 }
 
-// closeSessions makes one attempt for each session at a server that has sessions. One that it misses
-// expires by itself.
+// closeSessions tries once to close each session, skipping servers that do not support sessions. A
+// session that it fails to close expires by itself.
 func (c *client) closeSessions(ctx context.Context, sender *sender) (failure error) {
 	c.mutex.Lock()
 	sessions := c.sessions

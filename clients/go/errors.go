@@ -19,8 +19,8 @@ var (
 	ErrSessionExpired = errors.New("quorate: the session has expired")
 	// ErrReplyForgotten is a cause of ErrUnknownOutcome: the session no longer has the reply.
 	ErrReplyForgotten = errors.New("quorate: the session has forgotten the reply")
-	// ErrUnprotected means that the write was not executed, because it cannot have a key. Only a
-	// client with RequireProtection returns it.
+	// ErrUnprotected means that the write was not executed, because it cannot have an idempotency key.
+	// Only a client with RequireProtection returns it.
 	ErrUnprotected = errors.New("quorate: the write was not executed, because it cannot be protected")
 )
 
@@ -29,7 +29,7 @@ type unprotected struct{ cause error }
 func (e unprotected) Error() string        { return ErrUnprotected.Error() + ": " + textOf(e.cause) }
 func (e unprotected) Is(target error) bool { return target == ErrUnprotected }
 
-// GRPCStatus has a code after which etcd's client does not try again.
+// GRPCStatus returns a code that etcd's client does not retry.
 func (e unprotected) GRPCStatus() *status.Status {
 	return status.New(codes.FailedPrecondition, e.Error())
 }
@@ -43,8 +43,9 @@ func (e unknownOutcome) Error() string {
 	return ErrUnknownOutcome.Error() + ": " + textOf(e.cause)
 }
 
-// visibleCauses are those that Is reports. There is no Unwrap either, because etcd's client 3.6 sends
-// a write again, under a new key, if errors.Is finds an invalid token or one of several other errors.
+// visibleCauses are the only causes that Is reports, and there is no Unwrap. If errors.Is found an
+// invalid token or one of several other errors, etcd's client 3.6 would send the write again, under
+// a new key.
 var visibleCauses = []string{
 	context.Canceled.Error(),
 	context.DeadlineExceeded.Error(),
@@ -81,7 +82,8 @@ func (e unknownOutcome) GRPCStatus() *status.Status {
 
 func textOf(err error) string { return status.Convert(err).Message() }
 
-// isExpired also knows the words of version 0.3.0, which does not name the cause.
+// isExpired recognizes an expired session. It also matches the error text of version 0.3.0, which
+// has no error name.
 func isExpired(err error) bool {
 	text := textOf(err)
 	return status.Code(err) == codes.FailedPrecondition &&

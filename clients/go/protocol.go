@@ -15,16 +15,17 @@ const (
 	ackedHeader = "idempotency-acked"
 )
 
-// writeKind describes a call that can carry a key.
+// writeKind describes a call that can carry an idempotency key.
 type writeKind struct {
-	// keyedMethod is the same call under a name that only Quorate serves. etcd and its proxy would
-	// execute the call and drop its key, so every attempt with a key must fail there.
+	// keyedMethod is the same call under a name that only Quorate serves. Under the usual name, etcd
+	// and its proxy would execute the call and ignore its key. This name makes the attempt fail there.
 	keyedMethod string
 	// isRepeatable says that etcd's client repeats the call by itself after an error.
 	isRepeatable bool
-	// isOfLine marks the calls of locks and elections, whose keys version 0.4.0 does not take.
+	// isOfLine marks lock and election calls. Version 0.4.0 accepts no idempotency key for them.
 	isOfLine bool
-	// waits says that the call joins a line, and is answered when it is first.
+	// waits says that the call joins the line of waiters for a lock or election, and is answered when
+	// it is first in that line.
 	waits bool
 	// releases says that the call leaves a line.
 	releases bool
@@ -89,8 +90,9 @@ func get(getter reflect.Value, kind reflect.Kind) (reflect.Value, bool) {
 	return value, value.Kind() == kind
 }
 
-// message is every request and response of quorate.Session. Generated code would tie the package
-// to one generation of the protobuf library, and all of them read these tags.
+// message is the type of every request and response of quorate.Session. Generated code would tie
+// the package to one generation of the protobuf library, but every generation reads these struct
+// tags.
 type message struct {
 	ID     uint64 `protobuf:"varint,1,opt,name=id,proto3"`
 	TTLMs  uint64 `protobuf:"varint,2,opt,name=ttl_ms,proto3"`

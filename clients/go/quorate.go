@@ -2,11 +2,12 @@
 //
 //	config.DialOptions = append(config.DialOptions, quorate.ExactlyOnce())
 //
-// Each write, lock and unlock gets a key of its own, and is sent again under that key until a node
-// answers or the context ends. The cluster executes a key at most once.
+// Each write, lock and unlock gets an idempotency key of its own, and is sent again under that key
+// until a node answers or the context ends. The cluster executes a key at most once.
 //
-// A server without sessions, such as etcd, gets each write once, or never with RequireProtection. The
-// package changes no read, and does not import etcd's client, so it works with any version of it.
+// If a server has no sessions, as with etcd, each write is sent only once. With RequireProtection,
+// it is not sent at all. The package changes no read, and does not import etcd's client, so it
+// works with any version of that client.
 package quorate
 
 import (
@@ -34,9 +35,9 @@ func ExactlyOnce(options ...Option) grpc.DialOption {
 // An Option changes how ExactlyOnce works.
 type Option func(*interceptor)
 
-// AttemptTimeout sets how long a write waits for one node before it tries the next. Each attempt
-// that runs out of time adds this much for the following ones, so a slow write still ends.
-// The default is one second. A timeout that is not positive is ignored.
+// AttemptTimeout sets how long a write waits for one node before it tries the next. After each
+// attempt that times out, the limit grows by this much, so that a slow write still finishes. The
+// default is one second. A timeout that is not positive is ignored.
 func AttemptTimeout(timeout time.Duration) Option {
 	return func(i *interceptor) {
 		if timeout > 0 {
@@ -45,8 +46,8 @@ func AttemptTimeout(timeout time.Duration) Option {
 	}
 }
 
-// RequireProtection makes a write fail with ErrUnprotected if it cannot have a key. Without this
-// option, such a write is sent once.
+// RequireProtection makes a write fail with ErrUnprotected if it cannot have an idempotency key.
+// Without this option, such a write is sent once.
 func RequireProtection() Option {
 	return func(i *interceptor) { i.isStrict = true }
 }

@@ -16,8 +16,9 @@ import (
 const (
 	firstPause   = 20 * time.Millisecond
 	longestPause = 500 * time.Millisecond
-	// mostOddAnswers bounds the attempts that fail in a way that may last. It is enough to find the
-	// one node that serves a call among proxies and older nodes, although gRPC chooses the server.
+	// mostOddAnswers limits the attempts that fail for a reason that may be permanent. gRPC chooses
+	// the server, but this many attempts are enough to find the one node that serves a call among
+	// proxies and older nodes.
 	mostOddAnswers = 20
 )
 
@@ -59,7 +60,8 @@ func (s *sender) attempt(ctx context.Context, method string, request, reply any)
 	return result, err
 }
 
-// insist repeats a call that is safe to repeat, until a server that has it gives a lasting answer.
+// insist repeats a call that is safe to repeat, until a server that supports it gives a final
+// answer.
 func (s *sender) insist(ctx context.Context, method string, request any) (verdict, error) {
 	for odd := new(oddAnswers); ; {
 		result, err := s.attempt(ctx, method, request, &message{})
@@ -72,10 +74,10 @@ func (s *sender) insist(ctx context.Context, method string, request any) (verdic
 	}
 }
 
-// oddAnswers counts the attempts in a row that have failed in a way that may last.
+// oddAnswers counts the consecutive attempts that have failed for a reason that may be permanent.
 type oddAnswers struct{ count int }
 
-// allowAnother notes an attempt, and says whether another can help.
+// allowAnother records an attempt, and says whether another attempt can help.
 func (o *oddAnswers) allowAnother(result verdict) bool {
 	if result == busy || result == lost {
 		o.count = 0
@@ -85,14 +87,15 @@ func (o *oddAnswers) allowAnother(result verdict) bool {
 	return (result == garbled || result == unserved) && o.count < mostOddAnswers
 }
 
-// pauseAfter is like pause, but brief if the next server may simply be a better one.
+// pauseAfter is like pause, but waits only briefly if the next server may well serve the call.
 func (s *sender) pauseAfter(ctx context.Context, result verdict, failure error) error {
 	if result != garbled && result != unserved {
 		return s.pause(ctx, failure)
 	}
 	usual := s.nextPause
 	defer func() { s.nextPause = usual }()
-	// The first refusal costs no time, because each write meets a proxy in the list again and again.
+	// Do not pause after the first refusal: if the endpoints include a proxy, writes meet it all the
+	// time.
 	if s.nextPause = firstPause; !s.hasMetOddAnswer {
 		s.nextPause = 0
 	}
@@ -100,7 +103,8 @@ func (s *sender) pauseAfter(ctx context.Context, result verdict, failure error) 
 	return s.pause(ctx, failure)
 }
 
-// pause waits before the attempt that follows failure. It returns an error if there must be none.
+// pause waits before the attempt that follows failure. It returns an error if no further attempt
+// may be made.
 func (s *sender) pause(ctx context.Context, failure error) error {
 	// A caller that uses WithRequireLeader wants to hear of this at once.
 	if textOf(failure) == noLeader && len(outgoing(ctx, "hasleader")) > 0 {

@@ -21,7 +21,8 @@ type session struct {
 }
 
 // keepAlive renews the session until its lifetime ends, or a renewal fails for a lasting reason.
-// A write could replace an expired session, but only if its first attempt is answered.
+// Without renewals, a write could still replace an expired session, but only if its first attempt
+// is answered.
 func (s *session) keepAlive() {
 	defer s.abandon()
 	timer := time.NewTimer(s.ttl / 3)
@@ -47,7 +48,8 @@ func (s *session) keepAlive() {
 	}
 }
 
-// renew makes one attempt. Several of them, at frozen nodes, fit into the time that is left.
+// renew makes one attempt. Its timeout is short, so that several attempts at frozen nodes fit in
+// before the session expires.
 func (s *session) renew() error {
 	ctx, cancel := context.WithTimeout(s.login.attach(s.lifetime), s.ttl/10)
 	defer cancel()

@@ -23,7 +23,8 @@ const (
 	loggedOut
 	// expired means not executed, because the session has ended.
 	expired
-	// invalid means not executed. The reason may be the key, which covers only one log entry.
+	// invalid means not executed. The cause may be the idempotency key, which is allowed only for a
+	// write of one log entry.
 	invalid
 	// unserved means not executed, because the server does not have the method.
 	unserved
@@ -31,7 +32,7 @@ const (
 	displaced
 	// lost means perhaps executed, and that another attempt may get the answer.
 	lost
-	// garbled is like lost, but the failure may last.
+	// garbled is like lost, but the failure may be permanent.
 	garbled
 	// unanswerable means perhaps executed, and that no attempt will get the answer.
 	unanswerable
@@ -100,7 +101,7 @@ func isAnswerLost(code codes.Code, text string, request any) bool {
 	if code != codes.ResourceExhausted || !strings.HasPrefix(text, "grpc: received message") {
 		return false
 	}
-	// gRPC has the same words for a request that the server finds too large.
+	// gRPC uses the same text for a request that the server finds too large.
 	sized, hasSize := request.(interface{ Size() int })
 	return !hasSize || !strings.Contains(text, fmt.Sprintf("(%d vs.", sized.Size()))
 }

@@ -6,12 +6,13 @@ import (
 	"time"
 )
 
-// holdFor is how long a waiter for a lock keeps its id unacknowledged. By then it has joined the line,
-// or it gets a new key.
+// holdFor is how long a waiter for a lock keeps its id unacknowledged. After that time it has
+// either joined the line of waiters, or it gets a new idempotency key.
 const holdFor = 10 * time.Second
 
-// A window hands out the ids of a session's writes. The session keeps the replies with the highest
-// ids, so a new write waits if it would push out the reply of the oldest unfinished one.
+// A window hands out the ids of a session's writes. The session keeps only the replies with the
+// highest ids. So a new write waits if its reply would push out the reply of the oldest unfinished
+// write.
 type window struct {
 	// places has an element for each id in (finished, last]. A channel serves its waiters in order.
 	places chan struct{}
@@ -25,9 +26,10 @@ type window struct {
 	holds []*hold
 }
 
-// A hold keeps an id unacknowledged, because the cluster executes no acknowledged id.
+// A hold keeps an id unacknowledged, because the cluster does not execute a write whose id is
+// acknowledged.
 type hold struct {
-	// acknowledged is the most that may be acknowledged until then.
+	// acknowledged is the highest id that may be acknowledged while the hold lasts.
 	acknowledged uint64
 	until        time.Time
 }

@@ -68,8 +68,8 @@ func (w *write) run(ctx context.Context, client *client) error {
 	}
 }
 
-// underKey makes attempts under one key for as long as another can help. It returns the last
-// verdict, and the reason to stop.
+// underKey repeats attempts under one key for as long as another attempt can help. It returns the
+// last verdict, and the reason to stop.
 func (w *write) underKey(ctx context.Context, client *client, session *session) (verdict, error) {
 	id, err := session.window.enter(ctx)
 	if err != nil {
@@ -77,7 +77,8 @@ func (w *write) underKey(ctx context.Context, client *client, session *session) 
 	}
 	attempt := w.attempt
 	if w.kind.waits {
-		// A waiter has no time limit, and must not hold up other writes. It needs no kept reply.
+		// A waiter has no time limit, so it leaves the window, where it would hold up other writes. The
+		// session need not keep its reply.
 		attempt = w.send
 		release := session.window.leaveAndHold(id)
 		defer release()
@@ -107,21 +108,23 @@ func (w *write) underKey(ctx context.Context, client *client, session *session) 
 // withoutKey sends the write once.
 func (w *write) withoutKey(ctx context.Context) error {
 	result, err := w.send(ctx, w.method, w.request, w.reply)
-	// ErrUnknownOutcome would take away the retries that etcd's client makes for leases. And etcd
-	// gives every error of a lock the code Unknown.
+	// Return these errors unchanged. ErrUnknownOutcome would stop etcd's client from retrying lease
+	// calls. And etcd gives every error of a lock the code Unknown, so that code does not mean a lost
+	// answer.
 	if !result.mayHaveExecuted() || w.kind.isRepeatable || w.kind.isOfLine && result == garbled {
 		return err
 	}
 	return w.unknown(ctx, err)
 }
 
-// unknown prefers the context's error as the cause, as etcd's client does.
+// unknown builds an ErrUnknownOutcome. It prefers the context's error as the cause, as etcd's
+// client does.
 func (w *write) unknown(ctx context.Context, cause error) error {
 	if ctx.Err() == nil {
 		return unknownOutcome{cause, codes.Unknown}
 	}
 	if w.kind.isOfLine {
-		// Programs try a lock with a deadline, and test the code.
+		// Keep the context's code, because programs try a lock with a deadline and then check the code.
 		return unknownOutcome{ctx.Err(), status.Code(ended(ctx))}
 	}
 	return unknownOutcome{ctx.Err(), codes.Unknown}

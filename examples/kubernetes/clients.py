@@ -118,7 +118,7 @@ class Clients:
         ]
 
     def watch(self, server: Api) -> None:
-        """Starts a watcher. However late that is, it asks for all events since the first write."""
+        """Starts a watcher. Even a late one asks for all events since the first write."""
         self.watchers.append(Watcher(server, self._version, self._stop_watching))
         self.watchers[-1].start()
 

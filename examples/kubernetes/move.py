@@ -60,7 +60,7 @@ class Move:
         before = self._state()
         self._machine.allow_exit("migrate")
         say(self._machine.run(*self._migrate(), "--finish", "--freeze").strip())
-        # They could not list both stores beforehand: gRPC would have sent calls to each.
+        # The API servers could not be given both stores in advance: gRPC would have used both.
         self._control_plane.kill_api_servers()
         self._old_etcd.kill()
         self._control_plane.start_api_servers(self._store)

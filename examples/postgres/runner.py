@@ -24,7 +24,7 @@ def say(text: str) -> None:
 
 
 def run(steps: Steps, directory: Path) -> None:
-    """Runs the example, and stops every process however it ends."""
+    """Runs the example, and stops every process no matter how the example ends."""
     with ExitStack() as cleanup:
         try:
             steps(directory, cleanup)

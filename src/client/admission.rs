@@ -1,5 +1,5 @@
-//! Does the waiting for [`Home`], which decides whether a node belongs to the client's cluster and
-//! store.
+//! Makes the requests that [`Home`] needs to decide whether a node belongs to the client's cluster
+//! and store.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub const OTHER_CLUSTER_LOG: &str = "quorate_client::other_cluster";
 #[derive(Clone, Debug)]
 pub(crate) struct Admission {
     home: Arc<Mutex<Home>>,
-    /// The longest wait for other nodes that leaves the connection and its calls time to finish.
+    /// The longest wait for other nodes. It leaves the connection and its calls time to finish.
     most_patience: Duration,
 }
 
@@ -78,7 +78,8 @@ impl Admission {
         self.judge(address.to_owned(), reply, question, began.elapsed()).await == Verdict::Believe
     }
 
-    /// Returns once an answer shows that the node has the client's store, or all have answered.
+    /// Asks other nodes, until one confirms that this node has the client's store, or all have
+    /// answered.
     async fn ask_witnesses(&self, address: &str, reply: &Introduction, question: &Question) {
         let witnesses = self.home().witnesses(address, reply);
         let mut pending: FuturesUnordered<_> =

@@ -193,7 +193,7 @@ impl Saving {
     }
 }
 
-/// The code of a refusal that a retry cannot change.
+/// The error code for an HTTP status, if a retry cannot change that refusal.
 fn lasting(status: u16) -> Option<ErrorCode> {
     match status {
         401 => Some(ErrorCode::Unauthenticated),

@@ -107,9 +107,9 @@ impl Builder {
     /// Names the cluster, as `cluster.name` in its configuration. Nodes of any other cluster are
     /// passed over, with a warning in the log.
     ///
-    /// By default the client keeps the name of the first cluster that it reaches, and calls fail
-    /// with `bad_request` if the endpoints that answer then belong to different clusters. Those
-    /// that the first node lists as its members are not asked.
+    /// By default the client keeps the name of the first cluster that it reaches. Calls fail with
+    /// `bad_request` if the endpoints that answer at that time belong to different clusters.
+    /// Endpoints that the first node lists as members are not asked.
     #[must_use]
     pub fn cluster(mut self, name: impl Into<String>) -> Self {
         self.cluster = Some(name.into());
@@ -164,10 +164,10 @@ impl Builder {
         self
     }
 
-    /// Sets whether a follower serves this client and passes its writes on, with the same
-    /// guarantees. By default it does if that is faster, or if the leader is out of reach. With
-    /// `true` it does whenever it can. With `false` the client uses only the leader, and opens one
-    /// connection at a time.
+    /// Sets whether a follower serves this client and forwards its writes, with the same
+    /// guarantees. By default a follower does so if that is faster, or if the leader is
+    /// unreachable. With `true` it does so whenever it can. With `false` the client uses only the
+    /// leader, and opens one connection at a time.
     #[must_use]
     pub fn relay(mut self, relay: bool) -> Self {
         self.config.relay = relay.then_some(Relay::Always);
@@ -325,7 +325,7 @@ impl Builder {
         let (sender, receiver) = mpsc::channel(self.config.queue.max(1));
         let watches = Watches::new(self.config.clone(), credentials.clone());
         let stale = StaleReads::new(&self.config, credentials.clone());
-        // A token file is consulted only for an ordinary `hello`.
+        // An early `hello` does not read the token file, so it is sent only if there is none.
         let greets_early = self.is_short_lived && credentials.token_file.is_none();
         let hello = greets_early.then(|| EarlyHello::new(&self.config)).flatten();
         let link = Link::new("connection", credentials).with_early_hello(hello);
@@ -342,7 +342,7 @@ impl Builder {
         if written.is_empty() && self.uses_environment {
             written.extend(var_os("QUORATE_ENDPOINTS").map(|all| all.to_string_lossy().into()));
         }
-        // A secret is recognized only before it is split into words.
+        // Check for secrets first: they are not recognized once the text is split into words.
         written.iter().try_for_each(|text| refuse_secret(text))?;
         let words = written.iter().flat_map(|text| text.split(',')).flat_map(str::split_whitespace);
         let mut endpoints: Vec<String> = words.map(str::to_owned).collect();

@@ -12,7 +12,8 @@ use tokio_tungstenite::tungstenite::http::{HeaderMap, HeaderValue};
 const HEADER: &str = "quorate-hello";
 /// A node is distant if connecting to it, before the upgrade, takes longer than this.
 const DISTANT: Duration = Duration::from_millis(3);
-/// How long the other connections hold back, beyond two round trips.
+/// How long the other connections wait for the one with the `hello`, in addition to two round
+/// trips.
 const HEAD_START: Duration = Duration::from_millis(200);
 
 /// The first `hello` of a client. Of the connections that race, at most one carries it, because

@@ -7,14 +7,15 @@ use quorate_protocol::wire::client::{LeaseOp, Op, Put, Success};
 use crate::{Client, Error};
 
 impl Client {
-    /// Executes `put` with a new lease, which is never renewed and ends when the key leaves it.
+    /// Executes `put` with a new lease. The lease is never renewed, and ends once the key is no
+    /// longer attached to it.
     ///
     /// # Errors
     /// See [`Store::put_with_ttl`](crate::Store::put_with_ttl).
     #[doc(hidden)]
     pub async fn put_expiring(&self, put: Put, ttl: Duration) -> Result<Success, Error> {
         let lease = self.lease_grant(ttl).await.map_err(Error::before_main_write)?.lease;
-        // Writes keep their order, so the second costs no round trip.
+        // Writes keep their order, so both are sent at once, which saves a round trip.
         let writing = self.submit(Op::Put(Put { lease, ..put }), None);
         let marking = self.submit(Op::Lease(LeaseOp::EndWhenEmpty(lease)), None);
         let written = writing.await;

@@ -65,7 +65,7 @@ impl Client {
         self.deadline.min(LONGEST_DEADLINE)
     }
 
-    /// What the client was built with.
+    /// The settings and credentials that the client was built with.
     pub(crate) fn settings(&self) -> (&Config, &Credentials) {
         self.watches.settings()
     }

@@ -16,8 +16,9 @@ use crate::runtime::sleep;
 use crate::waiting::{Limit, PAUSE, is_temporary};
 use crate::{Client, Error, EventKind, Txn};
 
-/// A waiter polls if it cannot start a watch, as when the connection has too many. Each waiter
-/// ahead of it adds this to its interval, so that a long line does not keep the cluster busy.
+/// A waiter polls if it cannot start a watch, as when the connection has too many watches. Each
+/// waiter ahead of it adds this much to its polling interval, so that a long line does not keep the
+/// cluster busy.
 const PAUSE_PER_PLACE: Duration = Duration::from_millis(5);
 
 /// The number of hex digits of the lease number at the end of a key.

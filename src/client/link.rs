@@ -1,5 +1,5 @@
-//! A task's connection to one node after another. It presents the credentials, passes over nodes of
-//! other clusters, and logs why each connection ends.
+//! A task's connection, which goes to one node at a time. It presents the credentials, skips nodes
+//! of other clusters, and logs why each connection ends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -177,7 +177,8 @@ impl Link {
                 Event::Frame(refusal.freeze())
             }
         };
-        // Otherwise a client that keeps trying would fill the other cluster with sessions.
+        // End the session, or a client that keeps trying would fill the other cluster with
+        // sessions.
         if has_opened_session {
             let mut bye = BytesMut::new();
             encode_request(&mut bye, 1, &Op::Bye, 0);

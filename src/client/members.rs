@@ -159,7 +159,8 @@ impl Client {
             let members = self.members().await?;
             match members.iter().find(|member| member.id == id) {
                 Some(member) if member.role == "voter" => {
-                    // A member is listed as a voter from the first of the change's two entries on.
+                    // The change has two log entries, and the first already lists the member as a
+                    // voter.
                     let status = self.status().await?;
                     if status.outgoing.is_empty()
                         && status.commit_index >= *end_of_change.get_or_insert(status.last_index)

@@ -11,10 +11,11 @@ use crate::waiting::{PAUSE, RELEASE_WAIT};
 
 /// An outage of this length is more than a change of leader.
 const LONG: Duration = Duration::from_secs(3);
-/// A shorter connection does not end an outage, since a node without a leader may accept a client.
+/// A connection must last this long to end an outage, since a node without a leader may accept a
+/// client.
 const STEADY: Duration = Duration::from_secs(1);
 
-/// Why a call was not awaited to its end.
+/// The error text when the client stops waiting for a call.
 pub(crate) const GIVEN_UP: &str = "no node has served this client for 3 s";
 
 /// Measures how long no node has served a client.
@@ -44,13 +45,14 @@ impl Outage {
 }
 
 impl Client {
-    /// Awaits `call`, or returns `None` in a long outage. A cluster that is only slow is awaited.
+    /// Awaits `call`, or returns `None` in a long outage. It keeps waiting if the cluster is only
+    /// slow.
     pub(crate) async fn unless_out_of_service<T>(
         &self,
         call: impl Future<Output = T>,
     ) -> Option<T> {
         let outage = async {
-            // The cluster may be back, and the client about to reconnect.
+            // Wait briefly in any case: the cluster may be back, and the client about to reconnect.
             sleep(RELEASE_WAIT).await;
             while !self.is_in_long_outage().await {
                 sleep(PAUSE).await;

@@ -16,7 +16,7 @@ const READ_AHEAD_BYTES: usize = 128 << 20;
 /// The most entries returned at once from the read-ahead buffer.
 const PAGE_ENTRIES: usize = 100;
 
-/// The first revision of a store that can have changes.
+/// The lowest revision at which a store can have a change.
 const FIRST_REVISION: u64 = 2;
 
 /// The pages of a range; see [`Client::pages`].
@@ -26,7 +26,7 @@ pub struct Pages {
     /// The next request, with the remainder of the caller's limit.
     next: Option<Range>,
     ahead: VecDeque<KeyValue>,
-    /// The caller named the revision, so it is an error if that is not kept.
+    /// Whether the caller named the revision. If so, it is an error if that revision is not kept.
     is_fixed: bool,
     revision: u64,
     /// The store that the revision belongs to.

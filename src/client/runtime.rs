@@ -23,7 +23,8 @@ pub(crate) fn handle() -> Handle {
     Handle::try_current().unwrap_or_else(|_| BACKGROUND.clone())
 }
 
-/// Runs `act` where tokio finds a runtime. A timer or socket keeps the runtime that it was made in.
+/// Runs `act` in the caller's tokio runtime, or else in the background one. A timer or socket keeps
+/// the runtime that it was made in.
 fn within<T>(act: impl FnOnce() -> T) -> T {
     let _entered = Handle::try_current().is_err().then(|| BACKGROUND.enter());
     act()

@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 use crate::socket::{Event, Socket};
 
-/// How long an attempt goes on.
+/// How long a connection attempt continues after its timeout.
 const LONGEST: Duration = Duration::from_secs(16);
-/// The most attempts that go on. The oldest are kept, because they are the first to succeed.
+/// The most attempts that continue. The oldest are kept, because they are the first to succeed.
 const MOST: usize = 3;
 
-/// The attempts of one link that have run out of time, each with the time at which it did.
+/// The connection attempts of one link that have timed out, each with the time of its timeout.
 #[derive(Default)]
 pub(crate) struct SlowDials(Vec<(Instant, Socket)>);
 
@@ -27,7 +27,8 @@ impl SlowDials {
         }
     }
 
-    /// The socket's next event. An earlier attempt that opens first replaces it. Safe to cancel.
+    /// The socket's next event. If an earlier attempt opens first, it replaces the socket. Safe to
+    /// cancel.
     pub(crate) async fn event_of(&mut self, socket: &mut Socket) -> Event {
         poll_fn(|context| self.poll(socket, context)).await
     }

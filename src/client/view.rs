@@ -125,7 +125,7 @@ impl View {
                 // The runtime of the task is gone, and nothing will change any more.
                 std::future::pending::<()>().await;
             }
-            // Before the first read there are only failures.
+            // Before the first read, a notification means only that a read has failed.
             if self.state.borrow().current.is_some() {
                 return;
             }

@@ -113,7 +113,7 @@ struct Listener {
     began: Option<oneshot::Sender<Result<u64, Error>>>,
     events: mpsc::Sender<Item>,
     waiting_bytes: Arc<AtomicUsize>,
-    /// Below this many waiting bytes, more than [`ROOM`] replies may wait.
+    /// More than [`ROOM`] replies may be buffered, as long as their size is below this many bytes.
     burst_bytes: usize,
 }
 

@@ -6,7 +6,8 @@ use quorate_net::address_of;
 use super::check::Check;
 use super::{Cluster, Listen, Node, Tls, Values};
 
-/// Splits an address of `[listen]`. The first part says whether its scheme asks for TLS.
+/// Splits the scheme off an address of `[listen]`. Returns whether the scheme, if there is one,
+/// asks for TLS, and the rest of the address.
 #[must_use]
 pub fn without_scheme(address: &str) -> (Option<bool>, &str) {
     match address.split_once("://") {
@@ -72,7 +73,8 @@ impl Check<'_> {
         }
     }
 
-    /// A rule for clients' certificates would protect nothing if a client may show none.
+    /// Rejects rules for client certificates if such certificates are optional. A client could then
+    /// avoid the rules by presenting no certificate.
     pub(super) fn certificate_rules(&mut self) {
         let tls = Tls::of(&Values(&self.read.values));
         let rules = [

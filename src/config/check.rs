@@ -393,7 +393,8 @@ impl Check<'_> {
         dial
     }
 
-    /// Reports ids and addresses that appear twice, and directories that do so on one machine.
+    /// Reports ids and addresses that appear twice, and data directories that appear twice on one
+    /// machine.
     fn duplicates(&mut self, raws: &[RawNode]) {
         let mut seen: BTreeMap<(&str, String, Option<String>), usize> = BTreeMap::new();
         for raw in raws {

@@ -6,15 +6,16 @@ use super::{Values, default_integer};
 /// Room for 10,000 puts of 256 bytes, which covers a one-second failover at 10,000 writes a second.
 const HISTORY_WITHOUT_ETCD: u64 = 4 << 20;
 
-/// The default of `limits.value_bytes` up to version 0.2.0. Files that leave room for only this
-/// much stay valid.
+/// The default of `limits.value_bytes` up to version 0.2.0. The default is never lowered below
+/// this, and files that leave room only for values of this size stay valid.
 const LEAST_VALUE_BYTES: u64 = 1 << 20;
 
 /// What a request needs in addition to its key and value.
 const REQUEST_OVERHEAD: u64 = 64 << 10;
 
 impl RawConfig {
-    /// Lowers the defaults that other keys rule out. Call this after all sources were read.
+    /// Lowers the defaults that do not suit the values of other keys. Call this after all sources
+    /// were read.
     pub(super) fn adapt_defaults(&mut self) {
         let values = Values(&self.values);
         let beside_value = values.integer("limits.key_bytes") + REQUEST_OVERHEAD;

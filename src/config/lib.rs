@@ -229,7 +229,8 @@ impl Tls {
         if self.connections == "clients" { "off" } else { &self.mode }
     }
 
-    /// The certificate and the key with which a node, or a command on its machine, is a client.
+    /// The certificate and the key that a node, or a command on its machine, uses when it connects
+    /// as a client.
     #[must_use]
     pub fn own_as_client(&self) -> [&String; 2] {
         match self.peer_ca.is_empty() && self.peer_mode() != "off" {
@@ -344,7 +345,7 @@ impl Config {
         }
     }
 
-    /// Whether a key has another value than its plain default, or was given that value.
+    /// Whether a key was set explicitly, or has a default that was adapted to other keys.
     #[must_use]
     pub fn is_set(&self, key: &str) -> bool {
         debug_assert!(find(key).is_some(), "there is no key {key}");

@@ -103,7 +103,8 @@ impl Source<'_> {
         }
     }
 
-    /// The only problem to report if the file may hold a secret, so that no line may be quoted.
+    /// Detects a file that may hold a secret. The returned problem is then the only one to report,
+    /// because no line of the file may be quoted.
     pub(super) fn unquotable(&self) -> Option<Problem> {
         let text = self.text;
         let is_comment =

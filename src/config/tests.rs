@@ -82,7 +82,7 @@ fn an_internal_key_is_not_in_the_shipped_file_but_is_accepted_and_explained() {
     }
 }
 
-/// A field without a key would be 0, and a key without a field accepted and ignored.
+/// A field without a key would always be 0. A key without a field would be accepted, but ignored.
 #[test]
 fn every_key_has_a_field_and_every_field_a_key() {
     let sections = [

@@ -21,7 +21,8 @@ pub fn candidates(config: &Config) -> Vec<&Node> {
     found
 }
 
-/// Explains that `count` (such as "no node") of the nodes belong to this machine.
+/// Explains how many nodes belong to this machine. `count` is that number in words, such as "no
+/// node".
 #[must_use]
 pub fn mismatch(config: &Config, count: &str) -> String {
     let name = host_name();
@@ -67,7 +68,7 @@ fn is_same_host(listed: &str, own: &str) -> bool {
     listed == own || is_name && (extends(listed, own) || extends(own, listed))
 }
 
-/// Only an address of this machine can be bound. Nothing is sent to it.
+/// Whether an address belongs to this machine. The test is to bind it, which sends nothing.
 fn is_own_address(address: &str) -> bool {
     resolve(address).into_iter().any(|ip| UdpSocket::bind((ip, 0)).is_ok())
 }

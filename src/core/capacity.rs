@@ -1,12 +1,13 @@
 //! Decides the cluster's quota and the limits of its history.
 //!
-//! Every member holds the whole state, so the smallest one decides. Each member reports its
-//! [`Capacity`] to the others, and the leader takes the lowest of each figure. It records the result
-//! in the log, so that a new leader does not raise a limit for a member that it has not heard yet.
+//! Every member holds the whole state, so the member with the least capacity sets the limits. Each
+//! member reports its [`Capacity`] to the others, and the leader takes the lowest of each figure.
+//! It records the result in the log, so that a new leader does not raise a limit before it has
+//! heard from every member.
 //!
-//! The leader enforces the quota just before it proposes, by the size that it has applied. Writes
-//! that it has accepted by then are executed, so the size can exceed the quota by those.
-//! [`space`](crate::space) says which writes a full store still takes.
+//! The leader checks the quota just before it proposes a write, using the size of its applied
+//! state. Writes that it has already accepted are still executed, so they can take the size beyond
+//! the quota. [`space`](crate::space) says which writes a full store still accepts.
 
 use std::collections::BTreeMap;
 
@@ -14,17 +15,18 @@ pub use crate::kv::in_words;
 use crate::kv::{Reach, Retention};
 use crate::types::{Membership, NodeId};
 
-/// A store whose data and history are smaller than this needs no retention, unless its history is
-/// short. Without a retention, its nodes can go back to version 0.3.0.
+/// A store whose data and history together are smaller than this needs no retention, unless its
+/// history is filling up. Without a retention, its nodes can go back to version 0.3.0.
 const SMALL_STORE_BYTES: u64 = 16 << 20;
 
 /// The most memory for the history of a store that no client compacts.
 const UNCOMPACTED_MEMORY_BYTES: u64 = 64 << 20;
 
-/// The most recent history of a store that no client compacts: 13 minutes of 2 MB a second.
+/// The size limit for recent history in a store that no client compacts. It holds 13 minutes of
+/// writes at 2 MB a second.
 const UNCOMPACTED_RECENT_BYTES: u64 = 1_536 << 20;
 
-/// Half of what a busy node needs without any data.
+/// Half of the memory that a busy node needs even without any data.
 const BASE_BYTES: u64 = 48 << 20;
 
 /// The highest limit on the replies that all sessions keep.
@@ -64,8 +66,8 @@ impl Capacity {
         }
     }
 
-    /// This capacity, after its process was measured to use `used` of `limit` bytes. The shortage
-    /// begins at nine tenths and ends at eight.
+    /// Returns this capacity with `lacks_memory` updated: the process uses `used` of `limit` bytes.
+    /// A shortage begins at 90% of the limit and ends below 80%.
     #[must_use]
     pub fn measured(self, used: u64, limit: u64) -> Self {
         let tenths = if self.lacks_memory { 8 } else { 9 };
@@ -198,7 +200,8 @@ impl Capacities {
         }
     }
 
-    /// The limits are larger if a client compacts, because it expects all later revisions to stay.
+    /// The limits for the given capacity. They are larger if a client compacts, because that client
+    /// expects all revisions after its compaction to stay.
     fn retention(&self, least: Capacity, is_compacted: bool) -> Retention {
         let Capacity { quota_bytes, history_memory_bytes, history_disk_bytes, .. } = least;
         let Policy { has_own_quota, has_own_history, recent_ms, .. } = self.policy;
@@ -209,7 +212,7 @@ impl Capacities {
                 (UNCOMPACTED_RECENT_BYTES, history_memory_bytes.min(UNCOMPACTED_MEMORY_BYTES))
             }
         };
-        // A default quota is about memory alone, and the history is on the disk.
+        // A default quota reflects only the memory, so it does not limit the history on disk.
         let most =
             if has_own_quota { quota_bytes.min(history_disk_bytes) } else { history_disk_bytes };
         let recent_bytes = recent_bytes.min(most);
@@ -218,7 +221,8 @@ impl Capacities {
     }
 }
 
-/// Whether a leader should propose `wanted`, if all members can read that. The store has `size` bytes.
+/// Whether a leader should propose `wanted`, provided that all members can read such an entry. The
+/// store has `size` bytes.
 #[must_use]
 pub fn is_due(wanted: &Retention, size: u64, history: &Reach) -> bool {
     let Some(bound) = history.bound else { return false };
@@ -226,7 +230,7 @@ pub fn is_due(wanted: &Retention, size: u64, history: &Reach) -> bool {
         let is_filling = history.is_cut || history.bytes > bound.min(wanted.memory_bytes) / 4;
         return (bound > 0 && is_filling) || size + history.bytes > SMALL_STORE_BYTES;
     };
-    // Free disk space changes all the time.
+    // Free disk space changes all the time, so ignore small differences.
     let differs = |one: u64, other: u64| one.abs_diff(other) > one.max(other) / 8;
     let Retention { recent_bytes, removal_bytes, .. } = recorded;
     Retention { recent_bytes, removal_bytes, ..*wanted } != recorded

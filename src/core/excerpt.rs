@@ -18,11 +18,12 @@ use crate::wal::{decode_entry, encode_entry};
 const MAGIC: &[u8; 8] = b"QRTE-LOG";
 /// The format that this version writes, and the only one that it reads.
 pub const FORMAT: u64 = 1;
-/// The most bytes and entries of one read. It delays the log's next sync by about a millisecond.
+/// The most bytes and entries of one read. Such a read delays the log's next sync by about a
+/// millisecond.
 const READ_BYTES: usize = 1 << 20;
 const READ_ENTRIES: usize = 8_192;
 
-/// The state of a node that had applied every acknowledged write.
+/// Describes a node's state at a moment when it had applied every acknowledged write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark {
     /// The applied index.
@@ -31,7 +32,7 @@ pub struct Mark {
     pub revision: u64,
     /// The state's hash.
     pub hash: u64,
-    /// The leader's clock just before, in milliseconds since 1970.
+    /// The leader's clock just before that moment, in milliseconds since 1970.
     pub time_ms: u64,
 }
 
@@ -46,11 +47,12 @@ pub struct Head {
     pub after: Index,
     /// The [`fingerprint`] of the entry at that index; 0 if it is unknown.
     pub after_fingerprint: u32,
-    /// In a node's answer, its present state. In a file, the states that its entries lead to.
+    /// In a node's answer, the node's present state. In a file, the states that result from
+    /// applying the file's entries.
     pub marks: Vec<Mark>,
 }
 
-/// Entries without a gap.
+/// A run of consecutive log entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Excerpt {
     /// Where they belong.

@@ -5,8 +5,8 @@
 //! the next start. It is committed and on the node's own disk, so the node applies its log up to
 //! there without a leader. Until then it answers no stale read or status, and starts no watch.
 //!
-//! The record is written without a sync, which survives the end of the process. It is synced twice
-//! a second, so a power failure takes a node back by less than a second.
+//! The record is written without a sync, which is enough to survive a crash of the process. It is
+//! synced twice a second, so a power failure takes a node back by less than a second.
 
 use std::time::Duration;
 

@@ -49,8 +49,8 @@ impl Full {
     }
 }
 
-/// Names the largest of [a store's parts](Account::parts), and the command that frees it. Older nodes
-/// report no parts.
+/// Names the largest of [a store's parts](Account::parts), and the command that frees it. For an
+/// older node, which reports no parts, the advice is to delete keys.
 #[must_use]
 pub fn way_out<'a>(parts: impl IntoIterator<Item = (&'a str, u64)>) -> String {
     let Some((part, bytes)) = parts.into_iter().max_by_key(|(_, bytes)| *bytes) else {
@@ -86,7 +86,7 @@ impl Reserve {
         self.left = (reserve_bytes(full.quota_bytes) + ACCESS_BYTES).saturating_sub(size - from);
     }
 
-    /// Whether a write is taken. If so, its growth is spent.
+    /// Whether the reserve has room for a write. If so, the write's growth is subtracted from it.
     pub fn admits(&mut self, growth: Growth) -> bool {
         let kept = if growth.changes_access || growth.most_bytes == 0 { 0 } else { ACCESS_BYTES };
         let left = self.left.checked_sub(growth.most_bytes);

@@ -143,7 +143,8 @@ impl From<Failure> for Error {
             ErrorCode::NotFound => Self::LEASE_NOT_FOUND,
             ErrorCode::BadRequest if is_reused => explained(Code::FailedPrecondition),
             ErrorCode::BadRequest | ErrorCode::TooLarge => explained(Code::InvalidArgument),
-            // Released programs match the code and the words, so the name of the cause comes last.
+            // Released programs match the error's code and text, so only append the name of the
+            // cause.
             cause @ (ErrorCode::SessionExpired | ErrorCode::StaleRequest) => {
                 let Self { code, message } = explained(Code::FailedPrecondition);
                 Self::new(code, format!("{message} [{}]", cause.as_str()))

@@ -76,8 +76,8 @@ pub async fn time_to_live(
     let Some(lease) = existing(result)? else {
         return Ok(LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() });
     };
-    // A lease's time starts with the clock's next advance. etcd's starts at once and is rounded
-    // down, so its clients never see the full time.
+    // Here a lease starts to run at the clock's next advance. In etcd it starts at once, and the
+    // remaining time is rounded down. So never report the full time: etcd's clients never see it.
     let left_ms = lease.left_ms.unwrap_or(0).min(lease.ttl_ms.saturating_sub(1));
     Ok(LeaseTimeToLiveResponse {
         header,

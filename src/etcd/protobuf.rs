@@ -12,7 +12,8 @@ use crate::messages::TxnRequest;
 /// The most elements in a request, unless `limits.txn_ops` needs more.
 pub const USUAL_ELEMENTS: usize = 1 << 16;
 
-/// The most elements in a request. Three full lists have five for each of `txn_ops`.
+/// The most elements in a request. A transaction with three full lists has five times `txn_ops`
+/// elements.
 #[must_use]
 pub fn most_elements(txn_ops: u64) -> usize {
     usize::try_from(txn_ops.saturating_mul(6)).unwrap_or(usize::MAX).max(USUAL_ELEMENTS)

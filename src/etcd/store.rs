@@ -24,7 +24,8 @@ pub trait Store {
         true
     }
 
-    /// How many bytes a write may replace, so that the history still has them just afterwards.
+    /// The most bytes that a write may replace if its old values must still be in the history just
+    /// afterwards.
     fn history_room(&self) -> u64 {
         u64::MAX
     }
@@ -58,8 +59,8 @@ pub trait Store {
     fn write(&self, op: WriteOp) -> impl Future<Output = Result<OpResult, Error>>;
 }
 
-/// Executes a write. The refusal of a used id is an error of the call, so that no translation takes
-/// it for the write's own failure.
+/// Executes a write. The refusal of a reused id is returned as the outer error, so that no
+/// translation mistakes it for the write's own failure.
 pub(crate) async fn write(store: &impl Store, op: WriteOp) -> Result<OpResult, Error> {
     match store.write(op).await? {
         Err(failure) if is_reused_id(&failure) => Err(mismatch()),
@@ -67,8 +68,8 @@ pub(crate) async fn write(store: &impl Store, op: WriteOp) -> Result<OpResult, E
     }
 }
 
-/// The error for an id that was used for another request. A result that does not fit its request
-/// means the same: a session does not know the requests whose replies came from an older version.
+/// The error for an id that was used for another request. It is also used for a result that does
+/// not fit its request: a session cannot detect a reused id if an older version stored the reply.
 #[must_use]
 pub fn mismatch() -> Error {
     let message = "this Idempotency-Key was used for another request, and nothing was done: use each \

@@ -79,7 +79,8 @@ fn load(
         data.set_restored_history(hash)?;
     }
     let mut settings = settings(config, node, &data);
-    // Times are left out only to allow a downgrade to 0.3.0, which is impossible after a restore.
+    // The history omits times only to allow a downgrade to 0.3.0, which is impossible after a
+    // restore.
     settings.queues.history_times |= data.required_level() >= quorate_core::levels::V0_4;
     let keep = Keep { after: opened.1.applied(), bytes: settings.raft.piece_bytes() };
     let log_files = Arc::new(Disk::new(&node.data_dir));

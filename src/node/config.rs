@@ -42,7 +42,7 @@ enum Source {
 struct Text {
     name: String,
     toml: String,
-    /// Relative paths begin here.
+    /// The directory from which relative paths are resolved.
     folder: PathBuf,
     /// The regular file that the text was read from.
     file: Option<PathBuf>,
@@ -193,7 +193,7 @@ impl Config {
             log::warn!("config: {}", warning.to_string().trim());
         }
         let mut node = self.choose(&config)?.clone();
-        // Drops `.`, which a directory that does not exist yet cannot be created with.
+        // Drop `.` components, because a new directory cannot be created through such a path.
         node.data_dir = node.data_dir.components().collect();
         Ok(Resolved {
             config,
@@ -255,7 +255,7 @@ impl Text {
     }
 }
 
-/// The program may change its directory while the node runs.
+/// Makes a path absolute, because the program may change its working directory while the node runs.
 fn absolute(path: &Path) -> Result<PathBuf, Error> {
     std::path::absolute(path)
         .map_err(|error| Error::config(format!("the path \"{}\": {error}", path.display())))

@@ -1,4 +1,4 @@
-//! A node's first thread, and how its end reaches callers that await it or block.
+//! A node's first thread, and how callers, async or blocking, learn that it has ended.
 //!
 //! A failed node reports its reason at once, but is gone only when it has closed its files.
 
@@ -78,7 +78,7 @@ impl End {
     }
 
     fn advance(&self, to: Stage) {
-        // Held so that a blocked caller cannot miss the change.
+        // Hold the lock, so that a blocked caller cannot miss the change.
         let _thread = self.thread();
         self.stage.send_modify(|stage| *stage = to.max(*stage));
         self.changed.notify_all();

@@ -90,8 +90,9 @@ pub fn refuse_etcds_data(dir: &Path) -> Result<(), Error> {
     Err(Error::new(ErrorKind::WrongData, "data_directory", text))
 }
 
-/// The file by which a node remembers that its cluster runs elsewhere. The first member of kubeadm's
-/// cluster lists only itself for ever, so after the loss of its disk it founds the cluster again.
+/// The file in which a node records that its cluster runs elsewhere. This is needed with kubeadm,
+/// whose first member only ever lists itself: after losing its disk, that member founds a second
+/// cluster.
 #[must_use]
 pub fn outlived_file(dir: &Path) -> PathBuf {
     dir.join("outlived")
@@ -106,8 +107,8 @@ pub fn refuse_outlived(dir: &Path) -> Result<(), Error> {
     Err(Error::new(ErrorKind::WrongData, "data_directory", text))
 }
 
-/// Whether the node has no data, and should look for a cluster among the listed nodes. One that the
-/// others may have accepted at its last start keeps its directory.
+/// Whether the node has no data, and should look for a cluster among the listed nodes. A node that
+/// the others may have accepted at its last start does not look, and keeps its directory.
 #[must_use]
 pub fn seeks_cluster(config: &Config, node: &Node) -> bool {
     let was_refused = || FirstStartFile::of(&node.data_dir).load().is_ok_and(|by| !by.is_empty());

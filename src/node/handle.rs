@@ -47,7 +47,8 @@ impl Node {
         let (questions, asked) = mpsc::unbounded_channel();
         let (asks_to_stop, stop) = watch::channel(false);
         let owner = Owner { started: report, questions: asked, asks_to_stop: stop };
-        // The thread must not keep the directory, since a node that is stuck never lets go.
+        // The thread must not own the temporary directory, since a stuck thread would never remove
+        // it.
         let _temporary = config.temporary.take();
         let thread = Thread { asks_to_stop, end: End::of_new_node(config, owner)?, _temporary };
         let (started, leaders) = tokio::select! {
@@ -59,8 +60,8 @@ impl Node {
         Ok(Self { started, observer, questions, thread })
     }
 
-    /// Waits until the node knows a leader and has caught up with it. That takes as long as a
-    /// majority is missing; [`ready_within`](Self::ready_within) has a time limit.
+    /// Waits until the node knows a leader and has caught up with it. The wait lasts for as long as
+    /// a majority is missing; [`ready_within`](Self::ready_within) has a time limit.
     ///
     /// # Errors
     /// If the node has ended, or ends meanwhile.
@@ -86,7 +87,7 @@ impl Node {
         question: impl FnOnce(oneshot::Sender<T>) -> Question,
     ) -> Result<T, Error> {
         let (answer, answered) = oneshot::channel();
-        // A node that is stuck would never take the question.
+        // Do not ask a node that has ended: if it is stuck, it would never read the question.
         if self.thread.end.reason.borrow().is_none() {
             drop(self.questions.send(question(answer)));
         }
@@ -174,9 +175,9 @@ impl Node {
         &self.started.address
     }
 
-    /// Waits until the node has ended, and returns why. Its threads, ports and files are free
-    /// then, so it can be started again. A failed node that has not let go after 10 s, because its
-    /// disk hangs, is reported nevertheless.
+    /// Waits until the node has ended, and returns why. Its threads, ports and files are free then,
+    /// so it can be started again. If a failed node has not released them after 10 s, because its
+    /// disk hangs, this returns anyway.
     pub async fn ended(&self) -> Ended {
         self.thread.end.wait().await
     }

@@ -63,7 +63,8 @@ impl Inspector for Files {
         let reread =
             self.reread.as_ref().map(|reread| reread().map_err(|report| first_error(&report)));
         let next = reread.as_ref().and_then(|read| read.as_ref().ok()).unwrap_or(&self.config);
-        // A mistake in the file must not open a running node to strangers.
+        // Change the secret only if the file is valid and has one: a mistake in the file must not
+        // open a running node to strangers.
         let has_new_secrets = matches!(reread, Some(Ok(_)))
             && next.secret.is_some()
             && settings.secrets.replace(next.secret.clone(), next.other_secret.clone());

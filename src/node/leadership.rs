@@ -23,7 +23,7 @@ pub struct Leadership {
     pub is_leader: bool,
     /// The leader. `None` during an election, without a quorum, and after the node has ended.
     pub leader: Option<NodeId>,
-    /// The leader's term, or 0 without a leader. A node that leads again has a higher one.
+    /// The leader's term, or 0 without a leader. A node that leads again has a higher term.
     pub term: u64,
 }
 
@@ -55,7 +55,8 @@ impl Observer {
         LeadershipChanges(changes.fuse().boxed())
     }
 
-    /// Returns `None` if the node has ended, and `before` already says that it knows no leader.
+    /// Waits until the leadership differs from `before`. Returns `None` if the node has ended and
+    /// `before` already says that there is no leader.
     async fn differing_from(&mut self, before: Option<Leadership>) -> Option<Leadership> {
         while let Some(now) = self.now() {
             if Some(now) != before {
@@ -70,9 +71,9 @@ impl Observer {
     }
 }
 
-/// A stream of the current [`Leadership`] and then of each change. The node never waits for its
-/// reader: a slow one skips to the latest state. When the node ends, the last item has no leader,
-/// and the stream ends.
+/// A stream of the current [`Leadership`] and then of each change. The node never waits for the
+/// stream's reader: a slow reader skips to the latest state. When the node ends, the last item has
+/// no leader, and the stream ends.
 #[must_use = "a stream does nothing unless it is read"]
 pub struct LeadershipChanges(BoxStream<'static, Leadership>);
 

@@ -12,7 +12,7 @@ mod loopback;
 mod memory;
 mod questions;
 
-// The steps of a start that the `quorate` binary shares. They may change in any version.
+// The startup steps that the `quorate` binary also uses. They may change in any version.
 #[doc(hidden)]
 pub mod boot;
 #[doc(hidden)]

@@ -24,7 +24,8 @@ use crate::{Config, Ended, Error, ErrorKind, boot, exposure, founding, join, tls
 
 /// How often to look whether the node's locks are free.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// How long to wait for the locks of a node that has stopped. Another node may have taken them.
+/// How long to wait for a stopped node's locks to become free. The wait is limited because another
+/// node may have taken them.
 const UNLOCK_WAIT: Duration = Duration::from_secs(2);
 /// How long a node without a configuration file waits for its clients to hang up. A test that
 /// drops the node often blocks the very thread that its clients run on.
@@ -111,7 +112,7 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     Ok(Prepared { start, first_start, listeners, started })
 }
 
-/// The id of the cluster that the node joins, if it is new and does not found one.
+/// The id of the cluster to join. `None` if the node is not new, or founds a cluster itself.
 async fn cluster_to_join(
     config: &quorate_config::Config,
     node: &quorate_config::Node,
@@ -164,7 +165,8 @@ async fn run(prepared: Prepared, layout: Layout, owner: &mut Owner) -> Result<()
     Ok(run::run(start, first_start, listeners, &probe, until_stop).await?)
 }
 
-/// Clients learn addresses from the list of members, and an old port may be another node's now.
+/// Records the node's current addresses in the list of members. Clients learn addresses from that
+/// list, and an old port may belong to another node by now.
 async fn record_addresses(probe: &Probe) {
     let deadline = Instant::now() + Duration::from_secs(10);
     let recorded = match await_ready(probe, Some(deadline)).await {
@@ -183,7 +185,8 @@ fn await_unlocked(data_dir: &Path) {
     }
 }
 
-/// How a node ended that did not halt. A start that is still waiting gets the error.
+/// The outcome of a node that ended without halting. If the owner still waits for the start, it
+/// gets the error.
 pub(crate) fn outcome(lived: &Result<(), Error>, owner: &Owner) -> Ended {
     let Err(error) = lived else { return Ended::Stopped };
     drop(owner.started.send(Err(error.clone())));

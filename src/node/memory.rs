@@ -11,15 +11,15 @@ use quorate_core::capacity::{Capacity, Policy};
 use crate::open_files::Share;
 
 const MIB: u64 = 1 << 20;
-/// Assumed where the system does not say.
+/// The memory size to assume if the system does not report it.
 const UNKNOWN_BYTES: u64 = 4 << 30;
 /// The most that an embedded node takes by default.
 const EMBEDDED_BYTES: u64 = 2 << 30;
-/// How long a running node uses the limit before it reads it again.
+/// How long a running node caches the memory limit before it reads the limit again.
 const LIMIT_KEPT: Duration = Duration::from_secs(2);
 
-/// Returns the configuration with `runtime.memory_bytes` filled in, and with lower defaults where
-/// that memory has no room for the usual ones.
+/// Returns the configuration with `runtime.memory_bytes` filled in. Default limits that are too
+/// large for that memory are lowered.
 pub(crate) fn fitted(config: &Config, share: Share) -> Config {
     let memory = match (config.runtime.memory_bytes, share) {
         (0, Share::All) => available(Path::new("/")),
@@ -105,9 +105,9 @@ fn available(root: &Path) -> u64 {
     limits.fold(machine.unwrap_or(UNKNOWN_BYTES), u64::min)
 }
 
-/// A file without a limit has `max`, or a number beyond any machine. In version 1, `memory.stat` has
-/// the lowest limit of the parents, also of those that a container cannot see (the kernel's
-/// admin-guide/cgroup-v1/memory, section 5.2).
+/// Parses the limit in a cgroup file. A file without a limit contains `max` or a huge number. In
+/// cgroups version 1, `memory.stat` has the lowest limit of all parent groups, even those that a
+/// container cannot see (the kernel's admin-guide/cgroup-v1/memory, section 5.2).
 fn limit_in(file: &str) -> Option<u64> {
     let inherited = file.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
     inherited.unwrap_or(file).trim().parse().ok()
@@ -119,8 +119,9 @@ fn kibibytes(file: &str, name: &str) -> Option<u64> {
     Some(line.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10)
 }
 
-/// The files that limit a cgroup and those above it. `group` is a line of `/proc/self/cgroup`
-/// (cgroups(7)). A container sees only a part of the tree, whose root is in proc_pid_mountinfo(5).
+/// The files with the memory limits of a cgroup and its parents. `group` is a line of
+/// `/proc/self/cgroup` (cgroups(7)). A container sees only a part of the cgroup tree; `mounts`
+/// gives the root of that part (proc_pid_mountinfo(5)).
 fn limit_files(root: &Path, group: &str, mounts: &str) -> Vec<PathBuf> {
     let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
     let (system, names, path) = match group.splitn(3, ':').collect::<Vec<_>>()[..] {

@@ -38,7 +38,8 @@ impl Share {
 }
 
 /// Lowers the limits in `settings`, so that the node stays within its share of the descriptors.
-/// It warns if that falls short of a number that an operator has chosen, or of [`ENOUGH`].
+/// Warns if this allows fewer connections than the operator has chosen or, by default, fewer than
+/// [`ENOUGH`].
 pub(crate) fn fit(settings: &mut Settings, is_chosen: bool, share: Share) {
     let limit = limit();
     let of_probes =

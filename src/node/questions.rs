@@ -1,5 +1,5 @@
-//! The owner's questions. The node's first thread answers them, because a handle that reached into
-//! the node would keep its files open after its end.
+//! Answers the owner's questions on the node's first thread. The owner gets no direct handle to the
+//! node's internals, because that would keep the node's files open after it has ended.
 
 use std::time::{Duration, Instant};
 
@@ -44,7 +44,7 @@ async fn answer(probe: Probe, question: Question) {
     }
 }
 
-/// Gives up when the owner no longer waits.
+/// Sends the answer when it is ready. Gives up if the owner no longer waits for it.
 async fn send<T>(mut to: oneshot::Sender<T>, answer: impl Future<Output = Option<T>>) {
     tokio::select! {
         Some(answer) = answer => drop(to.send(answer)),

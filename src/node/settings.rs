@@ -29,7 +29,8 @@ pub fn quota_bytes(config: &Config) -> u64 {
 /// The members as the configuration lists them, in order of their ids.
 #[must_use]
 pub fn membership(config: &Config) -> Membership {
-    // Each member's file names only its own client address, and all must make the same list.
+    // With `cluster.peers`, each member's file names only its own client address. All members must
+    // build the same list, so the peer address stands in for the client address.
     let is_announced = !config.cluster.peers.is_empty();
     let member = |node: &Node| {
         let client = if is_announced { &node.peer_advertise } else { &node.client_advertise };
@@ -118,8 +119,8 @@ fn web(config: &Config) -> Web {
     }
 }
 
-/// The configured number, or one for each core but Raft's. `available_parallelism` counts the cores
-/// that the process may use, including the quota of its cgroup.
+/// The configured number, or else one less than the number of cores, which leaves a core for Raft.
+/// `available_parallelism` counts the cores that the process may use, given its cgroup's quota.
 fn client_threads(configured: u64) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let threads =
@@ -180,7 +181,8 @@ fn queues(config: &Config) -> Queues {
 fn raft(config: &Config, id: NodeId) -> raft::Config {
     let raft = &config.raft;
     let mut seed = [0; 8];
-    // The seed only randomizes timeouts. If this call fails, the node id still makes it unique.
+    // The seed only randomizes timeouts. If this call fails, the node id still makes the seed
+    // unique.
     let _ = getrandom::fill(&mut seed);
     raft::Config {
         id,

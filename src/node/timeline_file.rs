@@ -19,7 +19,7 @@ pub(crate) fn load(dir: &Path) -> Vec<Record> {
     lines.filter_map(|line| serde_json::from_slice(line).ok()).collect()
 }
 
-/// Returns whether the file should be written anew the next time.
+/// Saves the records. Returns whether the file is so large that the next save should rewrite it.
 pub(crate) fn save(dir: &Path, unsaved: &Unsaved) -> io::Result<bool> {
     let path = dir.join("events");
     match unsaved {

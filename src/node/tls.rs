@@ -84,7 +84,7 @@ fn check_name(config: &Config, node: &Node, peers: &Keyring) -> Result<(), Strin
         .map_err(|why| format!("tls.peer_cert: {why}"))
 }
 
-/// Checks that a start would take a peer keyring, and that the peers would accept it.
+/// Checks that the node could start with this peer keyring, and that the peers would accept it.
 fn judge_peers(config: &Config, node: &Node, peers: &Keyring) -> Result<(), String> {
     check_name(config, node, peers)?;
     verify(peers, node)
@@ -95,7 +95,7 @@ fn judge_clients(node: &Node, clients: &Keyring) -> Result<(), String> {
     if clients.verify_own() == Err(Fault::UnknownIssuer) { Ok(()) } else { verify(clients, node) }
 }
 
-/// Refuses a certificate for clients that lacks what the one in use has.
+/// Refuses a new client-facing certificate if it fails a check that the current one passes.
 fn judge_renewal(node: &Node, old: &Keyring, new: &Keyring) -> Result<(), String> {
     judge_clients(node, new)?;
     let faults = [verify, check_host]
@@ -114,8 +114,8 @@ fn check_host(clients: &Keyring, node: &Node) -> Result<(), String> {
     }
 }
 
-/// Takes the certificates that have changed, unless a start, a peer or a client would refuse them.
-/// Returns for each purpose whether its files were new, or why they were not taken.
+/// Loads the changed certificates, unless the startup checks, a peer or a client would refuse them.
+/// Returns for each purpose (client, peer) whether its files were new, or why they were refused.
 pub fn refresh(
     config: &Config,
     node: &Node,
@@ -128,7 +128,7 @@ pub fn refresh(
     clients.chain(peers).collect()
 }
 
-/// Calls [`refresh`] and logs what was taken. Returns whether anything was.
+/// Calls [`refresh`] and logs which certificates were reloaded. Returns whether any were.
 pub(crate) fn reload(config: &Config, node: &Node, tls: &Keyrings) -> Result<bool, String> {
     let all = refresh(config, node, tls);
     for (purpose, _) in all.iter().filter(|(_, taken)| *taken == Ok(true)) {

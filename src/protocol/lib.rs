@@ -3,7 +3,7 @@
 //! * [`types`]: ids, log entries, time and the membership.
 //! * [`wire`]: the MessagePack protocol between clients and nodes.
 //! * [`client`]: a client's session: ids, retries, failover.
-//! * [`store`]: what a node needs of its disk.
+//! * [`store`]: what a node needs from its disk.
 
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 

@@ -1,4 +1,4 @@
-//! What a node needs of its disk: the log, the free space, and its memory of the other members.
+//! What a node needs from its disk: the log, the free space, and its records of the other members.
 
 use std::{fmt, io};
 
@@ -168,7 +168,7 @@ impl std::error::Error for StoreError {}
 pub struct Inodes {
     /// How many more files can be created.
     pub free: u64,
-    /// The used and the free ones together.
+    /// The total number of inodes, used and free.
     pub total: u64,
 }
 
@@ -222,7 +222,7 @@ pub trait Incarnations: Send {
         0
     }
 
-    /// Returns the write that makes versions below this level refuse the disk.
+    /// Returns the write that makes Quorate versions below this level refuse to use the disk.
     fn require_level(&mut self, _level: u64) -> DeferredWrite {
         Box::new(|| Ok(()))
     }
@@ -233,8 +233,8 @@ pub trait Incarnations: Send {
     }
 }
 
-/// A write that the caller runs after it has unlocked the [`Incarnations`]. A disk that hangs then
-/// holds up no handshake.
+/// A write that the caller runs after it has unlocked the [`Incarnations`], so that a hanging disk
+/// does not block handshakes.
 pub type DeferredWrite = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
 /// A request for a new admin token, which somebody has put into a node's data directory.

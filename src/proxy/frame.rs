@@ -132,7 +132,7 @@ pub(crate) fn shortcut(message: &Message) -> Option<String> {
 
 fn name_of(variant: &impl std::fmt::Debug) -> String {
     let mut name = Name(String::new());
-    // The name is the first word of what `Debug` prints; the writer refuses the rest.
+    // The name is the first word of what `Debug` prints; the writer stops the formatting after it.
     let _ = write!(name, "{variant:?}");
     name.0
 }
@@ -154,7 +154,8 @@ fn part<const N: usize>(buffer: &BytesMut, at: usize) -> Option<[u8; N]> {
 fn masked_with(payload: &[u8], mask: Option<[u8; 4]>) -> Vec<u8> {
     let mut bytes = payload.to_vec();
     let Some(mask) = mask else { return bytes };
-    // Byte by byte, a large frame would stall all links in a build without optimization.
+    // Mask 16 bytes at a time. In an unoptimized build, masking a large frame byte by byte would
+    // stall all links.
     let wide = u128::from(u32::from_le_bytes(mask)) * (u128::MAX / u128::from(u32::MAX));
     let (chunks, rest) = bytes.as_chunks_mut::<16>();
     for chunk in chunks {

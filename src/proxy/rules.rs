@@ -39,7 +39,7 @@ impl Delay {
                 low + Delay::Uniform(Duration::ZERO, width).draw(random)
             }
             Delay::Exponential(mean) => {
-                // One of 2^20 steps, excluding zero, whose logarithm is infinite.
+                // Draw one of 2^20 steps. Zero is excluded, because its logarithm is infinite.
                 #[expect(clippy::cast_precision_loss, reason = "below 2^53")]
                 let share = (random.below(1 << 20) + 1) as f64 / f64::from(1 << 20);
                 mean.mul_f64(-share.ln())

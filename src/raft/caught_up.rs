@@ -11,7 +11,7 @@ use crate::types::{Index, Moment};
 /// Recent samples of the known commit index.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CaughtUp {
-    /// The highest commit index seen. A follower's own is lower if it lacks entries.
+    /// The highest commit index seen. A follower's own commit index is lower if it lacks entries.
     heard: Index,
     /// The last two samples of `heard`, newest first.
     then: [Option<Index>; 2],

@@ -102,7 +102,8 @@ impl Config {
     /// The most entries that a learner may lack and still count as caught up.
     pub const CAUGHT_UP: u64 = 1_000;
 
-    /// How many bytes of its log a starting node keeps in memory, and reads at a time while idle.
+    /// How many bytes of its log a starting node keeps in memory. It is also the size of each read
+    /// from disk while the node is idle.
     #[must_use]
     pub fn piece_bytes(&self) -> usize {
         (self.memory_bytes / 4).min(1 << 20)

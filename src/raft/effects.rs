@@ -109,7 +109,7 @@ pub enum Input {
     /// Whether to send [`Message::Shortcut`], which all members must understand. Off at first.
     /// Safety does not depend on the members agreeing about it.
     Shortcuts(bool),
-    /// Updates what the choice of a successor depends on.
+    /// Updates the facts from outside Raft that affect the choice of a successor.
     Surroundings(Surroundings),
     /// A distant member waits for the commands proposed so far: let followers commit them early.
     Expedite,
@@ -145,7 +145,7 @@ pub enum Input {
     Installed {
         /// The last entry that the snapshot covers.
         position: Position,
-        /// How long the next checkpoint may wait.
+        /// How long to delay the next checkpoint, unless it becomes urgent.
         rest: Duration,
     },
 }
@@ -159,8 +159,8 @@ pub struct Effects {
     pub persist: Option<Persist>,
     /// The entries to apply, and the requests that wait for them.
     pub apply: Option<Apply>,
-    /// Writes whose first copy is in this `apply` or an earlier one. Answer each from its session,
-    /// or else pass it to `Input::Propose`.
+    /// Repeated writes whose first copy is in this `apply` or an earlier one. Answer each with the
+    /// reply stored in its session, or else pass it to `Input::Propose`.
     pub repeats: Vec<(Ticket, Bytes)>,
     /// Reads, each with the index that must be applied before it is answered.
     pub reads: Vec<(Ticket, Index)>,
@@ -211,7 +211,8 @@ impl Effects {
 /// `Persist` is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fetch {
-    /// The follower that lacks them, or this node itself, which stops if they cannot be read.
+    /// The follower that lacks the entries, or this node itself. In the second case, the node stops
+    /// if the entries cannot be read.
     pub peer: NodeId,
     /// The entry before the first one wanted.
     pub after: Index,

@@ -36,7 +36,7 @@ impl Node {
         self.connected.hash(into);
         self.log.base().hash(into);
         self.log.durable().hash(into);
-        // The entries include the memberships. The base represents those that were compacted.
+        // The entries include the memberships. The base stands for the entries that were compacted.
         self.log
             .slice(self.log.base().index, self.log.last().index, usize::MAX, usize::MAX)
             .hash(into);

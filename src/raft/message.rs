@@ -77,8 +77,8 @@ pub enum Message {
         commit: Index,
         /// The number of this round of heartbeats, rising within a term.
         round: u64,
-        /// Followers keep the entries after this index for lagging members. The next leader needs
-        /// no earlier entry in memory. 0 if unknown.
+        /// Followers keep the entries after this index for lagging members. Earlier entries need
+        /// not stay in memory, even on the next leader. 0 if unknown.
         kept_behind: Index,
     },
     /// The answer to [`Message::Heartbeat`]. Promises nothing about the disk.
@@ -86,7 +86,8 @@ pub enum Message {
     HeartbeatReply {
         /// The follower's term.
         term: Term,
-        /// The heartbeat's round; 0 if it was from an older term, or if only bytes have arrived.
+        /// The heartbeat's round. It is 0 if the heartbeat was from an older term, or if this reply
+        /// only reports that a part of a long message has arrived.
         round: u64,
         /// The index of the follower's last entry, durable or not.
         last: Index,

@@ -333,7 +333,8 @@ impl Node {
     }
 
     /// Commits a reported index if this log's entry there is of the reported term. That term's
-    /// leader created the entry, and its log has all that was committed by then (Raft §5.4).
+    /// leader created the entry, and that leader's log has all that was committed by then (Raft
+    /// §5.4).
     fn adopt_reported_commit(&mut self) {
         let Position { term, index } = self.reported_commit;
         let is_news = index > self.commit && matches!(self.role, Role::Follower);
@@ -348,8 +349,9 @@ impl Node {
         let gap = now.since(self.last_drain);
         let absent = gap > self.config.election_timeout / 2;
         self.last_drain = now;
-        // The disk could not have answered during a pause. A leader's lag behind its followers still
-        // counts, because a disk that was slow before must not seem well afterwards.
+        // The disk could not have answered during a pause. A leader's lag behind its followers
+        // still counts, because a disk that was slow before the pause must not seem healthy after
+        // it.
         if absent || gap > PAUSE {
             self.disk.answered = now;
         }
@@ -386,8 +388,8 @@ impl Node {
     /// When the next drain is needed if no input arrives; `None` while work is in progress.
     ///
     /// The delay is at most one heartbeat or a quarter of the election timeout, whichever is
-    /// longer. A much longer gap would be mistaken for a pause of this process. A slightly longer
-    /// one saves a wake-up, because the next heartbeat causes a drain anyway.
+    /// longer. A much longer gap would be mistaken for a pause of this process. A gap slightly
+    /// longer than a heartbeat saves a wake-up, because the next heartbeat causes a drain anyway.
     #[must_use]
     pub fn rests_until(&self, now: Moment) -> Option<Moment> {
         let due = match &self.role {

@@ -148,8 +148,9 @@ impl Node {
     /// Releases the reads whose round a quorum has answered. An answer to a later round
     /// confirms the earlier ones too: leadership held after they started.
     ///
-    /// An index that followers may have committed early must be committed here too. If a majority
-    /// of the disks has stalled, that does not happen, and the reads are refused.
+    /// Followers may have committed the read index early, so the reads also wait until this leader
+    /// has committed it. If a majority of the disks has stalled, that never happens, and they are
+    /// refused.
     pub(super) fn confirm_reads(&mut self, now: Moment) {
         let own = self.config.id;
         let term = self.term();
@@ -276,7 +277,7 @@ impl Node {
         }
     }
 
-    /// Notes a commit index in the leader's reply, so that the read waits for no further message.
+    /// Records the commit index from the leader's reply, so that the read needs no further message.
     pub(super) fn leader_committed(&mut self, index: Index) {
         self.reported_commit = self.reported_commit.max(Position { term: self.term(), index });
     }

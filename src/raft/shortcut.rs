@@ -1,11 +1,14 @@
-//! Followers that count a majority themselves, and save a round trip. `docs/raft.md` has the argument.
+//! Lets followers count a majority themselves, which saves a round trip. `docs/raft.md` explains
+//! why this is safe.
 //!
 //! For writes, the leader reports what its disk has, and followers count the copies. They never
-//! commit beyond that report, so the leader knows how far its reads must reach. It reports only
-//! entries that it has sent to a majority, so a read waits at most for a follower's sync.
+//! commit beyond that report, so the leader knows the highest index that its reads must see. It
+//! reports only entries that it has sent to a majority, so a read waits at most for a follower's
+//! sync.
 //!
-//! A follower confirms its reads while the leader's read index is on its way. A majority that is
-//! still in this term after the read arrived shows that no later leader was elected before it.
+//! For reads, a follower asks the voters to confirm the term while it waits for the leader's read
+//! index. If a majority is still in this term after the read arrived, no later leader was elected
+//! before the read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,10 +86,10 @@ impl Node {
 }
 
 /// Nothing is reported while more than this many bytes are uncommitted. Reads wait for reported
-/// entries, and on a narrow link that would take far longer than the saved round trip.
+/// entries, and on a low-bandwidth link that would take far longer than the saved round trip.
 const BACKLOG_BYTES: usize = 256 << 10;
 
-/// The reports of stored entries. Those of earlier terms mean nothing.
+/// The nodes' reports of the entries that they have stored. Reports of earlier terms are ignored.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Reports {
     /// The last entry that a distant member waits for.
@@ -105,7 +108,8 @@ impl Node {
 
     /// Makes the leader report its current entries to the followers once they are durable.
     pub(crate) fn expedite(&mut self) {
-        // Not with read leases: their reads would have to wait for a commit, and so gain nothing.
+        // Skip this with read leases: lease reads would have to wait for a commit, and so gain
+        // nothing.
         if matches!(self.role, Role::Leader(_)) && !self.config.lease_reads {
             self.reports.wanted = self.log.last();
         }
@@ -134,7 +138,8 @@ impl Node {
         if !is_wanted || leader.uncommitted_bytes > BACKLOG_BYTES || !self.is_settled_leader() {
             return;
         }
-        // Reads would need a second round trip for entries that flow control still holds back.
+        // Report only entries that were sent to a majority. For entries that flow control still
+        // holds back, reads would need a second round trip.
         let sent = self.membership.reached(|id| match leader.progress.get(&id) {
             Some(it) if it.state == ProgressState::Replicate => it.next_index.previous(),
             Some(it) => it.match_index,
@@ -215,7 +220,8 @@ impl Node {
             let offer = Offer { index: self.read_index(), commit: self.commit, voters };
             self.send_shortcut(from, Shortcut::Offer(id, Box::new(offer)));
         }
-        // The follower may be unable to reach the other voters, so a round runs as well.
+        // The follower may be unable to reach the other voters, so run a round of heartbeats as
+        // well.
         if !is_settled || !self.are_a_quorum([self.config.id, from]) {
             self.read_index_asked(from, id);
         }

@@ -1,4 +1,4 @@
-//! Tells a delay that all nodes share from the failure of one.
+//! Distinguishes a delay that all nodes share from the failure of a single node.
 //!
 //! A fixed limit on a delay would stop every node at once when all disks or links are slow. So:
 //!
@@ -20,8 +20,8 @@ use crate::types::{Index, Moment, NodeId, Term};
 /// The longest write delay that counts: two syncs of 3 s. An outage must not make waits endless.
 const LONGEST_WRITE_DELAY: Duration = Duration::from_secs(6);
 
-/// How many times faster another node must be. On equal disks a write may wait for the sync before
-/// it, and a new segment takes a second sync.
+/// How many times faster another node must be before this disk counts as stalled. Even on equal
+/// disks, a write may wait for the previous sync, and a new segment takes a second sync.
 const FASTER_BY: u32 = 4;
 
 /// The most that the random range of election timeouts is widened, in election timeouts.
@@ -30,7 +30,8 @@ const WIDEST_SPREAD: u32 = 8;
 /// The shortest silence of a disk that counts as a hang.
 pub(super) const HANGS: Duration = Duration::from_secs(1);
 
-/// While it waits for its disk, a running node drains far more often than this.
+/// A gap between drains that is longer than this means that the process was paused. A running node
+/// drains far more often while it waits for its disk.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
 
 /// How long a node waits for a leader or a snapshot before it sends its clients to other nodes.
@@ -39,11 +40,11 @@ const SHORT_OUTAGE: Duration = Duration::from_millis(2_500);
 /// Why a node cannot serve its clients, although other nodes may.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inability {
-    /// Its disk does not store what other nodes have stored long ago.
+    /// The node's disk has not stored entries that other nodes stored long ago.
     DiskHangs,
-    /// It has waited for a snapshot for seconds.
+    /// The node has waited several seconds for a snapshot.
     NeedsSnapshot,
-    /// For seconds it has reached no leader, and seen no election.
+    /// For several seconds, the node has reached no leader and seen no election.
     CutOff,
 }
 
@@ -60,7 +61,7 @@ pub(super) struct Slowness {
     pub(super) campaigned: Moment,
     /// How much wider the range of election timeouts is, until a leader is known.
     pub(super) extra_spread: Duration,
-    /// When the node last could serve, or had a reason to expect it soon.
+    /// When the node was last able to serve, or had a reason to expect that it soon would be.
     able_at: Moment,
 }
 
@@ -91,8 +92,9 @@ impl Node {
         if let Some((_, since)) = self.slowness.timed.take_if(|(index, _)| *index <= ready) {
             self.set_write_delay(now.since(since));
         }
-        // An older entry may be part of a sync that is about to end. A later one may be in the
-        // quorum's next sync, so the delay would be known only after the first writes have timed out.
+        // Time the first new entry. An older entry may be part of a sync that is about to end. A
+        // later entry may be in the quorum's next sync, so the delay would be known only after the
+        // first writes have timed out.
         if last > earlier_last {
             self.slowness.timed.get_or_insert((earlier_last.next(), now));
         }
@@ -109,8 +111,9 @@ impl Node {
         self.slowness.write_delay = delay;
     }
 
-    /// Handles a refused vote. If it took long, the usual range of timeouts is too narrow: the next
-    /// candidates would again all begin before they hear of each other (Raft §5.2).
+    /// Handles a refused vote. If the refusal took long to arrive, the usual range of timeouts is
+    /// too narrow: the next candidates would again all campaign before they hear of each other
+    /// (Raft §5.2).
     pub(super) fn spread_elections(&mut self, now: Moment) {
         let took = now.since(self.slowness.campaigned);
         if self.is_slow(took) {
@@ -120,8 +123,9 @@ impl Node {
         }
     }
 
-    /// How long to wait before the timeout begins. If an election outlasts even the widest range, a
-    /// new campaign would always begin before the winner is known, and depose it.
+    /// How long to wait before the election timeout begins. Without this wait, if an election
+    /// outlasts even the widest range of timeouts, a new campaign would always begin before the
+    /// winner is known, and depose the winner.
     pub(super) fn wait_for_winner(&self) -> Duration {
         let widest = self.config.election_timeout * WIDEST_SPREAD;
         if self.slowness.extra_spread < widest { Duration::ZERO } else { widest }
@@ -145,7 +149,8 @@ impl Node {
         voters.map(|(_, progress)| progress.match_index).max().unwrap_or_default()
     }
 
-    /// Whether the disk has been silent for `least`, and far longer than another node has needed.
+    /// Whether the disk has been silent for at least `least`, and for far longer than another node
+    /// needed to store the same entries.
     fn is_outrun(&self, now: Moment, least: Duration) -> bool {
         let silent = self.disk.silence(now);
         let others = || self.disk.others_need(now, self.log.durable());
@@ -156,7 +161,8 @@ impl Node {
     /// without it, since this node could not even store a vote.
     pub(super) fn disk_has_stalled(&self, now: Moment, leader: &Leader) -> bool {
         let timeout = self.config.election_timeout;
-        // A voter that has just connected may get nothing but the entries that are being read.
+        // A voter that has just connected may be silent only because it waits for entries that are
+        // being read from this disk.
         let is_there = |it: &&Progress| {
             now.since(it.last_contact) < timeout || (it.connected && it.fetching.is_some())
         };
@@ -187,7 +193,8 @@ impl Node {
         if matches!(self.role, Role::Leader(_)) {
             return None;
         }
-        // A quorum has stored this leader's term. Until this node has too, it sends no message.
+        // A quorum has stored this leader's term. This node sends no message until it has stored it
+        // too.
         let lacks_term = self.leader.is_some() && self.disk.durable.term < self.term();
         let outage = SHORT_OUTAGE.max(self.config.election_timeout * 2);
         let is_overdue = now.since(self.slowness.able_at) >= outage + self.slowness.write_delay * 2;

@@ -39,11 +39,11 @@ pub struct Status {
     pub disk_silent_since: Option<Moment>,
     /// When the node last drained.
     pub drained_at: Moment,
-    /// Whether the node leads, and its disk has lacked committed entries for longer than a
-    /// follower's may.
+    /// Whether the node leads, and its disk has lacked committed entries for longer than a follower
+    /// is allowed to lag.
     pub disk_lags: bool,
-    /// How long the latest entry took until this node could apply it, or the latest election took.
-    /// Zero if that was less than half an election timeout.
+    /// How long the latest entry took until this node could apply it, or how long the latest
+    /// election took. Zero if that was less than half an election timeout.
     pub write_delay: Duration,
     /// Why the node sends its clients to other nodes, if it does.
     pub inability: Option<Inability>,

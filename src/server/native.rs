@@ -48,7 +48,7 @@ impl Clients {
         Self { gateway, settings, arriving, open: Arc::default() }
     }
 
-    /// The same websockets, for a thread whose new ones use this gateway.
+    /// A handle to the same websockets for another thread, whose new websockets use `gateway`.
     pub(crate) fn through(&self, gateway: Arc<Gateway>) -> Self {
         Self { gateway, ..self.clone() }
     }
@@ -91,7 +91,7 @@ impl Clients {
     pub(super) fn log_refusal(&self, request: &HttpRequest, why: &str) {
         let from = request.peer_addr().map(|from| from.ip().to_string()).unwrap_or_default();
         let why: String = why.chars().take(LOGGED_CHARS).collect();
-        // Counts and ports change from one refusal to the next.
+        // Ignore digits, because counts and ports change from one refusal to the next.
         let reason = why.replace(|character: char| character.is_ascii_digit(), "");
         if self.open().refusals.is_due(&format!("{from} {reason}")) {
             log::warn!("client: refused a request from {from}: {why}");

@@ -39,7 +39,7 @@ pub(crate) async fn serve_http2(
     if !is_http2? {
         return Ok(Some(socket));
     }
-    // Boxed, so that other connections do not pay for its size.
+    // Boxed, so that this large future does not enlarge that of every other connection.
     Box::pin(grpc::serve(api, web, socket, from)).await;
     Ok(None)
 }

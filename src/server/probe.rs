@@ -39,7 +39,7 @@ impl Probe {
         })
     }
 
-    /// Gives the cluster this node's addresses, if it has others on record.
+    /// Updates this node's addresses in the cluster, if the cluster has different ones on record.
     ///
     /// # Errors
     /// If the cluster refuses the change, or cannot commit it.
@@ -48,7 +48,7 @@ impl Probe {
         parts.actors.record_addresses().await
     }
 
-    /// The leader that this node knows, now and later.
+    /// A channel that reports the leader that this node knows, and each later change.
     #[must_use]
     pub fn leaders(&self) -> Option<watch::Receiver<KnownLeader>> {
         Some(self.0.get()?.actors.gateway.view.leadership.subscribe())

@@ -202,9 +202,9 @@ async fn admitted(
     }
 }
 
-/// Middleware for health checks, metrics and etcd's paths, whose clients come by the names of
-/// services. Only POSTs and websockets reach data here, and a browser sends `Origin` with those, so
-/// a request without it may name any host, unless it looks like a browser's.
+/// Middleware for health checks, metrics and etcd's paths, whose clients often use a service's host
+/// name. A request without `Origin` may name any host, unless it looks like a browser's. This is
+/// safe: only POSTs and websockets reach data here, and a browser sends `Origin` with those.
 async fn by_any_name(
     parts: web::Data<Parts>,
     request: ServiceRequest,

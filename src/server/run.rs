@@ -97,7 +97,8 @@ pub async fn run(
         stop.await;
         end(&running, &handles, settings.close_wait).await;
     };
-    // The servers are not guarded, because they must close the listeners of a node that has halted.
+    // The servers do not run inside `guard`, because they must close the listeners of a node that
+    // has halted.
     let ended = tokio::select! {
         // The first poll of the peers' server starts the actors, which the others wait for.
         biased;

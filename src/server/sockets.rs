@@ -27,7 +27,7 @@ impl Listeners {
     }
 }
 
-/// A socket, and whether it has no TLS whatever `tls.mode` is.
+/// A socket, and whether it stays without TLS regardless of `tls.mode`.
 pub(crate) type Listener = (TcpListener, bool);
 
 /// All sockets of a node.

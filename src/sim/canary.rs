@@ -12,7 +12,7 @@ const SEED: u64 = 7;
 /// Runs the canary and checks that its data loss is detected.
 ///
 /// # Errors
-/// Describes what happened instead.
+/// If the loss was not detected. The error describes what happened instead.
 pub fn check() -> Result<(), String> {
     let wish = Wish { nodes: Some(3), run_ms: Some(3_000) };
     let mut plan = Plan::of_seed(SEED, wish);

@@ -65,7 +65,8 @@ pub enum Fact<'a> {
         /// The state's applied index.
         index: Index,
     },
-    /// A leader that has applied all earlier terms has done its periodic work.
+    /// A leader has done its periodic work. Reported only once it has applied the entries of all
+    /// earlier terms.
     Ticked {
         /// The node.
         node: NodeId,
@@ -245,7 +246,7 @@ pub enum Fact<'a> {
         node: NodeId,
         /// The most data that it can hold.
         quota_bytes: u64,
-        /// Whether an operator has chosen that.
+        /// Whether an operator has chosen this quota. Otherwise it is the default.
         is_chosen: bool,
     },
     /// A node receives another node's report of its capacity.
@@ -269,7 +270,8 @@ pub enum Fact<'a> {
         stored: Option<usize>,
         /// Whether the command is refused because of the quota.
         is_refused: bool,
-        /// For a refused command: the highest index in this log, or applied anywhere, when it arrived.
+        /// For a refused command: the highest index that was in this leader's log, or applied on
+        /// any node, when the command arrived.
         reached: Index,
     },
     /// The shared history after an entry was applied for the first time. Only runs with small

@@ -1,5 +1,5 @@
-//! The process around a simulated node's [`Replica`](quorate_core::replica::Replica). It has the
-//! measurements that the simulation sets, and keeps what the checkers need to see.
+//! The process around a simulated node's [`Replica`](quorate_core::replica::Replica). It gives the
+//! replica the measurements that the simulation sets, and records what the checkers need to see.
 
 use std::marker::PhantomData;
 
@@ -26,7 +26,7 @@ pub(crate) trait Address: Clone {
 
 /// Something that the replica has done.
 pub(crate) enum Seen<R> {
-    /// Raft got a command: a client's that has passed the admission, or another one.
+    /// Raft got a command: either a client's command that was admitted, or one from another source.
     Proposed {
         ticket: Ticket,
         command: Bytes,

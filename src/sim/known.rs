@@ -172,7 +172,8 @@ pub struct NodeImage {
     /// The logs on the node's earlier disks when they were lost or replaced. Leaders may still rely
     /// on the entries that those disks acknowledged.
     pub earlier_logs: Vec<LogImage>,
-    /// A member with this id that was added up to this index is a predecessor with an earlier disk.
+    /// A member with this id that was added at or before this index is not this node, but a
+    /// predecessor with an earlier disk.
     pub not_before: Index,
     /// The memberships that the node used as leader of the term `led_in`.
     pub led_with: Vec<Membership>,

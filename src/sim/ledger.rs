@@ -15,7 +15,7 @@ pub struct Ledger {
     pub seen: Vec<Seen>,
     /// The planted bugs, and what found each of them.
     pub mutants: Vec<MutantResult>,
-    /// The newest hunt that looked for every planted bug and found it.
+    /// The newest hunt that looked for all planted bugs and found them all.
     pub hunt: Option<Hunt>,
     /// Runs of real processes under faults, the newest last.
     #[serde(skip_serializing_if = "Vec::is_empty")]

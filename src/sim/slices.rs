@@ -3,14 +3,15 @@
 use quorate_core::kv::StateMachine;
 use quorate_core::watch::{Notices, Publisher};
 
-/// Stands in for a node's clock: at every other index, there is time for one revision only.
+/// Replaces a node's check of its time budget. At every second index, the budget allows only one
+/// revision.
 pub(crate) fn has_time(state: &StateMachine) -> impl FnMut() -> bool + use<> {
     let has_time = state.applied().0.is_multiple_of(2);
     move || has_time
 }
 
-/// Runs one step of catching up. Values in files are lent for the next step, so other work can come
-/// between the two.
+/// Runs one step of catching up. Values in files are loaded for the next step, so other work can
+/// run between loading and using them.
 pub(crate) fn catch_up(
     publisher: &mut Publisher,
     state: &StateMachine,

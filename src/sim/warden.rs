@@ -29,8 +29,8 @@ fn name(client: u64) -> String {
     format!("t{client}")
 }
 
-/// A client's grant in runs with limited tokens. Another owner's keys can sort before, between and
-/// after its own.
+/// A client's grant in runs with limited tokens. Other clients' keys can sort before, between and
+/// after this client's keys.
 #[must_use]
 pub fn grant_of(client: u64) -> Grant {
     let [a, b, c] = AREAS;

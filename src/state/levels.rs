@@ -20,9 +20,10 @@ pub const V0_2: u64 = 1;
 /// in advance, and whole ranges in transactions.
 pub const V0_3: u64 = 2;
 
-/// The level of version 0.4.0: transactions that check in the log that an old revision can be read,
-/// those without a limit on the keys that they remove or attach to a lease, a history by age, times
-/// in the history, copies of another store, and leases that end with their last key.
+/// The level of version 0.4.0. It adds transactions that check in the log that an old revision can
+/// be read, and transactions that may remove, or attach to a lease, any number of keys. It also
+/// adds a history limited by age, times in the history, copies of another store, and leases that
+/// end with their last key.
 pub const V0_4: u64 = 3;
 
 /// The level of version 0.5.0: quotas of prefixes, and a limit on the bytes of replies.
@@ -57,7 +58,7 @@ pub fn of_op(op: &Op) -> u64 {
             | Admin::TransferLeadership { .. }
             | Admin::Snapshot,
         ) => V0_1,
-        // One node answers these without the log.
+        // The node that receives these requests answers them without the log.
         Op::Get(_) | Op::Range(_) | Op::Watch(_) | Op::Status | Op::Members | Op::Tokens => V0_1,
     }
 }

@@ -71,8 +71,9 @@ fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
     std::fs::rename(from, to).map_err(|error| io_error("move aside", from, &error))
 }
 
-/// Replaces `poor`, which does not reach index `least`, with a moved-aside checkpoint that does, if
-/// there is one. A crash in between leaves both aside, where the next start finds them.
+/// Replaces the checkpoint `poor`, which ends before index `least`, with a moved-aside checkpoint
+/// that reaches that index, if there is one. A crash in between leaves both checkpoints aside,
+/// where the next start finds them.
 ///
 /// # Errors
 /// If a directory cannot be renamed or removed.

@@ -32,7 +32,8 @@ use super::restoring::{self, Restoring};
 
 /// The format of a new directory, which every version reads.
 const FIRST_FORMAT: u64 = 1;
-/// The newest format that this version reads. A later format is the level that the log has used.
+/// The newest format that this version reads. Above `FIRST_FORMAT`, a directory's format is the
+/// highest level that its log has used.
 const FORMAT: u64 = quorate_core::levels::LEVEL;
 /// Ids stay below 2^53, so that every client can represent them exactly.
 const MOST: u64 = (1 << 53) - 1;
@@ -151,7 +152,7 @@ impl DataDir {
         self.identity.restored_history
     }
 
-    /// Records that hash durably, unless one is recorded.
+    /// Durably records the hash of the restored history, unless a hash is already recorded.
     ///
     /// # Errors
     /// Any I/O error.
@@ -232,7 +233,7 @@ impl DataDir {
         Box::new(move || write(&path, "level", &format!("{level}\n")))
     }
 
-    /// Versions below this level refuse the directory.
+    /// The lowest level that a version of Quorate needs to open this directory.
     #[must_use]
     pub fn required_level(&self) -> u64 {
         self.identity.format

@@ -1,4 +1,4 @@
-//! Why a data directory cannot be used, in words for its operator.
+//! Why a data directory cannot be used, with messages for the operator.
 
 use std::io::{self, Error, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -118,8 +118,8 @@ pub(super) fn failed(action: &'static str, path: &Path, error: io::Error) -> Dat
     DataDirError::Io { action, path: path.display().to_string(), error }
 }
 
-/// Adds both user ids to a permission error, if the path belongs to another user, and names a lack
-/// of inodes.
+/// Adds detail to an error: both user ids if access was denied to another user's path, or a note if
+/// the inodes have run out.
 fn explained(path: &Path, error: Error) -> Error {
     if error.kind() == ErrorKind::StorageFull {
         return Error::new(error.kind(), super::inodes::describe(path, &error));

@@ -17,7 +17,8 @@ use crate::presence::{Inode, inode};
 pub struct Disk {
     pub(crate) root: PathBuf,
     is_writable: bool,
-    /// The segments that were opened or listed, and that this value has not removed or renamed since.
+    /// The segments that were opened or listed, and that this `Disk` has not removed or renamed
+    /// since.
     known: Mutex<BTreeMap<String, Inode>>,
 }
 
@@ -48,7 +49,7 @@ impl Disk {
         segments.into_iter().find(is_gone).map(|(name, _)| self.root.join(name))
     }
 
-    /// Remembers which file a segment is. One that is known already keeps its record.
+    /// Records a segment's inode, unless one is already recorded for that name.
     fn note(&self, name: &str) {
         if name.ends_with(".wal")
             && let Ok(found) = inode(&self.root.join(name))

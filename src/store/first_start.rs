@@ -53,7 +53,8 @@ impl FirstStartFile {
         write(&self.0, NAME, &lines)
     }
 
-    /// Removes the file. That need not be durable: only the log proves that a node has no data.
+    /// Removes the file. The removal need not be durable, because the file alone never counts as
+    /// proof that a node has no data: the log is checked too.
     ///
     /// # Errors
     /// Any I/O error.

@@ -29,9 +29,9 @@ pub struct FloorFile {
     file: File,
     incarnation: u64,
     found: Option<Position>,
-    /// The number of writes, starting so that the first one spares the newer slot.
+    /// Counts the writes. It starts at 0 or 1, so that the first write goes to the older slot.
     writes: AtomicU64,
-    /// That number at the last sync.
+    /// The value of `writes` at the last sync.
     synced: AtomicU64,
 }
 

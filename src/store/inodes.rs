@@ -1,8 +1,9 @@
-//! Counts a file system's inodes, and keeps a few for the time when other programs have used them up.
+//! Counts a file system's inodes, and reserves a few in case other programs use up the rest.
 //!
-//! The reserve is a folder of empty files in the data directory. A node deletes one only when it
-//! cannot create a file, and some at a start, because sled creates its files itself. An inode that
-//! was freed any earlier would go to the program that took the others.
+//! The reserve is a folder of empty files in the data directory. A node deletes one of them only
+//! when it cannot create a file. At startup it may delete several in advance, because sled creates
+//! its files itself. If an inode were freed any earlier, the program that used up the others would
+//! take it.
 
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -30,7 +31,8 @@ fn plausible(inodes: Inodes) -> Option<Inodes> {
     (inodes.total > 0 && inodes.free <= inodes.total).then_some(inodes)
 }
 
-/// False if the file system reports no free inode, and yet creates a file in the directory.
+/// Whether the count of inodes can be trusted. It cannot if the file system reports no free inode,
+/// and yet creates a file in the directory.
 pub(crate) fn are_counted(dir: &Path) -> bool {
     let has_none = || count(dir).is_some_and(|inodes| inodes.free == 0);
     !(has_none() && tempfile::tempfile_in(dir).is_ok() && has_none())
@@ -51,7 +53,7 @@ fn release(dir: &Path) -> bool {
     (0..RESERVED).any(|number| remove(number).is_ok())
 }
 
-/// Frees as many reserved inodes as a start lacks.
+/// Frees reserved inodes until enough are free for the node to start.
 pub(crate) fn free_for_start(dir: &Path) {
     let lacking = count(dir).map_or(0, |inodes| FOR_START.saturating_sub(inodes.free));
     let freed = (0..lacking).filter(|_| release(dir)).count();

@@ -14,7 +14,7 @@ use super::values::ValueFiles;
 /// The names that a running node never removes or replaces.
 const LASTING: [&str; 5] = ["", "log", "log/db", "state", "state/db"];
 
-/// A file's device and inode, which tell it from a copy under the same name.
+/// A file's device and inode, which distinguish it from a copy under the same name.
 pub(crate) type Inode = [u64; 2];
 
 /// What a running node's data directory must hold.
@@ -35,8 +35,8 @@ impl Presence {
         Self { lasting, log, values }
     }
 
-    /// Compares the directory with what the node has open. A file of values is only given up, since
-    /// the current values are in memory.
+    /// Compares the directory with what the node has open. A missing file of values is not an
+    /// error: it is only marked as damaged, since the current values are in memory.
     ///
     /// # Errors
     /// Names a file that is gone, replaced or read-only.
@@ -57,7 +57,7 @@ impl Presence {
         Ok(())
     }
 
-    /// Checks that a start could open the files that the node has open.
+    /// Checks that the node could open its files again after a restart.
     ///
     /// # Errors
     /// Names a file that this user may no longer read or write.

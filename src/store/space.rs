@@ -16,7 +16,7 @@ use rustix::fs::FallocateFlags;
 use super::sled_db::SEGMENT_BYTES;
 use super::{aside, inodes};
 
-/// A segment for sled, and one for the log.
+/// The size of the reserve: one segment for sled, and one for the log.
 const RESERVE_BYTES: u64 = 2 * SEGMENT_BYTES as u64;
 
 /// The file system that a data directory is on.

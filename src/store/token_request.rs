@@ -1,5 +1,5 @@
-//! The two files by which `quorate auth recover` talks to a running node. Writing to the data
-//! directory proves the right: anybody who can do that could also replace the node's data.
+//! The two files by which `quorate auth recover` talks to a running node. Write access to the data
+//! directory is the authorisation: anybody who has it could also replace the node's data.
 //!
 //! Neither file holds a secret. The command writes the request, and the node replaces it with the answer.
 
@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 
 const REQUEST: &str = "token-request";
 const ANSWER: &str = "token-answer";
-/// How long a request is valid. After that its command has given up, so nobody has the secret.
+/// How long a request is valid. After that, the command that wrote it has given up, so nobody would
+/// have the new token's secret.
 const LASTS: Duration = Duration::from_secs(60);
 
 #[derive(Serialize, Deserialize)]

@@ -7,8 +7,9 @@ pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("src/xtask").to_owned()
 }
 
-/// `cargo run` describes this package in variables. Build scripts watch some of them, so a nested
-/// cargo would build again what a plain one has built.
+/// `cargo run` sets environment variables that describe this package, and this removes them. Build
+/// scripts watch some of them, so a nested cargo would otherwise rebuild what a plain cargo has
+/// built.
 fn command(program: &str) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
@@ -22,7 +23,7 @@ fn command(program: &str) -> Command {
     command
 }
 
-/// A line for bash, with a low priority if it runs beside another step.
+/// A command that runs a line in bash, with a low priority if it runs beside another step.
 pub(crate) fn bash(line: &str, is_nice: bool) -> Command {
     let mut command = command("nice");
     command.args(["-n", if is_nice { "19" } else { "0" }, "bash", "-euo", "pipefail", "-c", line]);

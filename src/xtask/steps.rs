@@ -7,7 +7,8 @@ use crate::versions;
 pub(crate) enum Work {
     /// A line for bash, run in the project's root.
     Line(&'static str),
-    /// The same, for a line that only computes. It runs beside the next steps, which mostly wait.
+    /// A line for bash that only computes. It runs in parallel with the next steps, which mostly
+    /// wait.
     Beside(&'static str),
     /// A line that starts only once all earlier steps have passed, also those that ran beside others.
     Last(&'static str),

@@ -15,7 +15,7 @@ const COPIES: [(&str, &str, &str); 7] = [
     ("packaging/kubernetes/chart/Chart.yaml", "\nappVersion: ", "\n"),
 ];
 
-/// Fails with a list of all that is in the way.
+/// Fails with a list of all problems that prevent the release.
 pub(crate) fn check() -> Result<(), String> {
     let mut problems = wrong_copies(VERSION)?;
     problems.extend(changelog_problem(&read("CHANGELOG.md")?, VERSION));

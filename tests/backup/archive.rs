@@ -141,7 +141,8 @@ async fn an_archive_outlives_failovers_and_killed_followers_and_restores_a_lost_
     cluster.leader().await;
     assert_filled(&cluster, 300).await;
     assert_eq!(cluster.quorate(&["export"]).success(), before);
-    // The follower that still runs begins a line for the restored cluster.
+    // `backup follow` is still running, and starts a new line in the archive for the restored
+    // cluster.
     archive.await_put(&cluster, "restored").await;
     assert_eq!(archive.spans(&cluster)[1]["line"], 2);
     archive.assert_equal_keys(&cluster, "");
@@ -300,7 +301,7 @@ async fn old_files_are_removed_and_the_kept_time_stays_covered() {
         assert!(began.elapsed() < Duration::from_secs(60), "{}", archive.said());
     }
     drop(follower);
-    // A base that was written just before the kill may be ahead of the log, as a second span.
+    // A base written just before the kill may be ahead of the archived log, and form a second span.
     let span = &archive.spans(&cluster)[0];
     assert!(span["to"]["revision"].as_u64() >= Some(revision) && span["gap"].is_null(), "{span}");
     let kept_since = jiff::Timestamp::now().as_millisecond() - 2_000;

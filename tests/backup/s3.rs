@@ -93,7 +93,7 @@ fn relay(mut client: TcpStream, server: &str, fault: u64, bytes: u64) -> io::Res
 async fn an_archive_in_s3_outlives_failing_requests_and_an_outage() {
     let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
-    // The base has three parts.
+    // Enough data that the base is uploaded in three parts.
     for number in 0..20 {
         client.put(format!("large/{number}"), vec![b'a' + number; 1_000_000]).await.unwrap();
     }
@@ -128,7 +128,7 @@ async fn a_list_of_several_pages_is_read_whole_and_a_wrong_setting_is_named() {
     let address = free_addresses(1).remove(0);
     let _minio = start_minio(&cluster, &address);
     let archive = archive_at(&cluster, &address, SECRET);
-    // These names come before those of the archive's files, and fill the first page.
+    // These names sort before the archive's files, and fill the first page of the bucket's listing.
     let mut curl = Command::new("curl");
     curl.args([
         "-fsS",

@@ -89,7 +89,7 @@ async fn an_emptied_token_file_keeps_the_token_and_a_revoked_one_is_reported() {
     client.get("a").await.unwrap();
 }
 
-/// There is no runtime here, so no address can be dialled.
+/// This test has no async runtime, so the errors must come before any address is dialled.
 #[test]
 fn unusable_settings_are_refused_at_once() {
     let refusal = |builder: Builder| builder.start().unwrap_err().to_string();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 
-/// Ends the part of the page that is written by hand.
+/// The marker that ends the hand-written part of the page.
 const MARK: &str = " -->\n";
 
 /// A line of a list in the help: an argument, option or command, and what it means.

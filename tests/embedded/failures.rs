@@ -15,8 +15,8 @@ use tempfile::TempDir;
 use crate::process::{held, own_process, passes, wait_for_at_most};
 use crate::{PATIENCE, quorate, refusal, start_all};
 
-/// Runs `scenario` in a process whose disk it can break. Then checks in this process that the data
-/// has every increment of `count` that was acknowledged there.
+/// Runs `scenario` in a child process, whose disk the scenario can break. Then checks in this
+/// process that the data has every increment of `count` that the child acknowledged.
 async fn with_failing_disk(scenario: impl AsyncFnOnce(&Disk, &Path) -> i64) {
     let Some(mut command) = own_process() else {
         let disk = Disk::of_this_process().unwrap();
@@ -35,7 +35,7 @@ async fn with_failing_disk(scenario: impl AsyncFnOnce(&Disk, &Path) -> i64) {
     assert!([acknowledged, acknowledged + 1].contains(&stored), "{acknowledged}, {stored}");
 }
 
-/// Increments `count` until the node ends, and calls `fault` on the way. Returns how many
+/// Increments `count` until the node ends, and calls `fault` partway through. Returns how many
 /// increments were acknowledged.
 async fn write_until_the_end(node: &Node, store: &Store, fault: impl FnOnce()) -> i64 {
     let mut count = store.increment("count", 1).await.unwrap();
@@ -77,7 +77,8 @@ async fn assert_halted(node: &Node, mut connection: TcpStream) {
     other.client().await.unwrap().put("the program", "goes on").await.unwrap();
 }
 
-/// Runs a lone node into a fault, and returns why it ended and how many increments it acknowledged.
+/// Runs a single node until `fault` ends it. Returns why it ended, and how many increments it
+/// acknowledged.
 async fn halt(config: Config, fault: impl FnOnce()) -> (Ended, i64) {
     let node = Node::start(config).await.unwrap();
     let store = node.client().await.unwrap().store();
@@ -87,7 +88,7 @@ async fn halt(config: Config, fault: impl FnOnce()) -> (Ended, i64) {
     (node.ended().await, count)
 }
 
-/// Starts a node that has failed again, and checks that it has what it had acknowledged.
+/// Restarts a node that has failed, and checks that it has all the increments that it acknowledged.
 async fn assert_restarts(config: Config, acknowledged: i64) {
     let node = Node::start(config).await.unwrap();
     let stored = node.client().await.unwrap().store().increment("count", 0).await.unwrap();
@@ -149,7 +150,7 @@ async fn failures_and_restarts_of_a_busy_node_leave_no_thread_or_descriptor() {
                 _ => disk.space(Some(3 << 20)),
             };
             let node = Node::start(config.set("raft.snapshot_bytes", 1 << 20)).await.unwrap();
-            // A client with a session would send its last write to the next node again.
+            // A client with a session would resend its last write once the node is restarted.
             let store = node.client_builder().sessionless(true).start().unwrap().store();
             let _watch = store.watch("").await.unwrap();
             let _streams = open_streams(&node);

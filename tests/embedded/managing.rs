@@ -58,7 +58,7 @@ async fn a_member_is_added_replaced_removed_and_added_again_in_one_process() {
     assert_eq!(timeout(PATIENCE, replaced.ended()).await.unwrap(), Ended::Removed);
     assert_eq!(code(&client.await_voter(NEW, PATIENCE).await.unwrap_err()), ErrorCode::NotFound);
 
-    // The old directory is free, and is still that of a removed member.
+    // The old directory is unlocked, but a node that starts on it is still a removed member.
     let ended = match Node::start(config.clone()).await {
         Ok(node) => timeout(PATIENCE, node.ended()).await.unwrap().to_string(),
         Err(error) => error.to_string(),
@@ -175,7 +175,7 @@ async fn a_client_hears_of_a_new_member_without_reconnecting() {
     let before = asked().await;
     wait_for("its question", 3 * PATIENCE, async || (asked().await != before).then_some(())).await;
     client.get("a").await.unwrap();
-    // In this order, no hand-over can name the new member to the client.
+    // Stop in this order, so that the client cannot learn of the new member from a leader transfer.
     second.stop().await;
     first.stop().await;
     let in_its_place = tokio::net::TcpListener::bind(&address).await.unwrap();

@@ -79,7 +79,7 @@ async fn the_stream_ends_with_its_node_and_its_last_item_has_no_leader() {
     node.stop().await;
     assert!(!node.is_leader());
     assert_eq!(node.metrics().await.unwrap_err().kind(), ErrorKind::Ended);
-    // Neither the stream nor the handle keeps the directory.
+    // Neither the stream nor the node's handle keeps the directory locked.
     let _again = Node::start(config).await.unwrap();
     assert_eq!(changes.next().await, Some(Leadership::default()));
     assert_eq!([changes.next().await, changes.next().await], [None, None]);

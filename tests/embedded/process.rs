@@ -1,4 +1,4 @@
-//! A node takes nothing that belongs to its process, and leaves nothing behind.
+//! A node does not take over anything that belongs to its process, and leaves nothing behind.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use crate::{PATIENCE, start_all, use_a_node};
 
 const IS_OWN_PROCESS: &str = "QUORATE_TEST_OWN_PROCESS";
 
-/// The command that runs the current test in a process of its own. `None` in that process.
+/// The command that runs the current test in a child process. Returns `None` inside that child.
 pub(crate) fn own_process() -> Option<Command> {
     if std::env::var_os(IS_OWN_PROCESS).is_some() {
         return None;

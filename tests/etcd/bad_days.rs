@@ -1,4 +1,5 @@
-//! Disks that are all slow stop no write, and a node that cannot serve sends its clients on.
+//! Writes succeed even if all disks are slow, and a node that cannot serve makes its clients move
+//! to another node.
 
 use std::time::{Duration, Instant};
 
@@ -76,7 +77,8 @@ async fn writes_go_on_when_every_sync_takes_a_second_and_after_the_leader_is_los
 async fn a_write_outlasts_the_usual_deadline_when_every_sync_takes_three_seconds() {
     let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();
     cluster.ids().into_iter().for_each(|id| gateway(&cluster, id).wait_until_healthy());
-    // A node that still syncs an entry which the others have would rightly count as the slow one.
+    // Wait until all nodes have synced every entry. A node that is still syncing an entry which the
+    // others have would rightly be judged slow.
     let client = cluster.client().await;
     client.put("first", "").await.unwrap();
     let is_synced = |it: &Status| {
@@ -106,7 +108,7 @@ async fn a_node_whose_disk_hangs_refuses_calls_and_ends_watches_until_the_disk_i
     assert_eq!((status, &error["message"]), (503, &json!("etcdserver: no leader")));
     assert_eq!(watch.error()["message"], "quorate: this node cannot keep up with its leader");
     assert!(cluster.last_lines(hung, 1_000).contains("alarm: disk_hangs"));
-    // What needs no current state still works.
+    // Calls that need no up-to-date state still work.
     node.ok("/kv/range", &json!({"key": b64("k"), "serializable": true}));
     node.ok("/maintenance/status", &json!({}));
     assert_eq!(node.ok("/lease/keepalive", &json!({"ID": 7}))["result"]["TTL"], "600");

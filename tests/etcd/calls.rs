@@ -125,7 +125,7 @@ fn streams_are_framed_like_those_of_etcd_and_keep_their_connection() {
     let socket = TcpStream::connect(cluster.endpoint(1)).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
     let mut socket = BufReader::new(socket);
-    // Ids of sixteen lengths give sizes with every hexadecimal digit.
+    // Lease ids of 16 different lengths make every hexadecimal digit appear in a chunk size.
     for lease in (0..16).map(|digits| 10_u64.pow(digits)) {
         let (head, body) = renew_raw(&mut socket, "1.1", lease);
         let (before, _) = head.split_once("transfer-encoding: chunked").unwrap();

@@ -1,4 +1,4 @@
-//! A damaged old value costs a node the history before it, and nothing else.
+//! If an old value is damaged, a node loses the history before that value, and nothing else.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use crate::etcd::grpc::client::{RANGE, all_keys};
 use crate::etcd::{Gateway, Grpc, b64, start};
 
-/// Values go to files once the history has a quarter of its size.
+/// Values go to files once the history reaches a quarter of `history_bytes`.
 const SHORT_LOG: &str = "history_bytes = 12_000_000\nsegment_bytes = 1_048_576\n\
                          [raft]\ntrailing_entries = 0\ncatch_up_bytes = 0\n";
-/// More than a node keeps in memory of replaced values.
+/// Enough puts that the replaced values do not all stay in memory.
 const PUTS: u64 = 16;
 const VALUE_BYTES: usize = 500_000;
 
@@ -134,7 +134,7 @@ fn a_node_goes_on_after_all_its_files_of_values_were_removed() {
     await_alarm(&cluster, 1);
     let node = Gateway::at(cluster.endpoint(1));
     assert_has(&node, 1 + PUTS);
-    // The checkpoint that has found the loss is durable before the next one begins.
+    // Force another checkpoint. It begins only once the checkpoint that found the loss is durable.
     node.ok("/lease/grant", &json!({"TTL": 600}));
     cluster.quorate(&["snapshot"]).success();
     cluster.restart_all();
@@ -159,8 +159,8 @@ fn a_value_that_only_the_log_has_replaced_stops_neither_recover_nor_a_start() {
     await_alarm(&cluster, 1);
 }
 
-/// The follower is the leader's only way to a quorum, so nothing can be committed before it has its
-/// snapshot.
+/// The leader needs this follower for a quorum, so nothing can be committed before the follower has
+/// its snapshot.
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_snapshot_with_a_lost_value_arrives_and_the_replicas_stay_equal() {

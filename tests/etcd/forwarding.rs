@@ -37,7 +37,8 @@ fn local_version(gateway: &Gateway, key: &str) -> u64 {
     range["kvs"][0]["version"].as_str().map_or(0, |version| version.parse().unwrap())
 }
 
-/// A thread that counts by the version of a key. It panics at an error or a wrong count.
+/// A thread that writes one key repeatedly, and checks that its version equals the number of
+/// writes. It panics on an error or a wrong version.
 struct Counter {
     count: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
@@ -73,7 +74,7 @@ impl Counter {
     }
 }
 
-/// Counts through both followers while the leader fails and comes back, twice.
+/// Runs counters at both followers while the leader fails and comes back, twice.
 async fn count_through(setup: Setup, fail: fn(&mut Cluster, u64), recover: fn(&mut Cluster, u64)) {
     let mut cluster = setup.start();
     let mut writes = 0;
@@ -193,7 +194,7 @@ async fn writes_go_on_when_clients_have_taken_all_sessions() {
     assert_eq!(local_version(&follower, "key"), 1);
 }
 
-/// Writes until a write fails, and counts the others.
+/// Writes until a write fails, and counts the successful writes.
 fn write_until_refused(gateway: &Gateway, count: &AtomicU64) {
     while let Ok((200, _)) = gateway.send("POST", "/v3/kv/put", &put("key").to_string()) {
         count.fetch_add(1, Ordering::SeqCst);

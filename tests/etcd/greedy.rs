@@ -76,7 +76,7 @@ async fn requests_that_share_a_slow_link_may_take_longer_than_the_limit_on_silen
     let cluster = start(1, "");
     let node = Grpc::at(cluster.endpoint(1)).await;
     let request = framed(&entry("a", 120_000).encode_to_vec());
-    // The last one gets nothing until the others are through.
+    // The last call sends nothing until the others have sent their whole request.
     let mut calls: Vec<Call> = (0..3).map(|_| node.open(PUT)).collect();
     let last = calls.pop().unwrap();
     for (number, piece) in request.chunks(10_001).enumerate() {
@@ -99,7 +99,8 @@ async fn callers_without_a_token_take_no_turn_from_those_with_one() {
     for _ in 0..16 {
         let stranger = Grpc::at(cluster.endpoint(1)).await;
         late.extend((0..4).map(|_| stranger.open("/etcdserverpb.Maintenance/Status")));
-        // The connection's calls start in order, so the late ones have started by now.
+        // A connection's calls start in order, so once this put is answered, the late calls have
+        // started.
         assert_eq!(stranger.put("a", 1).await.unwrap_err().0, 3);
     }
     log_in(&gateway, "root");

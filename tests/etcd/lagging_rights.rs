@@ -46,7 +46,7 @@ impl Lagging {
             (format!("{path} {request}"), send(self.address(), Some(token), path, &request))
         };
         let sent: Vec<_> = calls.into_iter().map(start).collect();
-        // The follower answers meanwhile whatever it would answer without catching up.
+        // Give the follower time to answer any call that it would answer without catching up.
         let way = Way::nodes(self.follower, self.leader);
         let beats = || self.cluster.net().counts(way).of("HeartbeatReply");
         let goal = beats() + 5;
@@ -115,7 +115,7 @@ async fn a_watch_at_a_lagging_follower_shows_nothing_that_follows_the_revocation
 async fn a_right_that_was_just_granted_holds_for_every_call_at_a_lagging_follower() {
     let (lagging, token) = Lagging::start("ann").await;
     lagging.root.ok("/auth/user/grant", &json!({"user": "ann", "role": "root"}));
-    // Without users, the other calls would need no right.
+    // Leave out `/auth/disable`: after it, the other calls would need no rights.
     let rows = table().into_iter().filter(|(path, ..)| *path != "/auth/disable");
     let mut denied = lagging.answers(&token, rows.map(|row| (row.0, row.1)).collect());
     denied.retain(|(_, answer)| answer.is_empty() || answer.contains("permission denied"));

@@ -17,7 +17,7 @@ fn range(mut options: Value) -> Value {
     options
 }
 
-/// A follower's gateway to 5 MB below `k/`, of which `k/49` is the oldest key.
+/// Writes 5 MB under `k/`, with `k/49` as the oldest key. Returns a client of a follower.
 async fn filled(more: &str) -> (Cluster, Gateway) {
     let cluster = start(3, more);
     let node = Gateway::at(cluster.endpoint(cluster.leader().await % 3 + 1));

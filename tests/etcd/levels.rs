@@ -25,7 +25,7 @@ fn a_silent_member_holds_requests_back_only_if_it_was_never_seen_upgraded() {
     node.wait_until_healthy();
     node.ok("/kv/put", &update);
 
-    // Without the file, a directory is as the previous version leaves it.
+    // Without the file `level`, a directory looks as if the previous version had written it.
     (1..=2).for_each(|id| cluster.kill(id));
     dirs.iter().for_each(|dir| std::fs::remove_file(dir.join("level")).unwrap());
     (1..=2).for_each(|id| cluster.start_node(id));

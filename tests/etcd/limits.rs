@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::etcd::{Gateway, b64, start};
 
-/// With the default size of a request, this is the lowest limit that takes effect.
+/// The lowest effective value of this limit: a node raises it to four times `limits.request_bytes`.
 const ARRIVING: &str = "[limits]\narriving_bytes = 8_388_608\n";
 
 /// Sends a call whose body lacks its last `missing` bytes, and reads nothing.

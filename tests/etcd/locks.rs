@@ -151,7 +151,8 @@ fn own_key(gateway: &Gateway) -> Value {
     gateway.ok("/kv/range", &json!({"key": b64("n/2")}))["kvs"][0].take()
 }
 
-/// Waits until no call waits at a node, and it has had the time for five more writes.
+/// Waits until no call is waiting at a node, and then makes five writes to give it time to clean
+/// up.
 fn wait_until_abandoned(node: &Gateway) {
     wait_for_watches(node, 0);
     for _ in 0..5 {
@@ -186,7 +187,7 @@ async fn an_abandoned_call_that_arrives_last_leaves_the_key_of_its_retry_alone()
     }
 }
 
-/// No node can tell this from an abandoned call whose end it learns late.
+/// To a node, this case looks the same as an abandoned call whose end it learns of late.
 #[tokio::test]
 async fn of_the_calls_that_share_a_key_only_the_last_to_give_up_removes_it() {
     let (cluster, gateway, follower, _) = held_by_another().await;
@@ -249,7 +250,8 @@ fn keys(gateway: &Gateway) -> impl Fn(u64) -> String + use<> {
     move |id| format!("{session}/{id}")
 }
 
-/// The remedies of docs/locks.md. The first unlock waits at a frozen node, and its connection stays.
+/// Tests both remedies of docs/locks.md. The first unlock waits at a paused node, and its
+/// connection stays open.
 #[tokio::test]
 async fn an_unanswered_unlock_releases_no_later_lock_after_either_remedy() {
     for has_key in [true, false] {

@@ -1,4 +1,4 @@
-//! Nobody meets the end of the history by surprise.
+//! How long the history is kept: clients must not lose old revisions unexpectedly.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::etcd::grpc::client::{RANGE, WATCH, all_keys};
 use crate::etcd::{Gateway, Grpc, b64, start};
 
-/// The value of each put has its number as its length's last digits.
+/// The length of each value ends in the number of its put, which identifies the value.
 async fn overwrite(node: &Grpc, puts: usize) {
     for number in 0..puts {
         node.put("k/a", 1_000_000 + number).await.unwrap();

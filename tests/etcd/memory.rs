@@ -1,4 +1,4 @@
-//! What is in passing takes little memory, and leaves nothing behind.
+//! Watches, lists and logins take little memory while they run, and free it afterwards.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ async fn a_thousand_watchers_that_resume_over_a_megabyte_take_under_150_mib() {
     join_all((0..1_000).map(async |key| node.put(&format!("k/{key}"), 1_000).await.unwrap())).await;
     let before = cluster.peak_memory_mib(1);
     let mut watches: Vec<_> = (0..1_000).map(|_| watch_from(&node, 2)).collect();
-    // Nothing more is read until all have begun to get events.
+    // Read no further until every watch has begun to get events.
     for watch in &mut watches {
         assert!(watch.next::<WatchResponse>().await.unwrap().created);
         assert!(!watch.next::<WatchResponse>().await.unwrap().events.is_empty());

@@ -1,4 +1,4 @@
-//! A slow read of an old value holds up nobody else: no thread that others wait for reads its file.
+//! A slow read of an old value delays no other client: shared threads never read the value's file.
 
 #![cfg(target_os = "linux")]
 
@@ -19,12 +19,13 @@ const KEYS: usize = 8;
 /// The revision at which each key has its first value.
 const OLD: u64 = 1 + KEYS as u64;
 
-/// Some are sent whole, and some in pieces.
+/// The size of a key's values. The small ones are sent whole, and the large ones in pieces.
 fn size(key: usize) -> usize {
     if key.is_multiple_of(2) { 5_000 } else { 400_000 }
 }
 
-/// Restarts a node whose checkpoint has replaced values, so that those are only in files.
+/// Overwrites keys, writes a checkpoint and restarts the node, so that the old values are only in
+/// files.
 async fn with_old_values() -> Cluster {
     let mut cluster = start(1, "history_bytes = 12_000_000\n");
     let node = Grpc::at(cluster.endpoint(1)).await;
@@ -43,8 +44,8 @@ async fn with_old_values() -> Cluster {
     cluster
 }
 
-/// The bytes that the client threads and the state machine have read from files, and those that the
-/// whole node has. Sockets do not count, because they are read by `recv`; see proc_pid_io(5).
+/// The bytes read from files by the client threads and the state machine, and the bytes read by the
+/// whole node. Sockets do not count, because they are read by `recv`; see proc_pid_io(5).
 fn bytes_read(cluster: &Cluster) -> (u64, u64) {
     let process = format!("/proc/{}", cluster.pid(1).as_raw_nonzero());
     let count = |io: String| io.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap();
@@ -69,7 +70,7 @@ async fn check(cluster: &Cluster, name: &str, reader: impl Future<Output = Vec<u
     expected.sort_unstable();
     assert_eq!(lengths, expected, "{name}");
     assert!(after.1 - before.1 >= expected.iter().sum::<usize>() as u64, "{name} needed no file");
-    // A thread that is woken reads 8 bytes.
+    // The count is not zero, because a thread reads 8 bytes each time it is woken.
     assert!(after.0 - before.0 < size(0) as u64, "{name}: {} bytes", after.0 - before.0);
 }
 

@@ -1,5 +1,6 @@
-//! A transaction with a range at a given revision is explained by one moment, whatever another client
-//! does between the read of that range and the transaction's entry in the log.
+//! A transaction with a range at a given revision appears to run at a single moment. This holds
+//! whatever another client does between the read of that range and the transaction's entry in the
+//! log.
 
 use quorate_core::kv::WriteOp;
 use quorate_harness::json::b64;

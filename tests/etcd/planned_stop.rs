@@ -55,7 +55,7 @@ async fn stop_under_load(cluster: &mut Cluster, stopped: u64) {
     })
     .await;
     assert!(!staying.is_finished(), "{:?}", staying.await);
-    // This ends the last writer after a call, so that no write is in flight.
+    // Stopping the other node ends the last writer between two calls, so no write is in flight.
     cluster.start_node(stopped);
     Gateway::at(cluster.endpoint(stopped)).wait_until_healthy();
     cluster.signal(other, Signal::TERM);

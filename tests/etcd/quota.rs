@@ -1,4 +1,5 @@
-//! At its quota a store refuses what adds data, says so everywhere, and can be cleaned up.
+//! At its quota, a store refuses writes that add data, reports that everywhere, and can be cleaned
+//! up.
 
 use quorate_harness::bare::http;
 use quorate_harness::greedy::is_no_space;
@@ -9,7 +10,7 @@ use crate::etcd::{Gateway, Grpc, b64, quorate, start};
 
 const MIB: u64 = 1 << 20;
 
-/// Puts values of 100 KB until one is refused, and returns how many were not.
+/// Puts values of 100 KB until one is refused, and returns how many were accepted.
 pub(crate) async fn fill(node: &Grpc) -> u64 {
     fill_under("k/", node).await
 }

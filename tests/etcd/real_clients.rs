@@ -137,7 +137,7 @@ impl Etcdctl {
         run(self.command(line))
     }
 
-    /// The words that a command prints, which must succeed.
+    /// Runs a command that must succeed, and returns the words that it prints.
     #[track_caller]
     fn ok(&self, line: &str) -> String {
         words(&self.run(line).success())

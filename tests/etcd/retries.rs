@@ -1,4 +1,5 @@
-//! A retry gets its first reply, although a new write would be refused for space or for a level.
+//! A retry gets the original reply, even if a new write would be refused for lack of space or
+//! because the cluster's level is too low.
 
 use std::time::Duration;
 
@@ -91,7 +92,7 @@ async fn a_retry_gets_its_first_reply_under_an_operators_alarm_and_while_a_level
     assert_eq!(attempt(1)["header"]["revision"], first);
     assert_eq!(attempt(2)["code"], 8);
 
-    // Without this file, a node does not know the version of a silent member.
+    // Without the file `level`, a node does not know the version of a member that is down.
     let dirs = [1, 2].map(|id| cluster.data_dir(id));
     for dir in &dirs {
         let read = |name| std::fs::read_to_string(dir.join(name)).unwrap_or_default();

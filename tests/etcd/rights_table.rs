@@ -215,7 +215,8 @@ async fn check_table(call: impl AsyncFn(&str, Option<&str>, &str, &Value) -> Str
     let mut wrong = Vec::new();
     for (path, request, _) in table() {
         let answer = call(&address, None, path, &request).await;
-        // After 20 such calls in a second, the node refuses them without a look at the tokens.
+        // After 20 such calls in a second, the node refuses further ones without checking their
+        // tokens.
         let is_refused =
             ["user name is empty", "too many requests"].iter().any(|it| answer.contains(it));
         if is_refused == FOR_ANYBODY.contains(&path) {

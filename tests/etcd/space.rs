@@ -1,4 +1,4 @@
-//! The account of space adds up, a full store has a way out, and a prefix can have its own quota.
+//! The reported sizes add up, a full store can be cleaned up, and a prefix can have its own quota.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ async fn a_full_store_takes_small_overwrites_deletes_and_tokens_but_no_more_data
     assert!(is_no_space(&node.put("k/3", 110_000).await.unwrap_err()));
     assert!(is_no_space(&node.put("new", 1).await.unwrap_err()));
 
-    // The reserve ends, although each write is small.
+    // Small overwrites also use up the reserve in the end.
     let mut size = 100_000;
     while node.put("k/4", size + 4_000).await.is_ok() {
         size += 4_000;

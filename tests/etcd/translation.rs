@@ -1,4 +1,5 @@
-//! What the recording cannot show: levels, limits, concurrent writes, and the edges of JSON.
+//! What the comparison with etcd's recorded responses cannot show: levels, limits, concurrent
+//! writes, and edge cases of JSON.
 
 use quorate_core::gateway::MAX_NESTING;
 use quorate_core::kv::WriteOp;
@@ -190,7 +191,7 @@ fn a_flood_of_empty_operations_is_refused_while_decoding() {
     }
 }
 
-/// etcd documents this, but reports a compacted revision within a transaction.
+/// etcd documents this behaviour, but inside a transaction it reports a compacted revision instead.
 #[test]
 fn a_negative_revision_means_the_current_one_in_a_transaction_too() {
     let range = json!({"request_range": {"key": b64("a"), "revision": -1}});

@@ -182,7 +182,7 @@ fn a_watch_ends_when_its_user_loses_the_right_and_the_others_go_on() {
     assert!(ended["cancel_reason"].to_string().contains("etcdserver: permission denied"));
     root.ok("/kv/put", &key("own"));
     assert_eq!(watch.result()["events"][0]["kv"]["key"], b64("own"));
-    // Clients log in again and resume after this code.
+    // After this error code, etcd's clients log in again and resume the watch.
     root.ok("/auth/user/changepw", &user("ann"));
     assert_eq!(watch.error()["grpc_code"], 14);
 }

@@ -24,7 +24,7 @@ const KEY: &str = "key";
 struct Watched {
     cluster: Cluster,
     streams: Vec<(u64, Call)>,
-    /// The version of the key that the streams have reached, and the one that it has.
+    /// The key's version that the streams have received, and its latest written version.
     received: i64,
     written: i64,
 }

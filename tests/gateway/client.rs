@@ -1,4 +1,5 @@
-//! Requests and answers in words that all protocols share, and the client of one cell.
+//! Requests and answers in a form that all protocols share, and the client of one cell of the
+//! table.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +35,7 @@ pub(crate) enum Request {
     Watch,
     /// Waits for the next event of a watch that the client has opened before.
     NextEvent,
-    /// Promotes node 1. It votes already, so the leader's refusal for that reason counts as done.
+    /// Promotes node 1. It is a voter already, so a refusal for that reason counts as success.
     Operate,
 }
 

@@ -1,4 +1,4 @@
-//! The table's columns: a way in, and the node at which it is taken.
+//! The table's columns: a protocol, and the node that the client connects to.
 
 use crate::gateway::Way;
 
@@ -22,7 +22,7 @@ impl Column {
             Way::Native | Way::Http | Way::EtcdJson | Way::EtcdGrpc => {
                 &[At::Leader, At::Follower][..]
             }
-            // The leader relays nobody: it serves such a client itself.
+            // The leader never relays: it serves such a client itself.
             Way::Tunnel | Way::RelayedHttp => &[At::AskedFollower],
         };
         Way::ALL
@@ -30,7 +30,7 @@ impl Column {
             .flat_map(move |way| places(way).iter().map(move |&at| Self { way, at }))
     }
 
-    /// Whether the node sends a client that writes to the leader.
+    /// Whether the node redirects a writing client to the leader.
     pub(crate) fn redirects_writes(self) -> bool {
         match self.way {
             Way::Native | Way::Http => self.at == At::Follower,

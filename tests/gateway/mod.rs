@@ -1,5 +1,5 @@
-//! One table for all protocols: every rule of the gateway, tried by every way into a node, at the
-//! leader and at a follower that lags.
+//! One table for all protocols. It tests every rule of the gateway with every way of reaching a
+//! node, both at the leader and at a follower that lags.
 //!
 //! `rules.rs` has the rows and `columns.rs` the columns. Both match exhaustively, so a new rule or
 //! way does not compile until it is tried. `--nocapture` prints every cell.

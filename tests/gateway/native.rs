@@ -158,7 +158,7 @@ fn answer(success: &Success) -> Answer {
 /// The meaning of a failure. HTTP has the same codes.
 pub(crate) fn refusal(failure: &Failure) -> Answer {
     match failure.code {
-        // The last is for a write that reaches the log after its token's revocation.
+        // `SessionExpired` is for a write that reaches the log after its token was revoked.
         ErrorCode::Unauthenticated | ErrorCode::PermissionDenied | ErrorCode::SessionExpired => {
             Answer::Denied
         }

@@ -58,7 +58,7 @@ fn rights() -> Stage {
     let admin = stage.cluster.quorate(&["auth", "init"]).trimmed().success();
     std::fs::write(stage.cluster.dir.path().join("admin.token"), &admin).unwrap();
     stage.admin = Some(admin);
-    // Grants come first: after many wrong tokens, a node makes unknown ones wait.
+    // Test grants first: after many wrong tokens, a node delays requests with unknown tokens.
     let mut scene = stage.scene("a token was just created", &NEW);
     stage.lag(&mut scene);
     let token = create_token(&stage, "app");
@@ -86,7 +86,8 @@ fn rights() -> Stage {
     user_rights(&mut stage);
     let revoke = |stage: &Stage| drop(token_command(stage, &["revoke", "app"]));
     revoked(&mut stage, "a token was just revoked", &token, |_| None, revoke);
-    // At the leader, four revocations ended a watch by each of etcd's ways, and two a native one.
+    // At the leader, four revocations each ended a JSON and a gRPC watch, and two of them also
+    // ended a native watch.
     let log = || std::fs::read_to_string(stage.cluster.log_of(stage.leader)).unwrap();
     wait_until("ten ended watches", || log().matches("ended: rights").count() == 10);
     stage
@@ -257,7 +258,8 @@ pub(crate) fn read_route() -> Stage {
     stage
 }
 
-/// [`Stage::play`] checks that a put is executed once, and redirected only where that is the way.
+/// [`Stage::play`] checks that a put is executed once, and is redirected only in the columns that
+/// should redirect.
 pub(crate) fn write_route() -> Stage {
     let mut stage = Stage::start();
     let mut scene = stage.scene("the follower lags", &WRITES);

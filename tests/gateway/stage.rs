@@ -129,7 +129,7 @@ impl Stage {
         catch_up();
         in_parallel(&mut scene.cells, &self.targets(), |cell, targets| {
             let to = targets.of(cell);
-            // A token that is still to be created cannot connect.
+            // A client whose token is not created yet cannot connect.
             if cell.token.is_some() || !targets.needs_token {
                 cell.client.connect(&to, cell.request);
             }
@@ -144,7 +144,7 @@ impl Stage {
 
     /// Sets every key to "new", and makes sure that the follower does not know.
     pub(crate) fn outdate(&self, scene: &mut Scene) {
-        // Not the applied index: the leader's clock can raise that at any time.
+        // Compare revisions, not applied indexes: the leader may log its clock at any time.
         let revision = |node| self.admin_at(node).get("/v1/status").1["revision"].as_u64();
         let before = revision(self.leader).expect("the leader's revision");
         in_parallel(&mut scene.cells, &self.at_leader(), |cell, admin| cell.put(admin, "new"));
@@ -157,7 +157,8 @@ impl Stage {
         let before = self.versions(&mut scene);
         let answers = std::thread::scope(|scope| {
             scope.spawn(|| {
-                // Meanwhile the follower answers whatever it would answer without catching up.
+                // Give the follower time to answer any request that it would answer without
+                // catching up.
                 let beats = || self.cluster.net().counts(self.link().back()).of("HeartbeatReply");
                 let goal = beats() + 5;
                 wait_until("five more heartbeats", || beats() >= goal);

@@ -19,7 +19,8 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 /// The variable that names a folder for screenshots.
 const PICTURES: &str = "QUORATE_PICTURES";
 
-/// Returns the middle of an element. `aimedAt` holds its selector until a click has reached it.
+/// A script that returns the middle of an element. `aimedAt` holds the element's selector until a
+/// click has reached it.
 const AIM: &str = r#"(selector) => {
   const it = document.querySelector(selector);
   if (!it) return null;
@@ -210,7 +211,7 @@ impl Browser {
     /// Clicks the first element that matches a selector.
     ///
     /// The page is live, so the element may move or be replaced after it was measured. A click that
-    /// misses is kept from the page, and made again.
+    /// misses is suppressed, and then repeated.
     pub async fn click(&mut self, selector: &str) {
         let began = Instant::now();
         let aim = format!("({AIM})({})", json!(selector));

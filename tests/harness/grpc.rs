@@ -1,4 +1,4 @@
-//! A gRPC client of etcd's API that can also send what no other would.
+//! A gRPC client of etcd's API that can also send requests that no real client would.
 //!
 //! The methods that begin with `try_` report a broken connection as [`BROKEN`]. The others panic.
 
@@ -64,7 +64,7 @@ impl Grpc {
         Self::connect(address, security, &mut Builder::new()).await
     }
 
-    /// Connects as a client that has no room for any response.
+    /// Connects with a flow control window of 0, so that the node cannot send any response data.
     pub async fn deaf(address: &str) -> Self {
         let mut builder = Builder::new();
         let connecting = Self::connect(address, &Security::Clear, builder.initial_window_size(0));
@@ -157,14 +157,14 @@ impl Call {
         Ok(T::decode(self.message().await?).expect("a message of the call's type"))
     }
 
-    /// The response of a call that has only one.
+    /// Reads the single response of a unary call.
     pub async fn only<T: Message + Default>(mut self) -> Result<T, Status> {
         let response = self.next().await?;
         assert_eq!(self.status().await.0, 0);
         Ok(response)
     }
 
-    /// The status of a call that has no more responses.
+    /// Reads the final status of a call that has no more responses.
     pub async fn status(mut self) -> Status {
         self.next::<()>().await.expect_err("no more responses")
     }

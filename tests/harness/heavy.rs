@@ -1,4 +1,4 @@
-//! Loads that make a node work for long, and a modest reader that measures how long it waits.
+//! Loads that keep a node busy for a long time, and a light reader that measures how long it waits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -111,7 +111,7 @@ pub async fn delete_all(node: &Grpc) -> DeleteRangeResponse {
 /// Like [`delete_all`].
 ///
 /// # Errors
-/// The status of a call that fails.
+/// Like `delete_all`, but returns the status if the call fails.
 pub async fn try_delete_all(node: &Grpc) -> Result<DeleteRangeResponse, Status> {
     let all = DeleteRangeRequest { key: "k/".into(), range_end: "k0".into(), prev_kv: false };
     node.start("/etcdserverpb.KV/DeleteRange", &all).only().await
@@ -166,8 +166,9 @@ pub async fn fan_out(node: &Grpc, streams: &mut [Call], each: usize, puts: u64) 
     written.into_iter().for_each(|put| drop(put.expect("a put")));
 }
 
-/// Writes values of 4 to 20 KB to keys that take `bytes` in all, until `is_done` says so after a
-/// number of rounds. Returns the bytes written, and the longest time of a put.
+/// Overwrites keys with values of 4 to 20 KB, which total about `bytes`. Stops when `is_done`
+/// returns true for the number of completed rounds. Returns the bytes written, and the longest time
+/// of a put.
 pub async fn overwrite(node: &Grpc, bytes: u64, is_done: impl Fn(u64) -> bool) -> (u64, Duration) {
     let keys = bytes / 12_000;
     let numbers = (0..).take_while(|number| !is_done(number / keys));

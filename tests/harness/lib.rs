@@ -17,7 +17,7 @@
 //! * [`workload`] runs clients, [`recorder`] keeps their answers, and [`judge`] checks them.
 //! * [`grpc`] is a client of etcd's API, and [`etcd`] makes a workload's calls with it.
 //! * [`json`] is a client of etcd's JSON API.
-//! * [`heavy`] has loads that make a node work for long.
+//! * [`heavy`] has loads that keep a node busy for a long time.
 //! * [`observer`] watches all keys and checks that no change is missed.
 //! * [`history`] writes the recorded calls to a file, for independent checkers.
 //!

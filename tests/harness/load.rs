@@ -11,7 +11,7 @@ use quorate_client::{Client, Error};
 use quorate_core::wire::client::{Append, Get, Op, Success};
 use tokio::task::JoinHandle;
 
-/// How hard a load works.
+/// How fast a load writes, and how many tokens it puts in each key.
 #[derive(Clone, Copy, Debug)]
 struct Manner {
     pause: Duration,
@@ -30,7 +30,7 @@ pub struct Load {
 /// The tokens that one session sent, by outcome.
 #[derive(Debug)]
 struct Session {
-    /// The first key. The others have a number after it.
+    /// The first key. The later keys are this one with a number appended.
     key: String,
     tokens_per_key: u64,
     sent: u64,

@@ -29,7 +29,7 @@ pub struct Record {
     pub served: Vec<Served>,
     /// The times during which a client was entitled to regard a lock as its own.
     pub holds: Vec<Hold>,
-    /// How often each situation occurred that the operations do not show.
+    /// Counts the situations that occurred but are not visible in the operations.
     pub covered: BTreeMap<String, u64>,
     /// Wrong answers that a client recognized by itself.
     pub failures: Vec<String>,

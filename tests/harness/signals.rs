@@ -4,8 +4,9 @@ use std::sync::{Arc, Once};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT};
 
-/// `nohup` and a shell's `&` ignore signals, and children inherit that. A signal with a handler is
-/// reset to its default in a child instead (execve(2)), so this installs handlers that do nothing.
+/// `nohup` and a shell's `&` make a process ignore signals, and its children inherit that. But a
+/// signal that has a handler is reset to its default in a child (execve(2)), so this installs
+/// handlers that do nothing.
 pub(crate) fn stop_passing_on_ignored_signals() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {

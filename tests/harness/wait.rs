@@ -42,13 +42,15 @@ const PORTS: Range<u16> = 10_000..32_000;
 /// How many ports a process reserves at a time.
 const BLOCK: u16 = 32;
 
-/// The most blocks that a process keeps. The tests that got the ports of older ones have ended.
+/// The most blocks that a process keeps. The tests that used older blocks are assumed to have
+/// ended.
 const MOST_BLOCKS: usize = 200;
 
 /// The ports that this process has reserved. Other test processes leave them alone, also while the
 /// node that listened there is down.
 struct Reserved {
-    /// A UDP socket at the first port of each block marks it. The oldest comes first.
+    /// A block is reserved by binding a UDP socket to its first port. The oldest socket comes
+    /// first.
     markers: VecDeque<UdpSocket>,
     unused: Range<u16>,
 }

@@ -88,7 +88,7 @@ async fn a_write_with_unknown_parameters_is_not_executed() {
         assert_eq!((status, &answer["code"]), (400, &"bad_request".into()), "{method} {path}");
         assert!(answer["message"].as_str().unwrap().contains(named), "{path}: {answer}");
     }
-    // The same parameters in a request body, where they would be ignored.
+    // The same parameters are refused in a request body, where they would otherwise be ignored.
     for (method, path) in
         [("DELETE", "kv/lock"), ("GET", "kv"), ("GET", "kv/lock"), ("POST", "session")]
     {

@@ -139,7 +139,7 @@ async fn no_response_may_be_cached() {
     let evil =
         raw(leader, "GET /v1/kv/a HTTP/1.1\r\nHost: evil.example\r\nConnection: close\r\n\r\n");
     assert_eq!((evil.status, evil.header("Cache-Control")), (403, "no-store".to_owned()));
-    // A request that names its target node is still redirected to the leader.
+    // A request with an absolute URL is still redirected to the leader.
     let path = "/v1/kv/a%2Fb?if_mod_revision=1";
     let away = ask(follower, "DELETE", &format!("http://{follower}{path}"), &[], "");
     assert_eq!((away.status, away.header("Location")), (307, format!("http://{leader}{path}")));

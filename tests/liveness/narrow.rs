@@ -56,7 +56,8 @@ impl Narrow {
 
     /// Checks that a value of this size has crossed each link once.
     async fn assert_sent_once(&mut self, bytes: u64) {
-        // This write follows any second copy.
+        // If the value was sent twice, the second copy is counted by the time this write is
+        // answered.
         self.socket.ask(99, put(1)).await.unwrap();
         for way in self.ways() {
             let sent = self.cluster.net().counts(way).bytes;
@@ -108,7 +109,7 @@ async fn a_repeated_write_gets_the_first_answer_and_no_second_entry() {
 async fn a_leader_whose_heartbeats_pass_while_its_entries_are_stuck_is_replaced() {
     let mut narrow = Narrow::start().await;
     let mut again = narrow.resume().await;
-    // The proxy then passes short messages, and nothing of a long one for eight seconds.
+    // At this rate the proxy passes short messages, but holds a long one for eight seconds.
     narrow.limit(500);
     narrow.socket.send(&[(1, put(100_000))]).await;
     again.send(&[(1, put(100_000))]).await;

@@ -5,7 +5,7 @@ use quorate_harness::wait_until;
 use super::*;
 
 pub(super) fn command(cluster: &Cluster, words: &[&str]) -> Command {
-    // Signals that the test runner ignores would stay ignored.
+    // Reset the signals, or the command would ignore those that the test runner ignores.
     let mut command = Command::new("env");
     command.args(["--default-signal", env!("CARGO_BIN_EXE_quorate"), "--timeout-ms", "30000"]);
     command.args(words).current_dir(cluster.dir.path());

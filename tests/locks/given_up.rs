@@ -105,7 +105,7 @@ enum Recipe {
 const RECIPES: [Recipe; 3] = [Recipe::Lock, Recipe::Election, Recipe::Queue];
 
 impl Recipe {
-    /// A word that only the write of a place or a claim contains.
+    /// A word that occurs only in the request that joins the waiting line or claims an item.
     fn word(self) -> &'static str {
         match self {
             Recipe::Lock | Recipe::Election => "contender",

@@ -67,7 +67,8 @@ async fn no_write_leaves_a_key_of_a_line_without_a_lease() {
 async fn stored_places_without_a_lease_last_only_as_long_as_their_owner() {
     let mut cluster = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
     let backup = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/locks/without-leases.backup");
-    // Saved by an older node. Of its places without a lease, only that of `owned` names a live lease.
+    // An older version saved this backup. Of its places that are not attached to a lease, only the
+    // one for the lock `owned` names a lease that still exists.
     output(&cluster, &["restore", backup, "--id", "1"]);
     cluster.start_node(1);
     let client = cluster.client().await;
@@ -123,7 +124,7 @@ async fn waiting_and_leaving_outlast_an_outage() {
     line_of(&client, 2).await;
     hasty.put("round trip", "x").await.unwrap();
     cluster.kill(1);
-    // Two deadlines: longer than the waiter's lease and its next attempt to join.
+    // Both calls time out, which takes longer than the waiter's lease and its next attempt to join.
     held.release().await.unwrap_err();
     hasty.put("round trip", "x").await.unwrap_err();
     cluster.start_node(1);

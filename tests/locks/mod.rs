@@ -356,7 +356,7 @@ async fn an_election_reports_its_leader_and_the_next_candidate_takes_over() {
     assert_eq!(election.leader().await.unwrap().unwrap().value, "bob");
 }
 
-/// Takes a job with a client that is gone before it can release anything.
+/// Takes a job with a client that stops before it can release anything.
 fn take_and_die(endpoints: Vec<String>) -> Bytes {
     let taker = std::thread::spawn(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -31,7 +31,7 @@ impl Site {
         Self { nodes: BTreeMap::new(), dir, clients: free_addresses(6), peers: free_addresses(6) }
     }
 
-    /// A running cluster of these nodes, each of which has a key.
+    /// Starts a cluster of these nodes, and waits until each has stored one key.
     async fn with_data(list: &[usize]) -> Self {
         let mut site = Self::new();
         list.iter().for_each(|id| site.start(*id, list, &[]));
@@ -126,7 +126,7 @@ async fn a_grown_list_makes_no_second_cluster_and_the_named_commands_add_the_nod
     THREE.iter().for_each(|id| site.start(*id, THREE, &[]));
     let advice = site.refused(2).await;
     site.refused(3).await;
-    // A supervisor starts them again while the node with the data is down.
+    // A supervisor restarts nodes 2 and 3 while node 1, which has the data, is down.
     site.kill(1);
     site.start(2, THREE, NO_WAIT);
     site.start(3, THREE, NO_WAIT);

@@ -30,7 +30,7 @@ fn start_all(cluster: &mut Cluster) {
     await_no_problem(cluster);
 }
 
-/// The restarted node must connect to both others.
+/// Restarts a node, and waits until it has connected to both others.
 fn restart(cluster: &mut Cluster, id: u64) {
     cluster.kill(id);
     cluster.start_node(id);
@@ -149,7 +149,8 @@ fn certificates_that_name_only_hosts_work_by_a_setting_and_only_for_their_host()
     cluster.kill(3);
     sh(&cluster, &peer_certificate(3, "IP:127.0.0.3", "serverAuth,clientAuth"));
     assert_eq!(cluster.quorate(&split("node --id 3")).code, Some(78));
-    // It now claims the address in its certificate, which the others do not have for it.
+    // Node 3 now advertises the address in its certificate, but the others know it by another
+    // address.
     let mut impostor = cluster.command(&split("node --id 3"));
     impostor.env("QUORATE_NODE_PEER_ADVERTISE", "127.0.0.3:1").stderr(std::process::Stdio::null());
     let _impostor = quorate_harness::Running::start(&mut impostor);

@@ -32,7 +32,8 @@ async fn a_lost_admin_token_is_replaced_at_a_follower_and_no_other_token_changes
     assert_eq!(audited.filter(|line| line.contains(": done")).count(), 2, "{log}");
     assert!(!log.contains(std::fs::read_to_string(format!("{dir}/new")).unwrap().trim()));
 
-    // The configuration names the directory. Without a quorum, no token is handed out.
+    // Without an argument, the directory comes from the configuration. Without a quorum, no token
+    // is issued.
     assert!(run(&cluster, "auth recover").success().starts_with("qt_"));
     (2..=3).for_each(|id| cluster.kill(id));
     assert_eq!(run(&cluster, "auth recover").code_and_out(), (Some(1), String::new()));

@@ -1,4 +1,4 @@
-//! What a running node finds out about itself, and what it then does without a person.
+//! The problems that a running node detects in itself, and how it reacts without an operator.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -242,7 +242,7 @@ async fn a_node_that_cannot_check_a_token_is_not_called_dead() {
     (1..=3).for_each(|id| cluster.kill(id));
     cluster.start_node(1);
     wait_until("the node's status", || ask(&cluster, "status").contains("1 of 3 voters up"));
-    // Without this file the node does not know how much of its log is committed.
+    // Without the file `applied`, the node does not know how much of its log is committed.
     cluster.kill(1);
     fs::remove_file(cluster.data_dir(1).join("applied")).unwrap();
     cluster.start_node(1);

@@ -66,7 +66,8 @@ async fn locks_and_elections_of_both_apis_are_listed_with_holders_and_waiters() 
     assert!(run(&cluster, "lock --list").success().contains("2748 (0000000000000abc)"));
     assert!(run(&cluster, "lease show abc").success().contains("ordinary/key"));
 
-    // The time counts from the handover, and outlasts the history.
+    // The holding time counts from the handover of the lock, even once the history no longer has
+    // it.
     let held_ms =
         || json(&cluster, "lock --list")["locks"][0]["holder"]["for_ms"].as_u64().unwrap();
     wait_until("a second", || held_ms() > 1_000);
@@ -113,7 +114,8 @@ async fn a_token_with_a_prefix_learns_nothing_about_other_keys() {
 
 #[test]
 fn history_warns_if_it_gets_the_changes_but_not_their_times() {
-    // The command reads and watches on two websockets, so its request for the times is refused.
+    // The command uses both allowed connections to read and watch, so its request for the times is
+    // refused.
     let cluster = Cluster::start(quorate(), 1, "[limits]\nconnections = 2\n");
     run(&cluster, "put k first").success();
     let history = run(&cluster, "history k --json");

@@ -202,7 +202,7 @@ async fn a_program_with_a_connection_for_each_request_is_one_client() {
     assert_eq!(mostly(client(&report, "cron")), "get polled");
     assert_eq!(mostly(client(&report, "discovery")), "members ");
 
-    // Ever new names take no more memory, and their requests still count.
+    // Thousands of new client names take no more memory, and their requests are still counted.
     for number in 0..3_000 {
         request(address, "GET /v1/kv/other", &format!("user-agent: job-{number}\r\n"));
     }
@@ -266,7 +266,7 @@ async fn a_token_with_a_prefix_sees_and_closes_only_its_own_clients() {
     let _own = request(address, "PUT /v1/kv/shop/cart", &headers("shop", "till"));
     let _other = request(address, "PUT /v1/kv/salary/ceo", &headers("payroll", "ledger"));
     request(address, "PUT /v1/kv/salary/cfo", &headers("payroll", "ledger-job"));
-    // A proxy's connection carries the requests of both.
+    // One connection, like that of a proxy, carries requests with both tokens.
     let mut proxy = request(address, "PUT /v1/kv/salary/cto", &headers("payroll", "proxy"));
     let second = headers("shop", "proxy");
     write!(proxy, "GET /v1/kv/shop/cart HTTP/1.1\r\nhost: {address}\r\n{second}\r\n").unwrap();

@@ -93,7 +93,7 @@ async fn a_cluster_inside_the_program_and_its_status() {
     }
 }
 
-/// These types are part of others that a program can only receive.
+/// A program only receives these types, as parts of other types.
 #[test]
 fn the_fields_of_exported_types() {
     let _: fn(Welcome) -> [u64; 3] = |welcome| [welcome.session, welcome.store, welcome.next_id];

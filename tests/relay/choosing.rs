@@ -38,7 +38,8 @@ async fn count(client: &Client) -> i64 {
     client.increment("count", 1).await.unwrap().number
 }
 
-/// Counts until the client is at `node`. No step may be lost or doubled on the way.
+/// Increments a counter until the client is connected to `node`. No increment may be lost or
+/// doubled.
 async fn count_until_at(client: &Client, node: u64) {
     wait_for("the client at the expected node", SOON, async || {
         let (first, second) = tokio::join!(count(client), count(client));
@@ -105,7 +106,8 @@ async fn a_client_leaves_the_node_beside_it_when_that_is_cut_off() {
     assert_eq!(count(&client).await, before + 1);
 }
 
-/// An address at which each connection to `node` takes longer to open than a node may be silent.
+/// Starts a proxy to `node`, and returns its address. Opening a connection through it takes longer
+/// than a client's silence timeout.
 async fn slow_way_to(node: &str) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();

@@ -18,7 +18,7 @@ async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
     three.move_apart().await;
     three.served(Some(0), Relay::Near).await;
     for node in [three.leader, three.follower] {
-        // The command has ended before its `bye` arrives.
+        // Delay the link, so that the command exits before its `bye` arrives.
         let way = Way::new(Place::Clients, Place::Node(node));
         let delay = Delay::Fixed(Duration::from_millis(20));
         three.cluster.net().change(way, |rules| rules.delay = delay);
@@ -28,7 +28,7 @@ async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
         }
     }
     assert_eq!(three.cluster.quorate(&["get", "log"]).success().trim(), "xx");
-    // Much sooner than sessions expire.
+    // This wait is much shorter than a session's time to live, so expiry cannot explain the result.
     wait_for("no session", SOON / 3, async || {
         three.cluster.status(three.leader).await.filter(|status| status.sessions == 0)
     })

@@ -1,5 +1,5 @@
-//! What a client holds of one cluster must not be valid in a cluster that replaces it, whether new
-//! or restored from a backup.
+//! Sessions, watches and revisions of one cluster must not be valid in a cluster that replaces it,
+//! whether that cluster is new or restored from a backup.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 

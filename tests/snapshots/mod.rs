@@ -31,7 +31,7 @@ fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-/// Checkpoints have a low priority, and rest for nineteen times as long as they took.
+/// Checkpoints have a low priority. After each, a node may wait nineteen times as long as it took.
 const CHECKPOINT_TIME: Duration = Duration::from_secs(90);
 
 /// Writes `count` values of a kilobyte over a hundred keys.
@@ -84,7 +84,7 @@ async fn a_log_is_trimmed_after_checkpoints_and_a_restart_loses_nothing() {
     for id in 1..=3 {
         cluster.start_node(id);
     }
-    // The nodes also agree before the new leader's first entry is applied.
+    // The nodes may agree before the new leader's first entry is applied, so wait for that entry.
     let after = wait_for("the new term's entry", Duration::from_secs(60), async || {
         let (index, hash) = cluster.settled().await;
         (index > last).then_some(hash)

@@ -86,7 +86,7 @@ async fn a_guest_is_dialled_for_as_long_as_it_is_connected() {
         assert!(is_dialled(&listener, Duration::from_secs(5)).await, "it has a connection left");
     }
     drop(second);
-    // Attempts are less than a second apart.
+    // Dial attempts are less than a second apart, so two quiet seconds mean that they have stopped.
     for _ in 0..10 {
         if !is_dialled(&listener, Duration::from_secs(2)).await {
             return;
@@ -132,7 +132,8 @@ async fn sessions_are_numbered_as_the_oldest_member_reads_it() {
     cluster.settled().await;
     assert!(at_leader(&cluster, &[1, 2, 3]).await.1 >= DRAWN);
     cluster.kill(3);
-    // A member that is down changes nothing, neither while the leader catches up nor afterwards.
+    // A member that is down does not change how sessions are numbered, neither while the leader
+    // catches up nor afterwards.
     for _ in 0..2 {
         assert!(at_leader(&cluster, &[1, 2]).await.1 >= DRAWN);
     }

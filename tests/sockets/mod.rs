@@ -125,7 +125,7 @@ async fn requests_before_a_malformed_one_are_answered() {
     assert_eq!(socket.closed().await.unwrap().0, 1007);
 }
 
-/// A lagging follower still hears its leader.
+/// The follower lags although it still receives its leader's heartbeats.
 #[tokio::test]
 async fn a_read_that_may_be_so_old_is_not_answered_from_an_older_state() {
     let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();

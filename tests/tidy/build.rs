@@ -31,7 +31,7 @@ fn each_file_or_folder_of_tests_is_a_module_and_has_a_row_in_the_table() {
     );
 }
 
-/// Each crate with its features, when Cargo builds this choice.
+/// Each crate with its features, as Cargo builds them with the arguments in `choice`.
 fn crates(choice: &[&str]) -> BTreeSet<String> {
     let mut tree = Command::new(env!("CARGO"));
     tree.args(["tree", "--frozen", "--prefix", "none", "--format", "{p} {f}"]).args(choice);

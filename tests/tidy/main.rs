@@ -184,7 +184,8 @@ fn raft_actor_only_carries_out_effects() {
     assert!(!text.contains("Command::"), "only the replica builds commands");
 }
 
-/// The server passes on the messages of peers and sockets. All else must pass the gateway.
+/// The server forwards the messages of peers and sockets to actors. All other requests must go
+/// through the gateway.
 #[test]
 fn no_protocol_sends_to_an_actor() {
     for (name, text) in all() {
@@ -296,8 +297,9 @@ fn prose<'a>(name: &str, text: &'a str) -> Vec<&'a str> {
     }
 }
 
-/// The words that begin with one of the project's folders, or that end like a source file. Left out
-/// are patterns, URLs, a reader's own files, and those of other projects, written `sled:src/lru.rs`.
+/// The words that look like paths: they begin with one of the project's folders, or end like a
+/// source file. Patterns, URLs and a reader's own files are left out. So are the files of other
+/// projects, which are written as `sled:src/lru.rs`.
 fn paths(text: &str) -> impl Iterator<Item = &str> {
     let words =
         text.split(|letter: char| letter.is_whitespace() || "`'\"()[],;|#=".contains(letter));
@@ -319,8 +321,9 @@ fn is_rooted(path: &str) -> bool {
     path.split_once('/').is_some_and(|(first, _)| top.contains(&first))
 }
 
-/// Whether a reader of the file `from` finds `path`. It may start in any folder above that file. A
-/// shortened path may also lie deeper, but a Rust file looks for other ones in its own crate only.
+/// Whether a reader of the file `from` can find `path`, which may be relative to any folder above
+/// that file. It may also be just the end of a longer path. In that case, a Rust file that names
+/// another Rust file must mean one in its own crate.
 fn is_found(tree: &[String], from: &str, path: &str) -> bool {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let above = || Path::new(from).ancestors().skip(1);

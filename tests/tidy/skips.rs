@@ -7,8 +7,8 @@ use crate::{all, code};
 
 const SLOW: &str = "slow: `cargo xtask ci slow` runs it";
 
-/// The lines by which a file's tests could pass without having run: a notice that something is
-/// skipped, and a `return` in a test that has not asserted anything or that lacks a value.
+/// The lines that could let a file's tests pass without having run. These are a printed notice of a
+/// skip, a `return` before a test's first assertion, and a `let .. else` that returns.
 fn silent_skips(text: &str) -> Vec<&str> {
     let indent = |line: &str| line.len() - line.trim_start().len();
     let is_notice = |line: &&str| line.to_lowercase().contains("ln!(\"skip");
@@ -33,7 +33,7 @@ fn is_test_attribute(line: &str) -> bool {
     ["#[test]", "#[tokio::test", "#[actix_rt::test"].iter().any(|it| line.trim().starts_with(it))
 }
 
-/// Also prints the reasons. `.config/nextest.toml` knows the prefixes.
+/// Also prints the reasons. `.config/nextest.toml` selects tests by the same name prefixes.
 #[test]
 fn a_test_that_does_not_run_says_why() {
     let mut reasons = BTreeMap::<String, usize>::new();

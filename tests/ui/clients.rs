@@ -83,7 +83,7 @@ async fn the_view_does_not_wait_for_a_frozen_node_that_the_page_has_left() {
     let home = cluster.leader().await % 3 + 1;
     browser.open(&format!("http://{}/ui/#clients", cluster.endpoint(home))).await;
     browser.until(FIRST_ROW).await;
-    // No request ends by its timeout, and the node freezes just before it is asked.
+    // Disable request timeouts, and hold the next request so that the node can be paused before it.
     let hold = "AbortSignal.timeout = () => undefined; const send = fetch; \
                 window.fetch = (...request) => window.resume ? send(...request) : new Promise( \
                 (resolve) => { window.resume = () => resolve(send(...request)); }); 0";

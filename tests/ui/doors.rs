@@ -89,7 +89,7 @@ async fn serve_below(path: &'static str, node: String) -> String {
                     let Ok(byte) = browser.read_u8().await else { return };
                     head.push(byte);
                 }
-                // A real proxy is so far away that a client looks for a nearer node.
+                // Imitate a real proxy's delay, which makes a client look for a nearer node.
                 tokio::time::sleep(Duration::from_millis(20)).await;
                 let mut head = String::from_utf8(head).unwrap().replacen(path, "", 1);
                 if !head.contains("Upgrade: websocket") {

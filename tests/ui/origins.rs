@@ -1,4 +1,5 @@
-//! What pages of other origins can do: nothing, unless they are allowed or were a member's.
+//! Pages of other origins can do nothing, unless the origin is allowed or once belonged to a
+//! member.
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -125,7 +126,7 @@ async fn an_open_page_reaches_a_later_member_even_after_its_own_node_is_removed(
     cluster.start_node(2);
     let (peer, later) = cluster.addresses_of(2);
     cluster.quorate(&["member", "add", "2", "--peer", &peer, "--client", &later]).success();
-    // The follower passes the first action to the leader, which refuses it until n2 votes.
+    // The follower passes the first action to the leader, which refuses it until n2 is a voter.
     for action in [r#"{"lead":2}"#, r#"{"remove":1}"#] {
         let options = json!({"method": "POST", "body": action});
         quorate_harness::wait_for(action, Duration::from_secs(20), async || {

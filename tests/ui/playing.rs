@@ -132,7 +132,8 @@ async fn the_keyboard_alone_suffices() {
     for part in ["#keys", "#events", "kill leader", "heal"] {
         assert!(reached.iter().any(|it| it.contains(part)), "{part}: {reached:#?}");
     }
-    // Selecting a node moves the focus to its actions, where a held key presses nothing.
+    // Selecting a node moves the focus to its actions. A key that is held down must not trigger
+    // them.
     let held = json!({"type": "keyDown", "key": "Enter", "text": "\r", "autoRepeat": true});
     browser.until("document.activeElement.matches('#play .actions')").await;
     browser.call("Input.dispatchKeyEvent", held.clone()).await;

@@ -5,7 +5,7 @@ use super::*;
 const HEADLINE: &str = "document.querySelector('.story > .failover')?.innerText";
 const STEP: &str = "document.querySelector('.steps .now span')?.textContent";
 
-/// Steps through the open replay, and returns the most crowns in one frame.
+/// Steps through the open replay, and returns the most crowns (leader marks) in one frame.
 const MOST_CROWNS: &str = "Math.max(...[...document.querySelectorAll('.steps li')].map((step) => \
      { step.click(); return document.querySelectorAll('.crown').length; }))";
 
@@ -50,7 +50,7 @@ async fn a_page_opened_after_a_failover_says_what_happened() {
     cluster.start_node(new);
     until_band_shows(&mut browser, new, &["follows", "leads", "away"]).await;
 
-    // The replay begins with the silence, and waits at its first turning point.
+    // The replay begins when the leader falls silent, and pauses at its first turning point.
     browser.click("a[href='#film']").await;
     browser.until("document.querySelector('button[aria-label=Continue]')").await;
     assert!(browser.value(STEP).await.to_string().contains("hears no leader"));

@@ -1,4 +1,4 @@
-//! What the header and the crown say while something is broken.
+//! What the header and the leader's crown show while something is broken.
 
 use futures_util::{SinkExt, StreamExt};
 use quorate_harness::disk::Shim;

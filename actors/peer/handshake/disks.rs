@@ -16,7 +16,8 @@ pub struct Disk {
     pub node: NodeId,
     /// The number that identifies the disk.
     pub incarnation: u64,
-    /// The index of the entry that added the node, by its own account; see [`PeerHello::added`].
+    /// The index of the entry that added the node, as the node itself reports it; see
+    /// [`PeerHello::added`].
     pub added: Option<Index>,
 }
 
@@ -31,18 +32,18 @@ impl Disk {
 /// Decides whether an authenticated peer may take part with its id and disk.
 ///
 /// A removed node is refused. An unknown node is accepted, because this node's membership may be
-/// out of date. So is a node that was added again by an entry that this node lacks. It knows that
-/// entry from its own log, which a wiped disk would not have, and it may be the leader, the only
-/// source of the entry.
+/// out of date. A peer that was added again by an entry that this node lacks is accepted too. Such
+/// a peer knows the entry from its own log, which a wiped disk would not have. It may also be the
+/// leader, and so the only source of the entry.
 ///
 /// A member that is added again starts with an empty disk, and the first state it receives includes
 /// the entry that added it. So a disk that has a membership but not that entry is the member's old
 /// disk. Accepting it would let two disks vote under one id (Ongaro 2014, §4.1 avoids this by never
 /// reusing ids).
 ///
-/// An uncommitted entry may be overwritten, and a follower that relied on it would forever refuse
-/// the leader that must overwrite it. So the follower accepts such a disk without recording it, and
-/// checks again when the membership changes.
+/// If that entry is uncommitted, it may still be overwritten. A follower that relied on it would
+/// forever refuse the leader that must overwrite it. So the follower accepts such a disk without
+/// recording it, and checks again when the membership changes.
 ///
 /// # Errors
 /// The reason for refusing the peer.
@@ -82,8 +83,9 @@ pub fn judge_founder(membership: &Membership, node: NodeId) -> Result<(), Refuse
     Err(refused(RefusedWhy::Cluster, format!("node {node} is no longer a member of this cluster")))
 }
 
-/// Stops a founder that thinks it was always alone, if a peer was added to its cluster. Such a
-/// founder has lost its disk, and would serve an empty store next to the real one.
+/// Stops this node if it believes that it has always been its cluster's only member, but a peer was
+/// added to that cluster. This node has then lost its disk, and would serve an empty store next to
+/// the real one.
 pub fn stop_if_outlived(settings: &Settings, membership: &Membership, peer: Disk) {
     let Some(file) = &settings.outlived_file else { return };
     let was_always_alone = membership.removed.is_empty()
@@ -95,7 +97,7 @@ pub fn stop_if_outlived(settings: &Settings, membership: &Membership, peer: Disk
              directory, and start with --initial-cluster-state existing",
             peer.node
         );
-        // The node stops also if it cannot remember why.
+        // The node stops even if it cannot save the reason.
         drop(std::fs::write(file, &text));
         fatal(exit::WRONG_DATA_DIRECTORY, text);
     }

@@ -134,8 +134,9 @@ pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused
     Ok(())
 }
 
-/// Checks that a dialler was restored with the same history, which decides the outcome of a
-/// transaction that reads an old revision. A node that has joined, or is older, sends none.
+/// Checks that a dialler was restored with the same history as this node. The history decides the
+/// outcome of a transaction that reads an old revision. A node that has joined, or runs an older
+/// version, sends no hash of its history.
 ///
 /// # Errors
 /// The reason for refusing the dialler.
@@ -189,8 +190,8 @@ pub(super) fn compare_timeouts(hello: &PeerHello, challenge: &Challenge) {
     }
 }
 
-/// Checks that a peer's certificate stands for that node. `claimed` is its address according to
-/// itself or this node's dialling, which counts only if the node is not known here.
+/// Checks that a peer's certificate stands for that node. `claimed` is the address that the peer
+/// announced, or that this node dialled. It is used only if this node knows no address of the peer.
 ///
 /// # Errors
 /// If the certificate names another member or host.

@@ -78,7 +78,7 @@ impl FrameLimit {
         self.0.crowded.get()
     }
 
-    /// How many chunks have arrived that ended within a frame.
+    /// How many received chunks have ended in the middle of a frame.
     #[must_use]
     pub fn partial_chunks(&self) -> u64 {
         self.0.partial_chunks.get()
@@ -185,8 +185,8 @@ impl Stream for Guarded {
             return Poll::Ready(None);
         }
         let polled = Pin::new(inner).poll_next(context);
-        // On this error, actix-ws would drop the messages that arrived with the end of the stream.
-        // A client's last one is often `bye`.
+        // End the stream normally. On this error, actix-ws would drop the messages that arrived
+        // with the end of the stream, and a client's last message is often `bye`.
         let is_client = held.arriving.is_some();
         if is_client && matches!(polled, Poll::Ready(Some(Err(PayloadError::Incomplete(_))))) {
             return Poll::Ready(None);

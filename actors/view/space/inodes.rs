@@ -1,11 +1,11 @@
-//! Tracks the free inodes, with the same steps as for free bytes.
+//! Tracks the free inodes, with thresholds that work like those for free bytes.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use quorate_core::store::Inodes;
 
 /// A tenth of all inodes is kept free, within these bounds. A node needs a file for each log
-/// segment and for each 16 MiB of large values, so the upper bound lasts for gigabytes.
+/// segment and for each 16 MiB of large values, so the upper bound is enough for gigabytes.
 const KEPT_FREE: (u64, u64) = (16, 256);
 const UNKNOWN: u64 = u64::MAX;
 
@@ -64,7 +64,7 @@ impl InodeGauge {
         self.free().is_none_or(|free| free >= self.least() / 2)
     }
 
-    /// How many inodes a reserve may take without coming near the threshold.
+    /// How many inodes may be set aside for emergencies, without coming near the threshold.
     pub(super) fn spare(&self) -> u64 {
         self.free().map_or(0, |free| free.saturating_sub(2 * self.least()))
     }

@@ -1,6 +1,6 @@
 //! Follows the node's memory while it runs: its limit, which may be changed, and its use.
 //!
-//! The quota should keep a node well below its limit. If it nears the limit all the same, it reports
+//! The quota should keep a node well below its limit. If the node still nears the limit, it reports
 //! that to the leader, which then treats the store as full.
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -4,7 +4,7 @@
 //! refuses new data earlier, while there is still room for accepted entries, a vote and a checkpoint.
 //! Reads, replication and elections continue. Followers never refuse entries for lack of space.
 //!
-//! Few inodes count as low space, since the log and the values need new files.
+//! A shortage of inodes counts as low space, since the log and the values need new files.
 //!
 //! A separate thread measures the space, because a network file system may hang.
 //! Between measurements the log's growth counts as used, so a burst of writes cannot slip through.
@@ -35,7 +35,7 @@ pub struct Space {
     disk: Box<dyn FreeSpace>,
     /// The files of large values.
     pub(crate) values: Arc<dyn ValueStore>,
-    /// Whether they needed a checkpoint at the last measurement.
+    /// Whether those files needed a checkpoint at the last measurement.
     pub(crate) wants_checkpoint: AtomicBool,
     /// Writes are refused below this many free bytes; 0 disables the check.
     least: u64,
@@ -162,7 +162,8 @@ impl Space {
         self.low.load(Ordering::Relaxed)
     }
 
-    /// Describes what is low and its threshold, in words that follow "has", and what to do.
+    /// Returns two texts: what is low and its threshold, worded to follow the word "has", and
+    /// advice on what to do.
     pub(crate) fn shortage(&self, log_bytes: u64) -> Option<(String, &'static str)> {
         let bytes = self.lacks_bytes(log_bytes).then(|| {
             let free = mib(self.free_bytes(log_bytes));
@@ -183,7 +184,8 @@ impl Space {
         }
     }
 
-    /// The [shortage](Self::shortage) if inodes are low. The status explains low bytes by itself.
+    /// The [shortage](Self::shortage) if inodes are low. The status already explains a shortage of
+    /// bytes.
     pub(super) fn inode_shortage(&self, log_bytes: u64) -> Option<String> {
         Some(self.shortage(log_bytes).filter(|_| self.inodes.is_low())?.0)
     }
@@ -205,8 +207,8 @@ impl Space {
         self.free.load(Ordering::Relaxed).saturating_sub(self.least / 2)
     }
 
-    /// How much the history may take: half of what would be free without it. The other half is for
-    /// the growth of the data and the log.
+    /// How much disk space the history may take: half of what would be free without the history.
+    /// The other half is for the growth of the data and the log.
     fn history_room(&self, state_bytes: u64) -> u64 {
         let not_state = self.values.bytes().saturating_sub(state_bytes);
         self.free.load(Ordering::Relaxed).saturating_add(not_state).saturating_sub(self.least) / 2

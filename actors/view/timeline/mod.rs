@@ -1,8 +1,9 @@
-//! What an operator needs to know afterwards: alarms, elections, large deletes and the like.
+//! The events that an operator may need later: alarms, elections, large deletes and the like.
 //!
-//! Each node records what it has seen itself, by its own clock, and `quorate events` merges the nodes'
-//! records. Each kind has its own limit, so that a flood of one pushes out no other. The checkup thread
-//! saves new records once a second. They are for people only: nothing is decided by them.
+//! Each node records what it has seen itself, by its own clock, and `quorate events` merges the
+//! nodes' records. Each kind has its own limit, so that a flood of one kind does not push out the
+//! others. The checkup thread saves new records once a second. They are for people only: nothing is
+//! decided by them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,7 +21,7 @@ use crate::runtime::clock::millis;
 pub const ALARM: &str = "alarm";
 /// A node has won, given up or handed over the leadership.
 pub const ELECTION: &str = "election";
-/// A node has started, stood still, or lost or regained contact.
+/// A node has started, was paused, or has lost or regained contact.
 pub const NODE: &str = "node";
 /// The members have changed.
 pub const MEMBERS: &str = "members";
@@ -43,7 +44,8 @@ pub const ACTION: &str = "action";
 const KEPT: usize = 250;
 /// The longest text of a record. All records together must fit in one report.
 const TEXT_BYTES: usize = 500;
-/// An alarm has ended once it has been absent this long, because some come and go with every write.
+/// An alarm counts as ended only after it has been absent this long, because some alarms come and
+/// go with every write.
 const CALM_MS: u64 = 5_000;
 /// A caller's large deletes are one series until it pauses this long.
 const SERIES_MS: u64 = 2_000;
@@ -135,7 +137,8 @@ impl Timeline {
         self.lock().add(unix_ms(), kind, text);
     }
 
-    /// Records a large delete. A series of them, as from a rollback, gets only one more record.
+    /// Records a large delete. In a series of them, as from a rollback, all deletes after the first
+    /// are summed up in one record.
     pub(crate) fn add_delete(&self, who: &str, text: &str, keys: u64, revision: u64) {
         let (mut kept, last_ms) = (self.lock(), unix_ms());
         if let Some(series) = kept.series.get_mut(who) {
@@ -161,7 +164,8 @@ impl Timeline {
         }
     }
 
-    /// The records from a time on, oldest first, with the start of each alarm that is still on.
+    /// The records since `time_ms`, oldest first, and the record of the start of each alarm that is
+    /// still raised.
     #[must_use]
     pub fn since(&self, time_ms: u64) -> Vec<Record> {
         self.lock().since(time_ms)
@@ -207,7 +211,8 @@ impl Timeline {
         time.unwrap_or_default().to_string()
     }
 
-    /// Records the alarms that begin or end. `raised` has the name and the text of each present one.
+    /// Records the alarms that begin or end. `raised` has the name and the text of each current
+    /// alarm.
     fn follow_alarms(&self, now_ms: u64, raised: Vec<(String, String)>) {
         let mut kept = self.lock();
         for (alarm, text) in raised {
@@ -242,7 +247,8 @@ pub(crate) async fn record_alarms(view: Arc<View>) {
     }
 }
 
-/// A node that has just started passes through old states, in which the store may have been full.
+/// The current alarms, with their texts. The quota alarm is left out just after a start, because
+/// the node replays old states, in which the store may have been full.
 fn raised(status: &Status) -> Vec<(String, String)> {
     let is_catching_up = status.not_ready.is_some() && status.uptime_ms < CALM_MS;
     let mut raised = explained(status);

@@ -121,7 +121,8 @@ impl Grpc {
         Ok(())
     }
 
-    /// A failed call has no response, so its status need not be decoded.
+    /// Ends a call, and returns its slot. A failed call has no response, so its status need not be
+    /// decoded.
     fn finish(&mut self, stream: u32) -> io::Result<usize> {
         let call = self.calls.remove(self.position(stream)?);
         call.has_response.then_some(call.place).ok_or_else(|| refused("a call failed"))

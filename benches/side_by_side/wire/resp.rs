@@ -10,7 +10,7 @@ use super::{Ask, Line, Speaks, refused, value};
 
 /// `SET`, answered when this server has synced it (`appendfsync always`).
 pub(crate) type Redis = Resp<false>;
-/// `SET` and `WAITAOF`: it counts once another server has synced it, too.
+/// `SET` and `WAITAOF`: a write is complete once another server has synced it, too.
 pub(crate) type Valkey = Resp<true>;
 
 pub(crate) struct Resp<const REPLICATED: bool> {

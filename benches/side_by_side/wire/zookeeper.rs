@@ -67,8 +67,8 @@ impl Speaks for ZooKeeper {
         if timeout > 0 { Ok(()) } else { Err(refused("no session")) }
     }
 
-    /// A linearizable get is `sync` followed by `getData`. Every message that completes a request
-    /// has an odd number.
+    /// A linearizable get is `sync` followed by `getData`. The last message of each request has an
+    /// odd id (`xid`).
     fn ask(&mut self, line: &mut Line, what: Ask, place: usize, key: u64) {
         let path = format!("/{key:07}");
         let xid = i32::try_from(2 * place + 1).expect("few are under way");

@@ -32,7 +32,8 @@ func loseAnswer(_ string, send func() error) error {
 	return errBroken
 }
 
-// A client is etcd's, with the dial option, and with a spy between that and the network.
+// A client is etcd's client with the dial option, and with a spy between that option and the
+// network.
 type client struct {
 	*clientv3.Client
 	t   *testing.T
@@ -44,7 +45,8 @@ type client struct {
 	faults  []fault
 }
 
-// patient keeps a loaded machine from adding attempts to those that a test counts.
+// patient is a long attempt timeout, so that a loaded machine causes no extra attempts in tests
+// that count them.
 var patient = quorate.AttemptTimeout(patience)
 
 func (c *cluster) connect(options ...quorate.Option) *client {
@@ -81,7 +83,7 @@ func (c *client) spy(
 	if err := fault(key, send); err != errHeldUp {
 		return err
 	}
-	// This call has no effect, but tells the options that a server was reached.
+	// This call has no effect, but it makes the call options record that a server was reached.
 	_ = invoker(c.ctx, "/no.Such/Method", request, reply, conn, options...)
 	return errBroken
 }
@@ -147,7 +149,7 @@ func (c *client) put(key string) error {
 	return err
 }
 
-// executed returns how often a key has been put.
+// executed returns how many times a key has been put.
 func (c *client) executed(key string) int {
 	response, err := c.Get(c.ctx, key)
 	check(c.t, err)

@@ -44,7 +44,7 @@ func program(t *testing.T, variable string) string {
 func current(t *testing.T) string  { return program(t, "QUORATE_BINARY") }
 func released(t *testing.T) string { return program(t, "QUORATE_OLD_BINARY") }
 
-// prepare writes the configuration, with more at the end of its table `storage`.
+// prepare writes the configuration. The text in more is appended to its table `storage`.
 func prepare(t *testing.T, size int, more string) *cluster {
 	c := &cluster{t: t, folder: t.TempDir(), nodes: make([]*exec.Cmd, size)}
 	host := newHost()

@@ -93,7 +93,8 @@ func TestWritesRunOnceThroughKilledLeaders(t *testing.T) {
 
 func TestWritesRunOnceAndGoOnWhileTheLeaderIsFrozen(t *testing.T) {
 	t.Parallel()
-	// With so small a window, the other writers would soon overtake one at the frozen node.
+	// With such a small window, the other writers would soon overtake a write that is stuck at the
+	// frozen node.
 	cluster := start(t, 3, "[limits]\nwindow = 16\n")
 	c := cluster.connect()
 	load := startLoad(c)

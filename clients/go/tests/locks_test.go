@@ -47,8 +47,8 @@ func TestLocksAndElectionsWork(t *testing.T) {
 	}
 }
 
-// granted is the response of Lock. That of Campaign has its encoded leader in the same field, and
-// Unlock and Resign take either as a name.
+// granted is the response of Lock. Campaign's response has its encoded leader in the same field,
+// and Unlock and Resign accept either value as a name.
 type granted struct {
 	Key []byte `protobuf:"bytes,2,opt,name=key,proto3"`
 }
@@ -108,7 +108,8 @@ func TestALateReleaseLeavesALaterLockAlone(t *testing.T) {
 			_, err = c.call(c.ctx, line[0], join)
 			check(t, err)
 			_, err = c.call(late, line[2], &named{Name: held})
-			// The second lock has used the key up, or has acknowledged its reply.
+			// The second lock call has used up the late attempt's idempotency key, or has acknowledged its
+			// reply.
 			equal(t, "the late attempt", status.Code(err), codes.FailedPrecondition)
 			equal(t, "holders", c.contenders(), 1)
 			_, err = c.Revoke(c.ctx, lease.ID)

@@ -22,7 +22,8 @@ func checkNoWriteIsRetried(t *testing.T, cluster *cluster) {
 	check(t, c.put("a"))
 	_, err := c.Put(c.ctx, "a", "", clientv3.WithLease(7))
 	equal(t, "error", err, rpctypes.ErrLeaseNotFound)
-	// etcd's client alone would send the write again after the last of these.
+	// Without the dial option, etcd's client would send the write again after the last of these
+	// errors.
 	failures := []error{errBroken, rpctypes.ErrGRPCTimeout, status.Error(codes.Canceled, "reset")}
 	for _, failure := range failures {
 		failure := failure

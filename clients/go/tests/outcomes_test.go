@@ -91,7 +91,7 @@ func TestARefusedRetryIsUnknownAndInvitesNoResend(t *testing.T) {
 		c.inject(loseAnswer, func(_ string, send func() error) error { _ = send(); return refusal })
 		err := c.put("a")
 		isUnknown(t, err)
-		// Only newer clients of etcd ask this before they resend.
+		// Only newer etcd clients make this check before they resend.
 		isVisible := errors.Is(err, refusal) || errors.Is(err, rpctypes.Error(refusal))
 		equal(t, fmt.Sprint(err), isVisible, false)
 		equal(t, "writes", c.executed("a"), done+1)

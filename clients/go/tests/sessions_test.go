@@ -19,7 +19,8 @@ func TestAnIdleSessionOutlivesItsTimeToLive(t *testing.T) {
 	cluster := start(t, 1, "[session]\nttl_ms = 9_000\n")
 	c := cluster.connect(patient)
 	check(t, c.put("a"))
-	// A younger session that is not renewed shows when the time is over.
+	// Open a younger session that nobody renews. Once it expires, the first session's time to live has
+	// passed too.
 	equal(t, "opened", cluster.ask(0, "POST", "/v1/session", new(any)), true)
 	until(t, "the younger session expires", func() bool { return cluster.status(0).Sessions < 2 })
 	c.inject(loseAnswer)
@@ -113,7 +114,7 @@ func TestCloseSessionEndsItAtOnce(t *testing.T) {
 	equal(t, "sessions", cluster.status(0).Sessions, 1)
 }
 
-// It is not parallel, so the goroutines of no other client are there.
+// This test is not parallel, so no other client's goroutines are running.
 func TestClosingTheClientEndsItsRenewalAndItsRetries(t *testing.T) {
 	cluster := start(t, 1, "[session]\nttl_ms = 3_600_000\n")
 	c := cluster.connect()

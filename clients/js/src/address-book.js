@@ -1,13 +1,13 @@
 // The addresses that a client knows: listed by the program, named as the leader's, or learned.
 //
-// A learned address is one of the cluster's members. From here it may lead nowhere, as behind a
-// load balancer, or to another cluster. So it is used only after `scout.js` has confirmed it.
-// `home.js` checks the node at every address, on every connection.
+// A learned address comes from the cluster's member list. From the client's network it may lead
+// nowhere (behind a load balancer, for example) or to another cluster. So it is used only after
+// `scout.js` has confirmed it. `home.js` checks the node at every address, on every connection.
 
 /** @import { Socket } from "./socket.js" */
 
 const MAX_ADDRESSES = 64;
-/** How long a confirmation counts. The next outage begins with the listed addresses again. */
+/** How long a confirmation is valid. The next outage tries the listed addresses first again. */
 const CONFIRMED_MS = 5000;
 const HOST_AND_PORT = /^(\[[\da-f:.]+\]|[\w.-]+):\d{1,5}$/i;
 /** These two match a host as `URL` writes it. */
@@ -37,7 +37,7 @@ export class AddressBook {
     return [...this.#trusted, ...this.confirmed()];
   }
 
-  /** The addresses that are only learned. */
+  /** The learned addresses that are neither listed nor named as a leader's. */
   spare() {
     return this.#learned.filter((address) => !this.#trusted.includes(address));
   }
@@ -69,7 +69,7 @@ export class AddressBook {
   }
 
   /**
-   * Takes the client addresses that a node of the own cluster gives, if it gives any.
+   * Stores the members' client addresses, if a node of this client's cluster has sent any.
    * @param {Socket} socket
    * @param {unknown} members
    */
@@ -85,7 +85,7 @@ export class AddressBook {
 }
 
 /**
- * Whether a member's address can mean that member to a client that has dialed `reached`.
+ * Whether a member's address may be usable by a client that connected through `reached`.
  * @param {string} member
  * @param {string} reached
  */

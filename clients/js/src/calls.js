@@ -76,7 +76,7 @@ export class Calls extends Outbox {
     }
   }
 
-  /** Notes that a connection ends. Returns whether a call has waited through all of it. */
+  /** Notes the end of a connection. Returns whether any call also outlasted the previous one. */
   markInterrupted() {
     const calls = this.all();
     const isStuck = calls.some((call) => call.wasInterrupted);

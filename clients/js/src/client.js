@@ -226,19 +226,19 @@ export class Client extends Store {
    * @returns {Promise<number>}
    */
   async #nextRevision(keys, signal) {
-    // Any key will do that the token may read. A key cannot be empty.
+    // Any key that the token may read will do. A key cannot be empty.
     const { start } = rangeOf(keys);
     const key = start.length > 0 ? start : Uint8Array.of(0);
     const args = { key, consistency: this.#isSessionless ? "stale" : undefined };
     const reading = this.#session.call("get", args, Infinity, signal, true);
-    // After a refusal, the watch's own request gets the more exact error.
+    // If this read is refused, start the watch anyway: its own error is more precise.
     return reading.then(({ revision }) => revision + 1, () => 0);
   }
 }
 
 addDisposeFallback(Client.prototype, Client.prototype.close);
 
-// Node.js can be asked to print getters, and `token` is one.
+// Keeps the token out of printed output: Node.js can be asked to print getters such as `token`.
 Object.defineProperty(Client.prototype, Symbol.for("nodejs.util.inspect.custom"), {
   /** @this {Client} */
   value() {

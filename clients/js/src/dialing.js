@@ -32,7 +32,7 @@ export function overdueMs(socket) {
 }
 
 /**
- * Dials the first address, and the rest unless it is near.
+ * Dials the first address. Unless it connects within `NEAR_MS`, also dials the others.
  * @param {Dial} dial
  * @param {string[]} addresses
  * @param {AbortSignal} signal closes the socket, also after it has opened

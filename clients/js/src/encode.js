@@ -168,7 +168,7 @@ export class Writer {
   }
 
   /**
-   * Writes one byte per character, and returns whether that was enough.
+   * Writes one byte per character, and returns whether the text was all ASCII.
    * @param {string} text
    */
   #ascii(text) {
@@ -210,7 +210,10 @@ export class Writer {
   }
 }
 
-/** @type {Writer | undefined} Unset while in use: a value may throw, or its getter may encode. */
+/**
+ * Unset while in use: encoding may throw halfway, or a value's getter may call `encode`.
+ * @type {Writer | undefined}
+ */
 let idleWriter;
 
 /**

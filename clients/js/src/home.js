@@ -12,16 +12,16 @@ import { link, waitAtMost } from "./waiting.js";
  * @import { AddressBook } from "./address-book.js"
  * @import { Dial, Result, Socket } from "./socket.js"
  */
-/** @typedef {{cluster?: string, code?: string}} Answer A node's cluster, and its refusal. */
+/** @typedef {{cluster?: string, code?: string}} Answer A node's cluster and error code. */
 
-/** The longest wait for the names of other nodes. */
+/** The longest wait for other nodes to report their cluster's name. */
 const PATIENCE_MS = 1000;
-/** The same once most of the list agrees, so that the others cannot be the intended cluster. */
+/** The wait once most listed nodes agree on a name: the rest cannot be the intended cluster. */
 const SHORT_PATIENCE_MS = 250;
 /** Refusals of `hello` that every other node of the cluster would repeat. */
 export const FINAL_CODES = ["unauthenticated", "permission_denied", "bad_request", "unsupported"];
 
-/** A node does not belong to the client's cluster, or may not. */
+/** A node does not belong to the client's cluster, or that cannot be confirmed. */
 export class OtherCluster extends Error {}
 
 export class Home {
@@ -35,7 +35,7 @@ export class Home {
   #named = new Map();
   /** @type {Set<string>} */
   #members = new Set();
-  /** Why the list is refused. This is final: later, only the wrong node might answer. */
+  /** The error if the listed nodes disagree. Final: later, only the wrong node might answer. */
   #disagreement = "";
   /** @type {Set<string>} */
   #reported = new Set();
@@ -68,7 +68,7 @@ export class Home {
   }
 
   /**
-   * Returns the answer to `hello` that counts, or throws `OtherCluster`.
+   * Checks the answer to `hello`. Returns the result to act on, or throws `OtherCluster`.
    * @param {Socket} socket
    * @param {Result} result
    * @param {boolean} isNewSession whether `hello` asked for one
@@ -160,7 +160,8 @@ export class Home {
     const isDoubtful = code && FINAL_CODES.includes(code) && !this.#named.has(address);
     const others = (isDoubtful ? this.#listed : this.#unaccounted()).filter((it) => it !== address);
     const isOwn = this.#name && this.#named.get(address) === this.#name;
-    // Nodes up to 0.3.0 refuse without a name. One that refuses the token cannot be asked.
+    // Nodes up to 0.3.0 omit the cluster's name from a refusal, so ask again without a session.
+    // That does not help if the node has refused the token.
     return code === "session_expired" && !cluster && !isOwn ? [...others, address] : others;
   }
 
@@ -192,7 +193,7 @@ export class Home {
     }
     unlink();
     done.abort();
-    // Questions that were cut short must not settle the name.
+    // Requests that were aborted must not decide the cluster's name.
     if (signal.aborted) throw new Error("this client was closed");
     return answers;
   }
@@ -208,7 +209,7 @@ export class Home {
   }
 
   /**
-   * Whether a refusal from an address of unknown name counts.
+   * Whether to believe a refusal from an address whose cluster is unknown.
    * @param {string} code
    * @param {Answer[]} others
    */
@@ -216,7 +217,7 @@ export class Home {
     const isFirstContact = [...this.#named.values()].every((cluster) => cluster !== this.#name);
     if (code === "session_expired") return isFirstContact;
     const refusals = this.#refusalsIn(others);
-    // While the cluster is away, one wrong address must not speak for it.
+    // While the cluster is unreachable, a refusal from one wrong address must not count as final.
     return refusals !== undefined && (isFirstContact || 2 * (1 + refusals) >= this.#listed.length);
   }
 
@@ -226,7 +227,8 @@ export class Home {
   }
 
   /**
-   * Takes the name from the listed nodes. A leader's advertised address may lead elsewhere.
+   * Takes the cluster's name from the listed nodes, because a leader's advertised address may lead
+   * to another cluster.
    * @param {string | undefined} cluster
    */
   #settle(cluster) {

@@ -1,11 +1,12 @@
-// Keeps a client in its store at the addresses that the program did not give.
+// Checks that an address which the program did not list leads to the client's own store.
 //
-// From here a leader's or a member's address may lead to another cluster of the same name. So only
-// a node at a listed address can introduce a store, also after a restore.
+// From the client's network, a leader's or a member's address may lead to another cluster of the
+// same name. So only a node at a listed address decides which store is the client's, also after a
+// restore.
 
 /**
- * A store's number, or 0 if the node knows none. A refusal without a store tells nothing: nodes up
- * to 0.4.0 name their store only in a welcome.
+ * A store's number, or 0 if the node knows none. Undefined for a refusal that names no store: nodes
+ * up to 0.4.0 name their store only in a welcome.
  * @typedef {number | undefined} Told
  */
 
@@ -27,13 +28,13 @@ export class KnownStore {
   }
 
   /**
-   * Records a node's store. A listed node must have the cluster's name.
+   * Records a node's store. For a listed node, the caller must first check the cluster's name.
    * @param {string} address
    * @param {Told} told
    */
   hear(address, told) {
     if (told === undefined) return;
-    // A node that is still catching up does not undo what another has said.
+    // A node that is still catching up reports 0, which must not replace a known store.
     if (this.#listed.includes(address)) this.#own = told || this.#own || 0;
     else this.#learned.set(address, told);
   }
@@ -49,7 +50,7 @@ export class KnownStore {
   }
 
   /**
-   * Whether the node is known to have the client's store, or may introduce one.
+   * Whether the node is known to have the client's store, or is listed and so decides the store.
    * @param {string} address
    * @param {Told} told
    */
@@ -60,7 +61,7 @@ export class KnownStore {
   /**
    * Why a reply is not believed, or an empty string.
    * @param {string} address
-   * @param {Told} [told] by default, what the address told last
+   * @param {Told} [told] by default, the store that the address reported last
    */
   objection(address, told) {
     const theirs = this.#storeAt(address, told);

@@ -136,7 +136,7 @@ export class Lease {
     this.#lost.abort(new Lost(`lease ${this.number} ${reason}`));
   }
 
-  /** Has no deadline: a lease does not age during an outage, and would block others afterwards. */
+  /** Retries without a deadline: a lease does not expire in an outage, and would block others. */
   async #revoke() {
     const request = { lease: this.number };
     for (let attempt = 1; this.client.state !== "closed"; attempt += 1) {

@@ -55,7 +55,7 @@ export function readLine(client, prefix, deadline) {
  */
 async function readPlaces(client, prefix, deadline) {
   const reader = new RangeReader(client, { prefix: asBytes(prefix) }, { deadline });
-  // The pages may differ in revision: no place can appear ahead of an existing one.
+  // The pages need not share a revision, because new places only join the end of the line.
   const { entries, firstRevision } = await reader.pages({ atOneRevision: false });
   return { places: placesIn(prefix, entries), revision: firstRevision };
 }

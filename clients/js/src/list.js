@@ -106,7 +106,7 @@ export class RangeReader {
   }
 
   /**
-   * Makes the listing that `follow` yields, unless it is already made.
+   * Starts reading the listing that `follow` yields, unless that has already started.
    * @param {WatchPool} pool
    */
   startFollowing(pool) {
@@ -159,8 +159,8 @@ export class RangeReader {
   }
 
   /**
-   * Lists without any history. The watch starts before the first page and runs past the last, so
-   * each key either did not change meanwhile, or the watch has its latest change.
+   * Lists the range without reading old revisions. The watch starts before the first page and runs
+   * past the last, so either a key did not change meanwhile, or the watch has its latest change.
    * @param {Watch} watch a new watch; it continues right after the revision of the listing
    * @returns {Promise<Listing>}
    */
@@ -171,7 +171,7 @@ export class RangeReader {
     await watch.reach(0, this.#options.deadline);
     const { entries, firstRevision, lastRevision } = await this.pages({ atOneRevision: false });
     if (firstRevision === lastRevision && watch.nextRevision <= lastRevision) {
-      // The pages agree and are ahead of the watch, so there is nothing to wait for.
+      // All pages share a revision that the watch has not passed, so there is nothing to wait for.
       latest.clear();
       watch.nextRevision = lastRevision + 1;
     }

@@ -197,7 +197,7 @@ export class Contender {
       try {
         const reading = readLine(this.#client, this.#prefix, this.#deadline);
         const { places, revision } = await unlessAborted(reading, signal);
-        // A shared read may be older than this place.
+        // A read shared with other contenders may have begun before this place was written.
         if (revision < fence) continue;
         const position = places.findIndex((place) => sameBytes(place.key, key));
         if (position < 0) throw placeLost();
@@ -217,8 +217,8 @@ export class Contender {
   }
 
   /**
-   * Also returns when the leader changes, so that the next watch is on the new one.
-   * On a follower, each handover of the lock would wait for a heartbeat.
+   * Waits for a place to be deleted. Also returns when the leader changes, so that the next watch
+   * is on the new leader. On a follower, each handover of the lock would wait for a heartbeat.
    * @param {Uint8Array} key
    * @param {number} revision
    * @param {AbortSignal} signal

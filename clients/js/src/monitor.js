@@ -1,4 +1,4 @@
-// Tells a slow node from one that is gone, and says when the session needs a ping.
+// Distinguishes a slow node from a dead one, and decides when the session needs a ping.
 
 import { overdueMs } from "./dialing.js";
 import { PATIENCE_MS } from "./socket.js";
@@ -14,7 +14,7 @@ export const CHECK_MS = 100;
 const LARGE_BYTES = 64 << 10;
 const MAX_SILENCE_MS = 16_000;
 
-/** The session leaves a node that does not answer. */
+/** Thrown when the session leaves a node because it does not answer. */
 export class Silence extends Error {}
 
 export class Monitor {
@@ -53,7 +53,7 @@ export class Monitor {
   }
 
   /**
-   * Waits longer next time if the requests may still have been on their way.
+   * Returns the error. Raises the next limit if large requests may still have been in transit.
    * @param {Set<Call>} inFlight
    * @param {number} limitMs
    */

@@ -13,9 +13,9 @@ export class Outbox {
   #queued = new Set();
   /** @type {Map<number, Call>} Calls with an id, in the order of the ids. */
   #numbered = new Map();
-  /** @type {Set<number>} The ids of the writes among them. */
+  /** @type {Set<number>} The ids of the writes in `#numbered`. */
   #writeIds = new Set();
-  /** @type {Set<Call>} The barriers among them. */
+  /** @type {Set<Call>} The barrier reads in `#numbered`. */
   #barriers = new Set();
   #lastId = 0;
 

@@ -10,7 +10,7 @@ import { sleep } from "./waiting.js";
  * @import { Dial, Socket } from "./socket.js"
  */
 
-/** The pause between questions about a silent node. */
+/** The pause between asking other nodes for a new leader, while the session's node is silent. */
 const PROBE_MS = 150;
 const MIN_RETURN_MS = 2000;
 /** The pause between searches for a nearer node doubles up to this. */
@@ -41,7 +41,7 @@ export class Probes {
     this.#signal = signal;
   }
 
-  /** The address of a node that knows a new leader. Asks only if the last question has ended. */
+  /** The address of a node that knows a new leader. Only one such probe runs at a time. */
   async findNewLeader() {
     if (performance.now() < this.#nextQuestionAt) return undefined;
     this.#nextQuestionAt = Infinity;

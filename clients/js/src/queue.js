@@ -144,7 +144,7 @@ export class Queue {
   async #nextItem(options) {
     const number = await this.#client.increment(this.#counter, 1, options).catch((error) => {
       if (!(error instanceof Unknown)) throw error;
-      // Resolving the increment would wrongly suggest that the item was added.
+      // Hide `Unknown`: resolving the increment would wrongly suggest that the item was added.
       throw error.cause ?? new NotExecuted("unreachable", "no answer: the item was not added");
     });
     if (number < 0) {

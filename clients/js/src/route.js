@@ -52,7 +52,7 @@ function isUrl(text) {
 }
 
 /**
- * Also hides long words, which may be tokens that were passed in the wrong place.
+ * Like `withoutCredentials`, but also hides long words, which may be misplaced tokens.
  * @param {string} text
  */
 export function withoutSecrets(text) {
@@ -126,7 +126,8 @@ export class Route {
   }
 
   /**
-   * The rivals of an address in a race, which a near node of another cluster would always win.
+   * The other addresses to dial in a race with this one. Nodes of another cluster are left out,
+   * because a near one would always win.
    * @param {string} address
    */
   others(address) {

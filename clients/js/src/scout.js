@@ -1,7 +1,7 @@
 // Finds out which learned addresses lead to members, once all other addresses have failed.
 //
-// It asks beside the session and the watches. So an address that never answers delays neither, and
-// nothing that a stranger says there reaches them.
+// It uses its own connections. So an address that never answers does not delay the session or the
+// watches, and they never see replies from a node of another cluster.
 
 import { sleep, waitAtMost } from "./waiting.js";
 
@@ -19,7 +19,7 @@ const REST_MS = 500;
 const REFRESH_MS = 30_000;
 
 export class Scout {
-  /** @type {string | undefined} Why a learned address has refused. It is reported, not believed. */
+  /** @type {string | undefined} Why a learned address refused. Reported, but never acted on. */
   refusal;
   #book;
   #dialer;
@@ -49,7 +49,7 @@ export class Scout {
   }
 
   /**
-   * Asks for the members while a connection lasts. A welcome up to 0.3.0 names none.
+   * Refreshes the member list while a connection lasts. Up to 0.3.0, a welcome has no such list.
    * @param {Socket} socket
    * @param {() => Promise<Arguments>} ask
    * @param {AbortSignal} signal aborted when the connection ends

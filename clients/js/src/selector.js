@@ -9,7 +9,7 @@ import { PATIENCE_MS } from "./socket.js";
  * @import { Dial, Leader, Relay, Socket } from "./socket.js"
  */
 
-/** How long a dial may take at first, if nodes that were left out could be asked again instead. */
+/** The initial time limit of a dial while some nodes are left out and could be tried instead. */
 const MIN_DIAL_MS = 500;
 
 /** Leaves out nodes that have just failed. Otherwise the nearest would win every race. */
@@ -85,7 +85,7 @@ export class Selector {
   }
 
   /**
-   * The arguments of `hello` that ask a follower to serve, or only for signs of life.
+   * The arguments of `hello` that ask a follower to relay, or ask only for signs of life.
    * @returns {Relay}
    */
   relayArguments(needsLeader = true) {
@@ -99,7 +99,7 @@ export class Selector {
   onWelcome(socket) {
     this.route.book.inUse = socket.address;
     const leader = socket.isFollower ? socket.leader : undefined;
-    // A leader's own address is not learned: from this side of a proxy it may lead elsewhere.
+    // Learn this address only from a follower: behind a proxy, it may not lead to the leader.
     if (leader && socket.relay?.relay) this.route.book.addLeader(leader.address);
     this.unreachable = leader?.id === this.unreachable?.id ? leader : undefined;
   }
@@ -115,7 +115,7 @@ export class Selector {
   }
 
   /**
-   * Notes that a node was of no use. If it has named a leader, only that is dialed next.
+   * Notes that a node was of no use. If it has named a leader, only that leader is dialed next.
    * @param {string} address
    * @param {unknown} problem
    */
@@ -125,14 +125,14 @@ export class Selector {
     if (this.#namedLeader) this.#redirectedBy = address;
   }
 
-  /** Notes that the winner is foreign. A leader with that address is out of reach from here. */
+  /** Notes that the dialed node is of another cluster, so the expected leader is unreachable. */
   #onOtherCluster() {
     if (!this.#expectedLeader || this.#expectedLeader.id === this.unreachable?.id) return;
     this.unreachable = this.#expectedLeader;
     this.#avoided.clear();
   }
 
-  /** Notes that a node has refused to connect. A follower must not get around its limits. */
+  /** Notes that a node refused the connection. Its limits must not be bypassed via a follower. */
   onTurnedAway() {
     this.#redirectedBy = undefined;
   }

@@ -27,7 +27,7 @@ import { onAbort, sleep } from "./waiting.js";
 /** @typedef {"connecting" | "connected" | "closed"} State */
 
 const BYE_DEADLINE_MS = 1000;
-/** Holds back new calls like a refusal, until the connection has answered all of its own. */
+/** A value of `#refusal`: holds back new calls until all calls in flight are answered. */
 const MOVING = "another node is faster";
 /** How long a move may hold back new calls. */
 const MOVE_MS = 1000;

@@ -1,7 +1,8 @@
-// Tells a slow link from a dead node.
+// Distinguishes a slow link from a dead node.
 //
-// A dial that runs out of time fails, so a dead node costs no more than that. But its attempt goes
-// on, and the next dial of that address takes it over. So it succeeds if all nodes are slow.
+// A dial fails at its time limit, so a dead node costs no more time than that. But the connection
+// attempt continues in the background, and the next dial of that address takes it over. So the
+// client still connects if all nodes are slow.
 
 import { waitAtMost } from "./waiting.js";
 

@@ -16,7 +16,7 @@ import { Wakeup, onAbort, startTimer, unlessAborted, waitAtMost } from "./waitin
 /** @typedef {{ok?: any, error?: Failure, event?: any}} Result */
 /** @typedef {[number, Result]} Reply */
 
-/** How long a node may stay silent while it owes an answer. */
+/** How long a node may stay silent while a request waits for its answer. */
 export const PATIENCE_MS = 2000;
 /** Requests are sent together in messages of up to this size. */
 const BATCH_BYTES = 1 << 20;
@@ -32,7 +32,8 @@ const NOT_A_NODE = "the answer is not Quorate's protocol: does another program u
 const batch = new Writer();
 
 /**
- * Reads the token and the certificates, so that the time of a dial depends only on the node.
+ * Reads the token and the certificates in advance, so that a dial's duration depends only on the
+ * node.
  * @param {Security} security
  * @param {Home} home
  * @param {SlowDials} slowDials
@@ -86,7 +87,7 @@ export class Socket {
   limits = {};
   /** Whether the connection failed in a way that an HTTP status could explain. */
   mayBeRefused = false;
-  /** When the last empty message arrived. A busy node sends them if `hello` has asked. */
+  /** When the last empty message arrived. A busy node sends these if `hello` asked for them. */
   lastSignOfLifeAt = -Infinity;
   /** How long the connection took to open, which is a measure of distance. */
   openingMs = 0;
@@ -152,7 +153,7 @@ export class Socket {
     return this.#closeReason;
   }
 
-  /** How long the node may stay silent while it owes an answer. */
+  /** How long the node may stay silent while a request waits for its answer. */
   get patienceMs() {
     return Math.max(PATIENCE_MS, Math.ceil(3 * this.roundTripMs));
   }
@@ -224,7 +225,7 @@ export class Socket {
   }
 
   /**
-   * The error for an operation so large that the node would close the connection, if it is.
+   * Returns an error if an operation is so large that the node would close the connection.
    * @param {string} name
    * @param {number} bytes
    */

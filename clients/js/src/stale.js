@@ -19,7 +19,7 @@ import { sleep } from "./waiting.js";
 const SEARCH_MS = 10_000;
 /** The pause before a read is repeated at a follower that was too far behind. */
 const CATCH_UP_MS = 20;
-/** Without a session a stale read must work without a leader, so it then takes an old answer. */
+/** After this many retries a sessionless stale read accepts an old answer: it needs no leader. */
 const SESSIONLESS_RETRIES = 25;
 
 export class StaleReads {
@@ -89,7 +89,7 @@ export class StaleReads {
     return this.#offer(call);
   }
 
-  /** Also asks for the reads that wait at the session. The first answer counts. */
+  /** Sends the session's waiting stale reads on this connection too. The first answer wins. */
   rescue() {
     const sent = new Set(this.#pending.values());
     for (const call of this.#calls.all()) {
@@ -98,7 +98,8 @@ export class StaleReads {
   }
 
   /**
-   * The session's follower may lack a write that was answered on an earlier connection.
+   * Repeats a stale read later if its answer is too old. The session's follower may lack a write
+   * that was answered on an earlier connection.
    * @param {Call} call
    * @param {Arguments} ok
    * @returns {boolean} whether the read will be repeated

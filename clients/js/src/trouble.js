@@ -6,7 +6,7 @@ import { withoutCredentials } from "./route.js";
 
 export class Trouble {
   latest = "no node has answered yet";
-  /** @type {string | undefined} Why a node could not be used. Followers' replies would hide it. */
+  /** @type {string | undefined} Why a node was unusable. Followers' replies overwrite `latest`. */
   turnedAway;
 
   /**

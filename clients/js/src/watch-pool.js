@@ -164,7 +164,7 @@ class Connection {
   async #receive(socket) {
     const start = performance.now();
     const replies = await socket.replies(PROGRESS_MS);
-    // Any time beyond the limit passed because this program was busy, not because the node was.
+    // Time beyond the limit means that this program was busy, so it does not count as silence.
     this.#silentMs += Math.min(performance.now() - start, PROGRESS_MS);
     for (const [id, result] of replies) {
       // Only events count: a node that is cut off from its leader still accepts watches.

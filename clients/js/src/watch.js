@@ -162,7 +162,7 @@ export class Watch {
     }
   }
 
-  /** A confirmation would run out while the watch dials one silent address after the other. */
+  /** Tries confirmed members first, or their confirmation would expire while other dials hang. */
   async #considerLearnedMembers() {
     const isRoundOver = this.#failures.size === 0;
     if (isRoundOver) await this.#pool.scout.search();

@@ -44,7 +44,7 @@ async function throughDetour(t, word) {
   return { db, direct, detour };
 }
 
-/** Each returns what it holds, and keeps it. */
+/** Each acquires a lock, a leadership or an item, returns it, and never releases it. */
 const RECIPES = {
   lock: (db, signal) => new Promise((resolve, reject) => {
     const work = (lock) => new Promise(() => resolve(lock));

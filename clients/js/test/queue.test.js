@@ -33,7 +33,7 @@ test("schedulers that are deposed queue each job once", async (t) => {
       const leading = await db.election("scheduler").campaign("me");
       job = (await db.get("next job"))?.json() ?? 0;
       for (let turn = 0; turn < 8 && job < jobs; turn += 1) {
-        // It goes on like a leader that was paused, and has not noticed.
+        // The loop continues like a paused leader that has not noticed the loss of its lease.
         if (turn === 7) await db.call("lease_revoke", { lease: leading.lease.number });
         const advance = new Txn().ifHeld(leading).put("next job", `${job + 1}`);
         if ((await db.queue("plan").put(`${job}`, advance)).succeeded) job += 1;

@@ -66,7 +66,7 @@ for (const slow of ["hello", "append"]) {
     }
     const address = await mockServer(t, (socket, data) => {
       sockets.add(socket);
-      // In order, so that the answer to a ping cannot stand in for the signs.
+      // Answer in order, so that only signs of life, not a ping's answer, keep the client waiting.
       for (const request of decode(data)) answered = answered.then(() => answer(socket, request));
     });
     const db = await connect(address, { relay: true });

@@ -11,7 +11,7 @@ const FAR_MS = 300;
 
 class Site {
   delayMs = FAR_MS;
-  /** "near", "unreachable" (only then), or "never" as in version 0.2.0. */
+  /** When it relays: "near", "unreachable" (only if the leader is), or "never" as in 0.2.0. */
   relays = "unreachable";
   revision = 1;
   store = 0;

@@ -11,7 +11,7 @@ import { decode } from "../src/decode.js";
 import { encode } from "../src/encode.js";
 import { startCluster } from "../src/testing.js";
 
-/** Starts a cluster and a client that end with the test. `config` continues `[storage]`. */
+/** Starts a cluster and a client that end with the test. `config` is added to `[storage]`. */
 export async function setUp(t, { nodes = 1, config = "", ...settings } = {}) {
   const more = `[storage]\npreallocate_bytes = 1_048_576\n${config}\n`;
   const cluster = await startCluster({ nodes, more });

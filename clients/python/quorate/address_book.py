@@ -1,8 +1,8 @@
 """The addresses that a client knows: listed by the program, named as the leader's, or learned.
 
-A learned address is one of the cluster's members. From here it may lead nowhere, as behind a load
-balancer, or to another cluster. So it is used only after `scout.py` has confirmed it.
-`home.py` checks the node at every address, on every connection.
+A learned address comes from the cluster's member list. From the client's network it may lead
+nowhere (behind a load balancer, for example) or to another cluster. So it is used only after
+`scout.py` has confirmed it. `home.py` checks the node at every address, on every connection.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from .transport import Socket
 
 MAX_ADDRESSES = 64
 CONFIRMED_SECONDS = 5.0
-"""How long a confirmation counts. The next outage begins with the listed addresses again."""
+"""How long a confirmation is valid. The next outage tries the listed addresses first again."""
 HOST_AND_PORT = re.compile(r"(?:\[([0-9a-f:.]+)\]|([\w.-]+)):[0-9]{1,5}", re.IGNORECASE)
 
 
@@ -40,7 +40,7 @@ class AddressBook:
         return self._trusted + [address for address in self.spare() if self._is_confirmed(address)]
 
     def spare(self) -> list[str]:
-        """Return the addresses that are only learned."""
+        """Return the learned addresses that are neither listed nor named as a leader's."""
         return [address for address in self._learned if address not in self._trusted]
 
     def add_leader(self, address: str) -> None:
@@ -53,7 +53,7 @@ class AddressBook:
         self._confirmed_at[address] = now() if is_member else -math.inf
 
     def update(self, socket: Socket, members: object) -> None:
-        """Take the client addresses that a node of the own cluster gives, if it gives any."""
+        """Store the members' client addresses, if a node of this client's cluster has sent any."""
         if not self.learns or not members or not isinstance(members, list):
             return
         self.updated_at = now()
@@ -69,7 +69,7 @@ class AddressBook:
 
 
 def _may_lead_to(member: str, reached: str) -> bool:
-    """Return whether a member's address can mean that member to a client that has dialed here."""
+    """Return whether a member's address may be usable by a client connected through `reached`."""
     scope = _scope(member)
     # A listed address may have a password and a path.
     return scope == "any" or scope == _scope(reached.partition("/")[0].rpartition("@")[2]) == "own"

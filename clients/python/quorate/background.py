@@ -1,7 +1,7 @@
 """The thread of the blocking client. No caller may wait for it after it is gone.
 
 It is gone after `close`, after an error has ended it, in a forked child, and while the interpreter
-shuts down. A callback may also block it, so a caller with a deadline keeps the time itself.
+shuts down. A callback may also block it, so a caller with a deadline measures the time itself.
 """
 
 from __future__ import annotations
@@ -130,7 +130,7 @@ class Background:
         self._mutex: threading.RLock = original("_thread", "RLock")()
         self._inbox: deque[Callable[[], object]] = deque()
         self._round = 0
-        """How often the thread has begun to empty the inbox."""
+        """How many times the thread has begun to empty the inbox."""
         self._woken_in_round = -1
         self._acquiring: set[Job[Any]] = set()
         self._waiting: set[Signal] = set()
@@ -172,8 +172,8 @@ class Background:
     ) -> T:
         """Wait for a coroutine. After `limit` seconds, give up if the thread does not respond.
 
-        `undo` releases the result if the caller gives up or is interrupted. Work without it,
-        such as a release, is still done once a blocked thread goes on.
+        `undo` releases the result if the caller gives up or is interrupted. Work without `undo`,
+        such as a release, is still done once a blocked thread continues.
         """
         if self.is_current:
             work.close()
@@ -200,7 +200,7 @@ class Background:
         return self._result_of(job)
 
     def _result_of(self, job: Job[T]) -> T:
-        """A write that is cancelled because the thread has failed stays unknown, and says why."""
+        """Return a job's result. If the thread has failed, add the reason to an `Unknown`."""
         try:
             return job.result(self.gone)
         except Unknown as unknown:
@@ -209,7 +209,7 @@ class Background:
             raise
 
     def wait(self, signal: Signal, seconds: float) -> bool:
-        """Wait for a signal from the thread. Return false if it has neither come nor ended."""
+        """Wait for a signal from the thread, or for the thread's end. Return false on timeout."""
         try:
             self._waiting.add(signal)
             return self._has_ended or signal.wait(seconds)
@@ -246,7 +246,7 @@ class Background:
             self.clean_up(finish(), 0)
 
     def close(self, limit: float) -> None:
-        """Close the client and end the thread. A blocked thread does both when it goes on."""
+        """Close the client and end the thread. A blocked thread does both once it continues."""
 
         async def close_and_stop() -> None:
             try:
@@ -286,7 +286,8 @@ class Background:
             if self._is_stopped:
                 return False
             self._inbox.append(callback)
-        # One wake-up serves many threads. It is noted last, so that Ctrl-C cannot lose it.
+        # One wake-up serves many callers. It is recorded only after it was sent, so that Ctrl-C
+        # cannot cause a missed wake-up.
         current = self._round
         if self._woken_in_round != current and self._loop:
             # If the loop has closed meanwhile, it ran this callback before its stop.

@@ -41,7 +41,7 @@ BATCH_BYTES = 1 << 20
 ENVELOPE_BYTES = 32
 """The most that a request adds to its operation."""
 LEAVING = "leaving"
-"""Holds back new calls like a refusal, until the connection has answered all of its own."""
+"""A value of `_refusal`: holds back new calls until all calls in flight are answered."""
 MAX_UNKNOWN = 4_096
 """The most writes with an unknown outcome that a client remembers."""
 HOUSEKEEPING = frozenset({"bye", "lease_grant", "lease_revoke", "lease_end_when_empty"})
@@ -56,7 +56,7 @@ class Answer(Protocol):
 
     @abstractmethod
     def done(self) -> bool:
-        """Return whether it takes no outcome any more."""
+        """Return whether it no longer accepts an outcome."""
 
     def set_result(self, result: Result, /) -> None:
         """Deliver a result."""
@@ -135,7 +135,7 @@ class Calls:
         self._sent: OrderedDict[int, Call] = OrderedDict()
         self._sent_writes: OrderedDict[int, None] = OrderedDict()
         self._owed: set[int] = set()
-        """Ids that this connection has not answered, even if their callers gave up."""
+        """Ids that this connection has yet to answer, even if their callers gave up."""
         self._unresolved: set[int] = set()
         """Ids that are not acknowledged, so that `resolve` can still ask about them."""
         self._doubts: OrderedDict[tuple[int, int], Doubt] = OrderedDict()
@@ -145,7 +145,7 @@ class Calls:
         """When each call that has no timer yet runs out of time."""
         self._last_id = 0
         self._refusal: str | None = None
-        """The error code that holds back new calls. The order of the writes depends on that."""
+        """The error code that holds back new calls, which keeps the writes in order."""
 
     def unresolved(self) -> list[Unknown]:
         """Return the writes that ended as unknown, oldest first."""
@@ -346,7 +346,7 @@ class Calls:
             self._fail(call, reason)
 
     def _mark_interrupted(self) -> bool:
-        """Note that a connection ends. Return whether a call has waited through all of it."""
+        """Note the end of a connection. Return whether any call also outlasted the previous one."""
         calls = self._open_calls()
         is_stuck = any(call.was_interrupted for call in calls)
         for call in calls:
@@ -354,7 +354,7 @@ class Calls:
         return is_stuck
 
     def _needs_leader(self) -> bool:
-        """Without a session any node answers reads, even if there is no leader."""
+        """Return whether the calls need a leader. Sessionless reads do not."""
         if not self._sessionless:
             return True
         return any(call.is_write or call.name == "lease_keep_alive" for call in self._open_calls())

@@ -156,7 +156,8 @@ class Client:
         """Attach `put`, a part of `arguments`, to a new lease that ends with its key."""
         if "lease" in put:
             raise TypeError("`ttl` makes its own lease: pass either `ttl` or `lease`")
-        # Choosing the number here lets the write follow at once, and keep its place in the order.
+        # The client chooses the lease's number, so the write need not wait for the grant, and keeps
+        # its place among the client's other writes.
         lease = 1 << 52 | secrets.randbits(52)
         put["lease"] = lease
         grant = self._post("lease_grant", {"lease": lease, "ttl_ms": checked_ttl_ms(ttl)})
@@ -378,7 +379,7 @@ class Client:
 
 
 async def _explain_missing_lease(grant: Awaitable[Result]) -> NoReturn:
-    """Raise the refusal of a grant, or else an error that allows another attempt."""
+    """Raise the grant's error if it was refused. Otherwise raise an error that allows a retry."""
     with contextlib.suppress(Unknown):
         await grant
     raise NotExecuted("timeout", "the lease for `ttl` ended before the write arrived")
@@ -469,7 +470,7 @@ def connect(
     found = settings.addresses
     tokens = settings.tokens
     tls = settings.tls
-    # The client of a forked child is made from this too, and so keeps the name.
+    # A forked child's client shares this object, and so keeps the cluster's name.
     home = Home(settings.cluster, found, tls, deadline, learn_members)
     return Connecting(
         lambda: Client(found, deadline, tokens, tls, on_state, sessionless, relay, home), deadline

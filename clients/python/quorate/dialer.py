@@ -1,7 +1,8 @@
-"""Opens a client's connections, and tells a slow link from a dead node.
+"""Opens a client's connections, and distinguishes a slow link from a dead node.
 
-A dial that runs out of time fails, so a dead node costs no more than that. But its attempt goes
-on, and the next dial of that address takes it over. So it succeeds if all nodes are slow.
+A dial fails at its time limit, so a dead node costs no more time than that. But the connection
+attempt continues in the background, and the next dial of that address takes it over. So the client
+still connects if all nodes are slow.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ class Dialer:
             drop_others(attempts, socket)
 
     async def close(self) -> None:
-        """End the attempts that go on."""
+        """Cancel the attempts that still run in the background."""
         attempts = list(self._slow.values())
         self._slow.clear()
         drop_others(attempts, None)
@@ -90,7 +91,10 @@ def has_opened(attempt: Attempt) -> bool:
 
 
 def drop_others(attempts: list[Attempt], winner: Socket | None) -> None:
-    """Close without waiting, because the node judges the distance by how soon `hello` comes."""
+    """Close the losing attempts without waiting.
+
+    The winner's node judges the client's distance by how soon `hello` arrives.
+    """
 
     def drop(attempt: Attempt) -> None:
         if has_opened(attempt) and attempt.result() is not winner:

@@ -39,7 +39,10 @@ async def dial_nearest(
     limit: float = SILENCE_SECONDS,
     on_failure: Callable[[str, Exception], None] | None = None,
 ) -> AsyncIterator[Socket]:
-    """Dial the first address, and the rest unless it is near. If all fail, raise its error."""
+    """Dial the first address, and also the others unless it connects within `NEAR_SECONDS`.
+
+    If all fail, raise the error of the first address.
+    """
 
     async def attempt(address: str) -> Socket:
         try:

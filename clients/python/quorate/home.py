@@ -23,16 +23,16 @@ from .transport import Socket, Trust, log, open_socket
 from .wire import Arguments, Result, encode
 
 PATIENCE_SECONDS = 1.0
-"""The longest wait for the names of other nodes."""
+"""The longest wait for other nodes to report their cluster's name."""
 SHORT_PATIENCE_SECONDS = 0.25
-"""The same once most of the list agrees, so that the others cannot be the intended cluster."""
+"""The wait once most listed nodes agree on a name: the rest cannot be the intended cluster."""
 FINAL_REFUSALS = frozenset({"unauthenticated", "permission_denied", "bad_request", "unsupported"})
 """Answers to `hello` that every other node of the cluster would give as well."""
 NAME = re.compile(r"[a-z0-9-]{1,64}")
 
 
 class OtherClusterError(ConnectionError):
-    """A node does not belong to the client's cluster, or may not."""
+    """A node does not belong to the client's cluster, or that cannot be confirmed."""
 
 
 class Answer(NamedTuple):
@@ -40,7 +40,7 @@ class Answer(NamedTuple):
 
     cluster: str | None
     code: str | None
-    """That of a refusal."""
+    """The error code, if the node has refused."""
 
 
 class Home:
@@ -66,7 +66,7 @@ class Home:
         """The name that each address gave last."""
         self._members: set[str] = set()
         self._disagreement = ""
-        """Why the list is refused. This is final: later, only the wrong node might answer."""
+        """The error if the listed nodes disagree. Final: later, only a wrong node might answer."""
         self._reported: set[str] = set()
 
     def is_foreign(self, address: str) -> bool:
@@ -155,7 +155,8 @@ class Home:
         if self._disagreement:
             return set()
         is_own = self._name is not None and self._named.get(address) == self._name
-        # Nodes up to 0.3.0 refuse without a name. One that refuses the token cannot be asked.
+        # Nodes up to 0.3.0 omit the cluster's name from a refusal, so ask again without a session.
+        # That does not help if the node has refused the token.
         if code == "session_expired" and not cluster and not is_own:
             return self._unaccounted() | {address}
         if code in FINAL_REFUSALS and address not in self._named:
@@ -194,18 +195,18 @@ class Home:
         return len(codes) if FINAL_REFUSALS.issuperset(codes) else None
 
     def _is_confirmed(self, code: str | None, others: list[Answer]) -> bool:
-        """Return whether a refusal from an address of unknown name counts."""
+        """Return whether to believe a refusal from an address whose cluster is unknown."""
         is_first_contact = self._name not in self._named.values()
         if code == "session_expired":
             return is_first_contact
         refusals = self._refusals_in(others)
         if refusals is None:
             return False
-        # While the cluster is away, one wrong address must not speak for it.
+        # While the cluster is unreachable, a refusal from one wrong address must not be final.
         return is_first_contact or 2 * (1 + refusals) >= len(self._listed)
 
     def _settle(self, cluster: str | None) -> None:
-        """Take the name from the listed nodes. A leader's advertised address may lead elsewhere."""
+        """Take the cluster's name from the listed nodes: a leader's address may lead elsewhere."""
         listed = sorted(self._listed & self._named.keys())
         found = {self._named[address]: address for address in listed}
         if len(found) > 1:

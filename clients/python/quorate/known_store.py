@@ -1,7 +1,7 @@
-"""Keeps a client in its store at the addresses that the program did not give.
+"""Checks that an address which the program did not list leads to the client's own store.
 
-From here a leader's or a member's address may lead to another cluster of the same name. So only a
-node at a listed address can introduce a store, also after a restore.
+From the client's network, a leader's or a member's address may lead to another cluster of the same
+name. So only a node at a listed address decides which store is the client's, also after a restore.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ UNCONFIRMED = (
 class KnownStore:
     """The stores that nodes have reported. This class does no I/O.
 
-    A node has `told` its store's number, or 0 if it knows none. A refusal without a store tells
-    `None`: nodes up to 0.4.0 name their store only in a welcome.
+    `told` is the store's number that a node has reported, or 0 if it knows none. It is `None` for a
+    refusal that names no store: nodes up to 0.4.0 name their store only in a welcome.
     """
 
     def __init__(self, listed: set[str]) -> None:
@@ -28,11 +28,11 @@ class KnownStore:
         self._learned: dict[str, int] = {}
 
     def hear(self, address: str, told: int | None) -> None:
-        """Record a node's store. A listed node must have the cluster's name."""
+        """Record a node's store. For a listed node, first check the cluster's name."""
         if told is None:
             return
         if address in self._listed:
-            # A node that is still catching up does not undo what another has said.
+            # A node that is still catching up reports 0, which must not replace a known store.
             self._own = told or self._own or 0
         else:
             self._learned[address] = told
@@ -44,7 +44,7 @@ class KnownStore:
         return others | ({address} if is_unclear else set())
 
     def is_own(self, address: str, told: int | None) -> bool:
-        """Return whether the node is known to have the client's store, or may introduce one."""
+        """Return whether the node is known to have the client's store, or is a listed node."""
         return address in self._listed or self._own == self._store_at(address, told)
 
     def is_foreign(self, address: str) -> bool:

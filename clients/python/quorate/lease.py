@@ -132,7 +132,7 @@ class Lease:
         self._ended.set()
 
     async def _release(self, wait_seconds: float) -> None:
-        # Nothing is awaited before the revocation has its own task: cancelling cannot stop it.
+        # The revocation gets its own task before any `await`, so cancellation cannot stop it.
         if self._renewal is None:
             return
         self._renewal.cancel()

@@ -151,7 +151,7 @@ class Place:
         return not removal.succeeded and removal.results[0]["entry"] is not None
 
     async def _wait_for_delete(self, key: bytes, seen_at: int) -> int:
-        """Wait until a key that existed at revision `seen_at` is gone. Return a revision after."""
+        """Wait until a key seen at revision `seen_at` is gone. Return a revision without it."""
         while True:
             try:
                 with self._client._watcher({"key": key}, seen_at + 1) as watcher:

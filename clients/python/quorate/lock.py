@@ -39,7 +39,7 @@ class Hold:
     owner: object = None
     """The task or thread that took it."""
     caller: object = None
-    """The task or thread that asked for it. `wait_for` and `create_task` make another the owner."""
+    """The task or thread that asked for it. Not the owner under `wait_for` or `create_task`."""
     has_block: bool = False
     is_released: bool = False
     guard: asyncio.Task[None] | None = None
@@ -127,7 +127,8 @@ class Lock:
         """Whether it is no longer held, or may be lost at any moment. This sends no request."""
         return self._hold_of(_current_task()).place.is_lost
 
-    # These methods are not `async def`, which would not see its caller from inside another task.
+    # These methods are not `async def`: their body could then run in another task, and would not
+    # know which task called it.
 
     @coroutine_function
     def transaction(self, txn: Txn) -> Coroutine[Any, Any, Committed]:
@@ -158,7 +159,7 @@ class Lock:
         return self._hold_of(_current_task()).place._guard()
 
     def _begin_attempt(self) -> object:
-        """Return the caller. It may give up and clean up before its coroutine has even started."""
+        """Record the calling task and return it. It may give up before its coroutine starts."""
         if caller := _current_task():
             self._gave_up.add(caller)
         return caller
@@ -230,7 +231,7 @@ class Lock:
         # which has lost the lock never writes with the fence of the next holder.
         blocks = (hold for hold in holds if hold.has_block and not hold.is_released)
         hold = next(blocks, self._latest)
-        # Clean-up after a call that was given up must not end what somebody else has taken since.
+        # A caller that gave up and cleans up must not release a hold that another has taken since.
         takers = (hold.owner, hold.caller)
         is_foreign = caller in self._gave_up and caller not in takers and any(map(_runs, takers))
         return self._nothing if is_foreign else hold
@@ -275,7 +276,7 @@ class Lock:
         return hold
 
     async def _take_if_free(self) -> Place | None:
-        """Return `None` only if the lock is held, so that an outage does not look so."""
+        """Return `None` only if the lock is held. An outage raises `NotExecuted` instead."""
         try:
             async with timeout(self._client._deadline):
                 with contextlib.suppress(asyncio.TimeoutError):
@@ -289,7 +290,7 @@ class Lock:
             return await self._wait_in_line(None)
         limit = max(self._wait, MIN_ASK_SECONDS) if self._wait > 0 else self._client._deadline
         try:
-            # This limit is for a cluster that is down. The place itself keeps to `wait`.
+            # This limit applies if the cluster is down. Otherwise `_wait_in_line` enforces `wait`.
             async with timeout(limit):
                 return await self._wait_in_line(now() + self._wait)
         except asyncio.TimeoutError:
@@ -299,7 +300,7 @@ class Lock:
             raise WaitTimeoutError(message) from None
 
     async def _wait_in_line(self, until: float | None) -> Place:
-        """Return a place that is first. A place that is lost, as in an outage, is replaced."""
+        """Wait to be first in line. Join again if the place is lost, for example in an outage."""
         backoff = Backoff()
         while True:
             place = self._new_place()
@@ -315,7 +316,7 @@ class Lock:
 
 
 def _runs(owner: object) -> bool:
-    """Return whether an owner is still at work. One that has ended took the lock for another."""
+    """Return whether a task or thread still runs. If not, it took the lock on another's behalf."""
     if isinstance(owner, threading.Thread):
         return owner.is_alive()
     return isinstance(owner, asyncio.Task) and not owner.done()

@@ -1,4 +1,4 @@
-"""Tells a slow node from one that is gone."""
+"""Distinguishes a slow node from a dead one."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ MAX_SILENCE_SECONDS = 16.0
 
 
 class SilenceError(TimeoutError):
-    """The session leaves a node that does not answer."""
+    """Raised when the session leaves a node because it does not answer."""
 
 
 class Monitor:
@@ -53,6 +53,6 @@ class Monitor:
             self.overdue.set()
 
     def allow_for(self, unanswered_bytes: int) -> None:
-        """Wait longer next time if the requests may still have been on their way."""
+        """Raise the next limit if large requests may still have been in transit."""
         if unanswered_bytes >= LARGE_BYTES:
             self._limit = min(2 * self._limit, MAX_SILENCE_SECONDS)

@@ -14,7 +14,7 @@ from .transport import Socket
 from .wire import encode
 
 PROBE_SECONDS = 0.15
-"""The pause between questions about a silent node."""
+"""The pause between asking other nodes for a new leader, while the session's node is silent."""
 MIN_RETURN_SECONDS = 2.0
 MAX_RETURN_SECONDS = 30.0
 """The pause between searches for a nearer node doubles up to this."""

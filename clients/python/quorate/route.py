@@ -72,7 +72,10 @@ class Route:
         self.home.book.add_leader(leader)
 
     def others(self, address: str) -> list[str]:
-        """Return the rivals of an address in a race, which a near foreign node would always win."""
+        """Return the other addresses to dial in a race with this one.
+
+        Nodes of another cluster are left out, because a near one would always win.
+        """
         return [
             other
             for other in self.endpoints

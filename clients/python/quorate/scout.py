@@ -1,7 +1,7 @@
 """Finds out which learned addresses lead to members, once all other addresses have failed.
 
-It asks beside the session and the watches. So an address that never answers delays neither, and
-nothing that a stranger says there reaches them.
+It uses its own connections. So an address that never answers does not delay the session or the
+watches, and they never see replies from a node of another cluster.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class Scout:
 
     def __init__(self, route: Route, tokens: Callable[[], list[Token]]) -> None:
         self.refusal = ""
-        """Why a learned address has refused. This is only reported: the node may be a stranger."""
+        """Why a learned address refused. Only reported: the node may be of another cluster."""
         self._route = route
         self._book = route.home.book
         self._tokens = tokens
@@ -52,7 +52,7 @@ class Scout:
                 await self._has_news.wait()
 
     async def refresh(self, socket: Socket, ask: Callable[[], Awaitable[Result]]) -> None:
-        """Ask for the members while a connection lasts. A welcome up to 0.3.0 names none."""
+        """Refresh the member list while a connection lasts. Up to 0.3.0, a welcome has none."""
         self.refusal = ""
         while self._book.learns:
             if (left := self._book.updated_at + REFRESH_SECONDS - now()) > 0:
@@ -65,7 +65,7 @@ class Scout:
         await asyncio.Event().wait()
 
     async def close(self) -> None:
-        """End all questions."""
+        """Cancel all pending requests."""
         self._is_closed = True
         await cancel(*self._asking.values())
 

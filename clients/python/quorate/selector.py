@@ -7,7 +7,7 @@ from .transport import SILENCE_SECONDS, Socket
 from .wire import Arguments, Leader
 
 MIN_DIAL_SECONDS = 0.5
-"""How long a dial may take at first, if nodes that were left out could be asked again instead."""
+"""The initial time limit of a dial while some nodes are left out and could be tried instead."""
 
 
 class Selector:
@@ -69,7 +69,7 @@ class Selector:
         self._forget_redirect()
 
     def on_turned_away(self) -> None:
-        """Note that a node has refused to connect. A follower must not get around its limits."""
+        """Note that a node refused the connection. A relay must not bypass that node's limits."""
         self._forget_redirect()
 
     def on_open(self, socket: Socket) -> None:
@@ -80,7 +80,7 @@ class Selector:
         self._forget_redirect()
 
     def on_other_cluster(self) -> None:
-        """Note that the winner is foreign. A leader with that address is out of reach from here."""
+        """Note that the dialed node is of another cluster: the expected leader is unreachable."""
         if self._expected_leader and self._expected_leader != self.unreachable:
             self.unreachable = self._expected_leader
             self._avoided.clear()
@@ -89,7 +89,7 @@ class Selector:
         """Note that a node serves the session."""
         self.route.home.book.in_use = socket.address
         leader = socket.leader if socket.is_follower else None
-        # A leader's own address is not learned: from this side of a proxy it may lead elsewhere.
+        # Learn this address only from a follower: behind a proxy, it may not lead to the leader.
         if leader and "relay" in socket.relay:
             self.route.home.book.add_leader(leader.address)
         if self.unreachable:
@@ -102,7 +102,7 @@ class Selector:
             self.route.hint(leader.address)
 
     def on_refused(self, address: str) -> None:
-        """Note that a node was of no use. If it has named a leader, only that is dialed next."""
+        """Note that a node was of no use. If it named a leader, only the leader is dialed next."""
         self._avoided.add(address)
         if self._named_leader:
             self._redirected_by = address

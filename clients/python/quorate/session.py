@@ -36,7 +36,7 @@ State: TypeAlias = Literal["connecting", "connected", "closed"]
 CATCH_UP_SECONDS = 0.02
 """The pause before a stale read is repeated at a follower that was too far behind."""
 SESSIONLESS_RETRIES = 25
-"""Without a session a stale read must work without a leader, so it then takes an old answer."""
+"""After this many retries a sessionless stale read accepts an old answer: it needs no leader."""
 MOVE_SECONDS = 1.0
 """How long a move to a better node may hold back new calls."""
 UNTIMED_SECONDS = 0.25
@@ -64,7 +64,7 @@ class Session(Calls):
         self.trouble = "no node has answered yet"
         """The reason that is given when a call runs out of time."""
         self._turned_away = ""
-        """Why a node could not be used. The replies of followers would hide it."""
+        """Why a node was unusable. Kept apart, as followers' replies overwrite `trouble`."""
         self._route = route
         self._selector = Selector(route, relay)
         self._monitor = Monitor()

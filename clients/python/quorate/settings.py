@@ -52,7 +52,10 @@ class Settings:
 
 
 def _key_beside(cert: FileName) -> str | None:
-    """Find the key as the command line does. Otherwise it must be in the certificate's file."""
+    """Return the `.key` file beside the certificate, as the command line does, if it exists.
+
+    Without that file, the key must be in the certificate's file.
+    """
     key = os.path.splitext(cert)[0] + ".key"
     return key if os.path.exists(key) else None
 

@@ -61,7 +61,7 @@ class StaleReads:
         return False
 
     def rescue(self) -> None:
-        """Also ask for the reads that wait at the session. The first answer counts."""
+        """Send the session's waiting stale reads on this connection too. The first answer wins."""
         sent = set(self.pending.values())
         for call in self._calls.stale_reads():
             if call not in sent:

@@ -121,7 +121,10 @@ class Watch(Stream):
         return self._watcher
 
     def _read_revision(self) -> asyncio.Future[Result]:
-        """Read the watched keys, which the token allows, before any later write is sent."""
+        """Get the current revision before any later write is sent.
+
+        The request reads the watched keys, because the token must allow those.
+        """
         session = self._client._session
         read = {name: value for name, value in self._arguments.items() if name != "return_previous"}
         if session._sessionless:
@@ -154,7 +157,7 @@ class Follow(Stream):
             await self._load()
 
     async def existing(self) -> list[Change]:
-        """Take all existing keys at once, even if there are none. Only changes are left."""
+        """Return all existing keys at once, possibly none. Iteration then yields only changes."""
         await self.ready()
         changes = list(self._listed)
         self._listed.clear()

@@ -85,7 +85,7 @@ async def race(*work: Coroutine[Any, Any, object]) -> None:
 
 
 def coroutine_function(method: F) -> F:
-    """Let `inspect` and `unittest.mock` take a method that returns a coroutine for `async def`."""
+    """Make `inspect` and `unittest.mock` treat a method that returns a coroutine as async."""
     if sys.version_info >= (3, 12):
         return inspect.markcoroutinefunction(method)
     return cast("F", _MarkedFunction(method))

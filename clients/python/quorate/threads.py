@@ -1,4 +1,4 @@
-"""Threads of the operating system, also in a program where gevent has made greenlets of threads.
+"""Threads of the operating system, even if gevent has replaced threads with greenlets.
 
 An event loop needs a real thread: asyncio allows one running loop in each, and all greenlets of
 a thread see it. A greenlet that waits for that thread must still let the others run.
@@ -50,7 +50,7 @@ def _close_hub() -> None:
     """Close the files of the hub that gevent's sockets make in each thread."""
     hubs = sys.modules.get("gevent.hub")
     hub = hubs._get_hub() if hubs else None
-    if hub:  # It runs only if a callback of the program has waited for something.
+    if hub:  # The hub runs only if a callback of the program has waited for something.
         hub.destroy(destroy_loop=True)
     elif hub is not None:
         hub.loop.destroy()
@@ -128,7 +128,7 @@ def _has_greenlets() -> bool:
 
 
 def _new_selector() -> selectors.BaseSelector:
-    """Not epoll, whose registrations a forked child shares with its parent."""
+    """Return a selector other than epoll, whose registrations a forked child would share."""
     if not hasattr(selectors, "PollSelector"):
         return selectors.SelectSelector()
 

@@ -35,7 +35,7 @@ from .wire import (
 FileName: TypeAlias = str | os.PathLike[str]
 
 SILENCE_SECONDS = 2.0
-"""How long a node may be silent while it owes an answer."""
+"""How long a node may be silent while a request waits for its answer."""
 LONGEST_DIAL_SECONDS = 16.0
 """How long a connection may take to open. `dialer.py` decides how long its caller waits."""
 CHECK_SECONDS = 0.1
@@ -76,7 +76,7 @@ class Trust:
     def _load(self) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=self._ca)
         if self._cert:
-            # Without a password, OpenSSL would ask at the terminal for that of an encrypted key.
+            # The empty password stops OpenSSL from prompting at the terminal for an encrypted key.
             context.load_cert_chain(self._cert, self._cert_key, password="")
         return context
 
@@ -122,7 +122,7 @@ class Socket(ClientConnection):
 
     @property
     def patience(self) -> float:
-        """How many seconds the node may be silent while it owes an answer."""
+        """How many seconds the node may be silent while a request waits for its answer."""
         return max(SILENCE_SECONDS, 3 * self.round_trip)
 
     def has_store(self, store: int) -> bool:

@@ -19,7 +19,7 @@ BUFFER_BYTES = 8 << 20
 CHANGE_BYTES = 256
 """About what a change takes in memory, besides its key and values."""
 NODE_ERRORS = frozenset({"compacted", "unsupported", "internal"})
-"""Errors that another node may not give, besides those that may be retried."""
+"""Errors after which another node is tried, in addition to those that may be retried."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ class Watcher:
         after: asyncio.Future[Result] | None = None,
     ) -> None:
         self.next_revision = from_revision
-        """All changes before this revision have arrived. It is 0 until a node has named "now"."""
+        """All changes before this revision have arrived. 0 until a watch "from now" starts."""
         self.trouble = "no node has answered yet"
         self.confirmed_at = 0.0
         """When a node last sent changes or progress."""

@@ -127,7 +127,7 @@ class Entry:
     mod_revision: int
     """The revision that wrote it last."""
     version: int
-    """How often it was written since it was created."""
+    """How many times it was written since it was created."""
     lease: int = 0
     """The lease that it belongs to, or 0."""
 

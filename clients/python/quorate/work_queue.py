@@ -87,7 +87,7 @@ class Item:
         try:
             return await self._remove(self._client, txn)
         finally:
-            # Waiting here would let a cancellation hide the outcome.
+            # Do not wait for the release: a cancellation during that wait would hide the outcome.
             await self._lease._release(0)
 
     async def give_back(self) -> None:
@@ -191,7 +191,10 @@ class Queue:
         return self._prefix + b"%0*d" % (NUMBER_DIGITS, number)
 
     async def _prepare(self, name: str, arguments: dict[str, Any]) -> Result:
-        """Make a write that adds or removes no item. Resolving it would mislead the caller."""
+        """Make a write that adds or removes no item.
+
+        `Unknown` becomes `NotExecuted`, because resolving this write would mislead the caller.
+        """
         try:
             return await self._client.call(name, arguments)
         except Unknown as unknown:

@@ -91,7 +91,7 @@ class Driver:
         return len([entry async for entry in self.db.scan(prefix=prefix)])
 
     async def transfer(self, source, target, balance, amount):
-        """Both or neither, and only if the source has that balance."""
+        """Move an amount between two keys atomically, if the source has that balance."""
         txn = (
             quorate.Txn()
             .if_value(source, balance)
@@ -303,7 +303,7 @@ class Driver:
                 await db.get("a", consistency="stale")
 
     async def close_while(self, key):
-        """Close in the middle of a call: it ends, and says how."""
+        """Close in the middle of a call, which must end with a result or a known error."""
         call = asyncio.ensure_future(self.db.increment(key))
         await asyncio.sleep(0)
         await self.db.close()

@@ -11,7 +11,7 @@ FAR_SECONDS = 0.3
 
 
 class Site:
-    """A node. `relays` is "near", "unreachable" (only then), or "never" as in version 0.2.0."""
+    """A node. `relays` is "near", "unreachable" (only if the leader is), or "never" (0.2.0)."""
 
     def __init__(self, number):
         self.id = number

@@ -149,7 +149,7 @@ def old_node(cluster, tokens, is_ready=lambda: True):
 
 @contextlib.asynccontextmanager
 async def before_failover(tokens, others, token):
-    """Yield a client that has heard only the first node's name, and a function that stops that."""
+    """Yield a client that has heard only from the first node, and a function to stop that node."""
 
     async def fail_over():
         nonlocal is_over

@@ -102,7 +102,7 @@ def test_closed_clients_leave_no_files_open(endpoints):
 
 
 def test_the_thread_of_a_client_never_runs_a_second_greenlet(endpoints):
-    """The interpreter may crash at its exit if it does, but only now and then."""
+    """A second greenlet there can crash the interpreter at exit, but only now and then."""
     source = """
         started = []
         db = sync.connect(address, on_state=lambda _: started.append(bool(gevent.get_hub())))

@@ -107,7 +107,7 @@ async def test_schedulers_that_are_deposed_queue_each_job_once(endpoints):
             counter = await db.get("next job")
             job = int(counter.text) if counter else 0
             for turn in range(min(8, jobs - job)):
-                if turn == 7:  # It goes on like a leader that was paused, and has not noticed.
+                if turn == 7:  # Continue like a paused leader that has not noticed its loss.
                     await db.call("lease_revoke", {"lease": leading.lease.number})
                 advance = Txn().if_held(leading).put("next job", str(job + 1))
                 if await db.queue("plan").put(str(job), advance):

@@ -1,4 +1,4 @@
-"""Every call ends, and says truthfully how."""
+"""Every call ends, and reports its outcome truthfully."""
 
 import asyncio
 import pickle

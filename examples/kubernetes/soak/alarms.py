@@ -13,15 +13,15 @@ from soak.worker import Worker
 from store import Node
 
 RAISE_SECONDS = 60
-# How long a sync of the probe must take to explain an alarm. A node needs a second for the latter,
-# but the probe's sync may have begun later.
+# How long a sync of the probe must take to explain an alarm. A node raises `disk_hangs` after one
+# second, but the probe's sync may have begun later than the node's.
 SLOW_SYNC_SECONDS = {"slow_disk": 0.1, "disk_hangs": 0.5}
-# For how long such a sync explains it.
+# How long a slow sync continues to explain an alarm.
 EXPLAINS_SECONDS = 10
 
 
 class DiskProbe(Worker):
-    """Times syncs beside the nodes. Other programs can slow the disk, which makes an alarm true."""
+    """Times syncs on the nodes' disk. Other programs can slow it, which justifies an alarm."""
 
     def __init__(self, machine: Machine) -> None:
         super().__init__("the disk probe", pause_seconds=0.25)
@@ -87,7 +87,7 @@ class Alarms:
         self.workers: list[Worker] = [self._probe, *self._pollers.values()]
 
     def allow(self, alarm: str, *nodes: Node) -> None:
-        """Until `end_event`, this alarm is true on these nodes."""
+        """Accepts this alarm on these nodes until `end_event`."""
         self._explained |= {(node.name, alarm) for node in nodes}
 
     def require(self, alarm: str, *nodes: Node) -> None:

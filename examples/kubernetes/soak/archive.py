@@ -10,7 +10,7 @@ from soak.verdict import Verdict, judge
 
 FOLLOWER = "follower"
 RESTORE_CLAIM = "the archive restores"
-# Old files go within a short run, and a lag raises the alarm after 18 s.
+# Old files are deleted even in a short run, and a lag raises the alarm after 18 s.
 FOLLOW_FLAGS = flags(keep="5m", within="3s")
 
 
@@ -60,7 +60,7 @@ class Archive:
         return judge(RESTORE_CLAIM, faults, evidence)
 
     def _reaches(self, revision: int) -> bool:
-        """Whether the archive has all moments up to a revision, or will never have them."""
+        """Whether the archive covers everything up to a revision, or is broken and never will."""
         shown = self._machine.attempt(find_quorate(), "backup", "show", "--json", "archive")
         spans = json.loads(shown.stdout)["spans"] if shown.returncode == 0 else []
         return bool(spans) and (spans[0]["to"]["revision"] >= revision or is_broken(spans))

@@ -122,7 +122,7 @@ def damage_log(scene: Scene) -> str:
     scene.alarms.allow("not_members", *scene.cluster.nodes)
     scene.machine.stop(node.name)
     with min(scene.cluster.data(node).glob("log/*.wal")).open("r+b") as segment:
-        # Even the log of a member that has just joined is longer.
+        # Every log is longer than this, even that of a member that has just joined.
         segment.seek(2000)
         segment.write(b"damage")
     scene.cluster.launch(node)
@@ -152,7 +152,7 @@ def damage_checkpoint(scene: Scene) -> str:
 
 
 def kill_archive_follower(scene: Scene) -> str:
-    """Kills `backup follow`, and starts it when the nodes miss it."""
+    """Kills `backup follow`, and restarts it once the nodes raise `archive_lags`."""
     scene.alarms.allow("archive_lags", *scene.cluster.nodes)
     scene.machine.kill(FOLLOWER)
     scene.alarms.require("archive_lags", *scene.cluster.nodes)

@@ -47,7 +47,7 @@ VALUES = Measure("value files, MiB", 4, limit=64 + 16 + 2 * HISTORY_BYTES / MIB)
 # The checkpoint's file grows in segments of 8 MiB, and has up to six before sled reuses the first
 # (docs/storage.md). The node's reserve takes 16 MiB, and its small files less than one.
 OTHER_DISK = Measure("other files, MiB", 8, limit=6 * 8 + 16 + 1)
-# It has three or four bases, and each holds the history.
+# The archive has three or four bases, and each holds the history.
 ARCHIVE = Measure("archive, MiB", 4 + HISTORY_BYTES / MIB)
 
 

@@ -59,7 +59,7 @@ class LedgerWriter(Worker):
             write = Write("ADDED", f"{self.name}-{self.steps}", self.steps)
             self._execute(write, "POST", CONFIG_MAPS, self._config_map(write, ""))
         elif self._random.random() < 0.1:
-            # The oldest goes, so that a late copy of its create cannot bring it back.
+            # Delete the oldest object: no late copy of its create request can still bring it back.
             name, old = next(iter(self.objects.items()))
             guard = {"preconditions": {"resourceVersion": old.version}}
             write = Write("DELETED", name, old.serial)
@@ -81,7 +81,7 @@ class LedgerWriter(Worker):
         failed_before = self.failed_requests
         answer = self._call(method, path, body)
         if answer is None:
-            # That is right only if an attempt that failed was executed nevertheless.
+            # A refusal is correct only if an earlier attempt seemed to fail, but was executed.
             was_repeated = self.failed_requests > failed_before
             answer = self._call("GET", f"{CONFIG_MAPS}/{write.name}")
             found = stored(answer) if answer else None

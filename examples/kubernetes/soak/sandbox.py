@@ -22,7 +22,10 @@ class Sandbox:
 
     @classmethod
     def enter(cls, machine: Machine) -> "Sandbox | None":
-        """Moves this process, before it has threads. Returns None without root or the programs."""
+        """Moves this process into new namespaces. Call it before any thread starts.
+
+        Returns None without root, or if a required program is missing.
+        """
         if not all(map(shutil.which, PROGRAMS)):
             return None
         if ctypes.CDLL(None).unshare(CLONE_NEWNS | CLONE_NEWNET) != 0:
@@ -47,7 +50,7 @@ class Sandbox:
             options = f"-oremount,size={size}"
             return self._machine.attempt("mount", options, str(directory)).returncode == 0
 
-        # It fails if the node has just written more.
+        # The remount fails if the node has just written more, so it is retried.
         self._machine.wait_for("the disk to shrink", shrink)
         yield
         self._machine.run("mount", f"-oremount,size={DISK_SIZE}", str(directory))

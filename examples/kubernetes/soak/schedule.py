@@ -58,7 +58,7 @@ class Schedule:
         scene = self._scene
         started = time.monotonic()
         failed_before = scene.load.failed_requests()
-        # An event's choices do not depend on how many the earlier events have made.
+        # Reseed, so that an event's random choices do not depend on those of earlier events.
         scene.chance.seed(f"{self._seed} {name} {self.done.count(name)}")
         scene.alarms.event = name
         what = event.happen(scene)

@@ -70,7 +70,8 @@ pub struct FollowArgs {
     pub encrypt: Encrypt,
 }
 
-/// Needs a unit, because `--keep 7` would keep seven milliseconds.
+/// Parses a duration. It must have a unit, because `--keep 7` would otherwise mean seven
+/// milliseconds.
 fn span(word: &str) -> Result<u64, String> {
     let is_plain = word.bytes().all(|byte| byte.is_ascii_digit());
     if is_plain {

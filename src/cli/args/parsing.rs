@@ -14,7 +14,8 @@ use crate::cli::shared::output::warn;
 pub fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
     let mut command = with_variable_rules(crate::cli::args::help::command());
     if words.len() == 1 {
-        // clap counts a set variable as an argument, and would print an error instead of the help.
+        // clap counts an environment variable that is set as an argument, and would print an error
+        // instead of the help.
         command = command.mut_args(|arg| arg.env(None));
     }
     let overrides = overrides(&words);
@@ -31,7 +32,8 @@ pub fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
     Ok(cli)
 }
 
-/// Collects every `--set`. If there is one after the command's name, clap drops those before it.
+/// Collects every `--set`. If a `--set` follows the command's name, clap drops those before the
+/// name.
 fn overrides(words: &[OsString]) -> Vec<(String, String)> {
     let mut words = words.iter().filter_map(|word| word.to_str()).take_while(|word| *word != "--");
     let mut found = Vec::new();

@@ -13,13 +13,13 @@ const FORMS: &str = "write a time such as 14:03, 14:03:20, -10m, \"2026-01-31 14
 pub struct PastTime {
     /// The time by this machine's clock.
     pub(crate) local: Zoned,
-    /// Whether it counts back from now, so that it can be counted by another clock.
+    /// Whether the time is relative to now, so that it can also be computed from another clock.
     pub(crate) is_relative: bool,
     pub(crate) written: String,
 }
 
 impl PastTime {
-    /// Whether its day was chosen by this machine's clock.
+    /// Whether the user gave no date, so that this machine's clock chose the day.
     pub(crate) fn lacks_date(&self) -> bool {
         is_time_of_day(&self.written)
     }
@@ -29,8 +29,8 @@ fn is_time_of_day(word: &str) -> bool {
     word.find(':').is_some_and(|colon| colon <= 2)
 }
 
-/// Parses a time. Without a zone, it is in that of this machine. Only the cluster's clock can say
-/// whether it is in the future.
+/// Parses a time. Without a zone, this machine's zone is used. Only the cluster's clock can say
+/// whether the time is in the future.
 pub(super) fn past_time(word: &str) -> Result<PastTime, String> {
     let zone = TimeZone::try_system();
     if zone.is_err() && std::env::var_os("TZ").is_some() {
@@ -58,7 +58,7 @@ fn compact(word: &str) -> String {
     word.replace(" UTC", "Z").replace(" +", "+").replace(" -", "-")
 }
 
-/// The latest such time, which may be yesterday's.
+/// The most recent moment with this time of day, which may be yesterday.
 fn time_of_day(word: &str, now: &Zoned) -> Result<Zoned, String> {
     let padded = if word.find(':') == Some(1) { format!("0{word}") } else { word.to_owned() };
     // jiff would ignore an offset here.

@@ -55,7 +55,7 @@ fn released_commands_and_flags_are_still_there() {
     };
     let gone: Vec<_> = released.iter().filter(|word| !is_there(word)).collect();
     assert!(gone.is_empty(), "scripts rely on {gone:#?}");
-    // After the check, so that a rewrite can only add lines.
+    // Rewrite the file only after the check, so that a rewrite can only add lines.
     if std::env::var_os("QUORATE_REWRITE").is_some() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/cli/released.txt");
         std::fs::write(path, today.join("\n") + "\n").unwrap();

@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub fn events(common: &Common, args: &EventsArgs) -> Result<(), Failed> {
     let mut nodes = Nodes::new(common)?;
     let since_ms = args.since.as_ref().map_or(0, |time| {
-        // Without a leader, this machine's clock is used: the timeline is needed then too.
+        // Without a leader, use this machine's clock: the timeline must also work in an outage.
         times::place(&mut nodes, time)
             .map_or(time.local.timestamp().as_millisecond(), |it| it.time_ms)
     });
@@ -49,7 +49,8 @@ pub fn events(common: &Common, args: &EventsArgs) -> Result<(), Failed> {
     }
 }
 
-/// Each answer has all events, so a node that comes back brings those that were missed.
+/// Prints new events as they appear. Each answer has all events, so those of a node that was
+/// unreachable are printed when it comes back.
 fn follow(
     common: &Common,
     nodes: &mut Nodes,

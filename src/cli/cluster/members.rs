@@ -34,7 +34,7 @@ pub async fn members(common: &Common) -> Result<(), Failed> {
     survey.one_cluster()
 }
 
-/// The members. A node that is still joining knows none, so then the other nodes are asked.
+/// The members. If the connected node is still joining and knows none, asks the other nodes.
 async fn member_list(common: &Common, client: &Client) -> Result<Vec<MemberInfo>, Failed> {
     let members = client.members().await?;
     if !members.is_empty() {
@@ -167,8 +167,9 @@ async fn remove(
     changed(common, &client.remove_member(id, safety(force)).await?).await
 }
 
-/// Removes a node that lost its disk, and adds it back as a new member. It takes the two steps of
-/// [`Client::replace_member`] itself, to print between them how to go on after an interruption.
+/// Removes a node that lost its disk, and adds it back as a new member. This does not call
+/// [`Client::replace_member`], because between the two steps it prints how to continue after an
+/// interruption.
 async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result<(), Failed> {
     let id = NodeId(args.id);
     let members = member_list(common, client).await?;

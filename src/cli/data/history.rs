@@ -50,7 +50,7 @@ pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> 
     let mut seen_up_to = oldest - 1;
     while seen_up_to < now {
         let batch = match watching.next().await {
-            // The node has met a damaged value, or the history has moved on.
+            // The node has found a damaged value, or has compacted its history meanwhile.
             Err(Error::Compacted { revision, .. }) if (oldest + 1..=now).contains(&revision) => {
                 warn(common.json(), &format!("the changes before revision {revision} are gone"));
                 watching = begun(revision).await?;
@@ -90,7 +90,7 @@ fn print_changes(
     key: &[u8],
     changes: &[(u64, Event)],
 ) -> Result<(), Failed> {
-    // Scripts rely on the columns of a line.
+    // Scripts rely on the columns, so add the times only on request or on a terminal.
     let shows_times = args.times || args.at.is_some() || std::io::stdout().is_terminal();
     let stamps = match (shows_times || common.json()).then(|| stamps(common, key)) {
         Some(Err(failed)) if args.times => return Err(failed),

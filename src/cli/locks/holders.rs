@@ -8,11 +8,11 @@ use crate::cli::args::Common;
 use crate::cli::shared::connect::http::Nodes;
 use crate::cli::shared::output::escape;
 
-/// The clients that have last granted or renewed leases.
+/// For each lease, the client that most recently granted or renewed it.
 #[derive(Default)]
 pub(super) struct Holders {
     by_lease: BTreeMap<String, Value>,
-    /// The token or user that has granted the one lease that was asked for.
+    /// If a single lease was asked for, the token or user that granted it.
     pub(super) owner: Value,
 }
 
@@ -23,7 +23,7 @@ impl Holders {
         let Ok(answer) = Nodes::new(common).and_then(|mut it| it.try_each::<Value>(&query)) else {
             return Self::default();
         };
-        // Open connections come first, and must win.
+        // Open connections are listed first. Reverse the rows, so that those overwrite the others.
         let rows = answer["holders"].as_array().into_iter().flatten().rev();
         let by_lease = rows.map(|row| (text(&row["lease"]), row.clone())).collect();
         Self { by_lease, owner: answer["owner"].clone() }

@@ -120,7 +120,8 @@ fn leases_of(common: &Common, owner: &str) -> Result<(Vec<u64>, u64), Failed> {
         let page: Value = nodes.retry(&query)?;
         let listed = page["leases"].as_array().into_iter().flatten();
         leases.extend(listed.filter_map(|lease| lease.as_str()?.parse::<u64>().ok()));
-        // A program that still leaks leases must not keep this going.
+        // Stop at the reported count, or a program that still leaks leases could keep this loop
+        // going.
         if leases.len() == known || leases.len() as u64 >= page["count"].as_u64().unwrap_or(0) {
             return Ok((leases, page["keys"].as_u64().unwrap_or(0)));
         }
@@ -141,7 +142,7 @@ async fn show(common: &Common, client: &Client, lease: u64) -> Result<(), Failed
         return print_line(object);
     }
     print_line(in_words(&lease))?;
-    // Scripts read every later line of the output as a key.
+    // These lines go to standard error, because scripts read every further output line as a key.
     let owner = holders.owner.is_string().then(|| format!("granted to {}", text(&holders.owner)));
     let from = holder.map(|it| format!("held by {} {}", address(it), text(&it["program"])));
     owner.into_iter().chain(from).filter(|_| !common.quiet).for_each(|line| say(line.trim_end()));

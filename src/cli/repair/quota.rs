@@ -31,7 +31,7 @@ pub fn quota(common: &Common, command: &QuotaCommand) -> Result<(), Failed> {
             let prefix = key(prefix.text(), escapes)?;
             let query = format!("{PATH}?prefix={}&bytes={size}", percent(&prefix));
             let answer = nodes.change(Method::PUT, &query)?;
-            // The quota is set, whether or not it can be read now.
+            // The quota has been set, so a failure to read it back is not an error.
             let row = find(&mut nodes, &prefix).ok().flatten();
             if let Some(row) = row.filter(|row| row.size_bytes >= *size) {
                 let size = HumanBytes(row.size_bytes);

@@ -112,7 +112,7 @@ fn check_etcds(
     Ok(())
 }
 
-/// The jump that `--revision-jump` asks for, from the backup's revision.
+/// The rise from the backup's revision that `--revision-jump` asks for.
 fn jump(asked: Option<u64>, revision: u64) -> Result<Jump, Failed> {
     let longest = longest_jump(revision);
     match asked {
@@ -164,8 +164,9 @@ fn refused(error: &DataDirError) -> Failed {
 }
 
 /// Derives an id that differs from the original cluster's, and from that of any restore with a
-/// different state or configuration. The state's hash leaves out a `history` that was kept. Only its
-/// size limit counts here, as in every version, and the nodes compare the rest when they connect.
+/// different state or configuration. The state's hash does not cover a kept history. Only that
+/// history's size limit, `history`, goes into the id, as in every version. The nodes compare the
+/// rest when they connect.
 fn new_cluster_id(
     config: &Config,
     head: &Head,

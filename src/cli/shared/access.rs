@@ -71,7 +71,7 @@ pub(crate) fn is_needed(command: &Command) -> bool {
     )
 }
 
-/// What an operator reads after a move that has brought etcd's users.
+/// The warning after a migration or restore that has brought etcd's users.
 pub(crate) const LOGINS_APPLY: &str = "etcd's logins apply here too, so `quorate status` and /metrics \
     need a token. On a running node's machine: `quorate auth recover --out admin.token`, then \
     `quorate --token-file admin.token token create metrics --role reader --out metrics.token`";
@@ -113,7 +113,7 @@ pub(crate) fn prepare_join(config: &Config, node: NodeId) -> Result<(), Failed> 
     prepare_default_token(&config.file("join.token", node))
 }
 
-/// The same for `backup.token`, so that a job needs no shell to look for it.
+/// Loads `backup.token` in the same way, so that a backup job needs no shell to look for it.
 pub(crate) fn prepare_backup(common: &Common) -> Result<(), Failed> {
     let is_its_cluster = common.endpoints.is_empty() && common.config_file().is_file();
     let file = is_its_cluster.then(|| common.config_file().with_file_name("backup.token"));
@@ -178,7 +178,7 @@ pub(crate) fn http_tls() -> TlsConfig {
     http_tls_of(keyring.files())
 }
 
-/// The same, with these files.
+/// The TLS configuration for HTTP requests, made from these files.
 pub(crate) fn http_tls_of(files: &Files) -> TlsConfig {
     let builder = TlsConfig::builder();
     install_crypto();

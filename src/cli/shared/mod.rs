@@ -1,4 +1,4 @@
-//! What several commands use. Nothing here knows a command.
+//! Code that several commands use. Nothing here depends on a particular command.
 
 pub mod access;
 pub(crate) mod client_log;

@@ -52,7 +52,7 @@ impl OutFile {
         }
     }
 
-    /// Replaces a small file at once. It installs no signal handlers, so a node may call it.
+    /// Replaces a small file atomically. It installs no signal handlers, so a node may call it.
     pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
         let mut file =
             Builder::new().prefix(".quorate-").suffix(".partial").tempfile_in(dir(path))?;

@@ -44,7 +44,7 @@ pub(crate) fn stop() -> impl Future<Output = ()> {
     }
 }
 
-/// Like [`stop`], and also for a lost terminal, unless `nohup` has been used.
+/// Like [`stop`], but also completes on SIGHUP (a lost terminal), unless `nohup` has been used.
 pub(crate) fn stop_or_hangup() -> impl Future<Output = ()> {
     let is_ignored = crate::cli::shared::unfinished::ignored() & 1 == 1;
     let hangup = (!is_ignored).then(|| signal(SignalKind::hangup()).ok()).flatten();

@@ -18,7 +18,7 @@ pub(crate) fn wait_for_node(config: &Config) -> Result<&Node, Failed> {
     }
     while candidates(config).is_empty() {
         if Instant::now() >= deadline {
-            // A service manager tries again after this exit code.
+            // After this exit code, a service manager starts the program again.
             return Err(Failed::new(exit::UNREACHABLE, "address", mismatch(config, "no node")));
         }
         std::thread::sleep(PAUSE);

@@ -1,5 +1,5 @@
-//! The revision that the store had at a time. The history has the leaders' times, and this machine's
-//! clock may differ from theirs.
+//! Finds the revision that the store had at a time. The times in the history come from the leaders'
+//! clocks, and this machine's clock may differ from those.
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -14,7 +14,7 @@ use crate::cli::shared::connect::http::Nodes;
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::cli::shared::say::say;
 
-/// A time of the history, in this machine's zone.
+/// Formats a time from the history in this machine's time zone.
 pub(crate) fn local(unix_ms: i64) -> String {
     let time = Timestamp::from_millisecond(unix_ms).unwrap_or_default();
     time.to_zoned(TimeZone::system()).strftime("%F %T%.1f %:z").to_string()
@@ -38,7 +38,7 @@ pub(crate) fn revision(
     at.map_or(Ok(revision.unwrap_or(0)), |time| revision_at(common, time, Purpose::Read))
 }
 
-/// What happens if clocks disagree about a revision.
+/// Why a revision is needed. This decides what happens if the clocks disagree about it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// The command warns.
@@ -54,7 +54,7 @@ pub(crate) struct Placed {
     doubt: [i64; 2],
 }
 
-/// Puts a time on the leader's clock. Nodes of version 0.4.0 do not show theirs.
+/// Converts a time to the leader's clock. Nodes of version 0.4.0 do not report their clock.
 pub(crate) fn place(nodes: &mut Nodes, time: &PastTime) -> Result<Placed, Failed> {
     let (clock, lead) = leaders_clock(nodes)?;
     let now_ms = Timestamp::now().as_millisecond();
@@ -68,9 +68,9 @@ pub(crate) fn place(nodes: &mut Nodes, time: &PastTime) -> Result<Placed, Failed
     placed.ok_or_else(|| Failed::usage(format!("{} is in the future", shown(&time.local))))
 }
 
-/// Also returns how far that clock is certainly ahead of this machine's.
+/// Reads the leader's clock. Also returns how far it is certainly ahead of this machine's clock.
 fn leaders_clock(nodes: &mut Nodes) -> Result<(ClusterTime, i64), Failed> {
-    // The first request may have to wait for a node, which would make the measurement rough.
+    // Ask twice: the first request may wait for a node, which would make the measurement inexact.
     match nodes.try_each::<ClusterTime>("/v1/time") {
         Ok(_) => {}
         Err(_) if nodes.has_met_older => return Ok((ClusterTime::default(), 0)),
@@ -147,7 +147,8 @@ pub(crate) fn revision_at(common: &Common, time: &PastTime, to: Purpose) -> Resu
 mod tests {
     use super::*;
 
-    /// Places a time that is 60 s ago by this machine's clock, and returns seconds from now.
+    /// Places a time that is 60 s ago by this machine's clock. Returns the earliest, the placed and
+    /// the latest time, in seconds from now.
     fn placed(is_relative: bool, lead: i64, difference: u64, led: u64) -> Option<[i64; 3]> {
         let local = Timestamp::from_second(-60).unwrap().to_zoned(TimeZone::UTC);
         let time = PastTime { local, is_relative, written: String::new() };

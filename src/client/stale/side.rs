@@ -14,13 +14,13 @@ use quorate_protocol::wire::client::{
 use crate::link::{Credentials, Link};
 use crate::socket::Event;
 
-/// A node that is silent for this long, beyond the time it took to connect, is not relied on.
+/// A node is not relied on once it has been silent for this long, plus the time it took to connect.
 const OVERDUE: Duration = Duration::from_millis(400);
 const PAUSE_AFTER_LOSS: Duration = Duration::from_millis(100);
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(1);
 /// If connecting took longer than this, a nearer node may have been down.
 const SLOW_OPENING: Duration = Duration::from_millis(15);
-/// How long such a connection is used before the nodes are compared again.
+/// How long a connection that was slow to open is used before the nodes are compared again.
 const SLOW_LIFETIME: Duration = Duration::from_secs(30);
 const HELLO_ID: u64 = 0;
 

@@ -8,8 +8,8 @@ use crate::wire::client::{ErrorCode, Failure};
 use crate::wire::forward::Answer;
 
 impl<W> Forwarder<W> {
-    /// Takes the answer to one attempt. `remote` is the term of the node that answered, or `None`
-    /// if this node did. Answers from former leaders are as valid as any.
+    /// Handles the answer to one attempt. `remote` is the term of the node that answered, or `None`
+    /// if this node answered. Answers from former leaders are valid too.
     pub fn answered(&mut self, now: Moment, answer: Answer, remote: Option<Term>) {
         let tag = answer.tag;
         if let Some(opening) = self.openings.remove(&tag) {
@@ -22,7 +22,8 @@ impl<W> Forwarder<W> {
         let is_forgotten =
             failure.code == ErrorCode::StaleRequest && matches!(pending.call, Call::Write { .. });
         match Verdict::of(failure) {
-            // The cluster dropped the reply from this node's session, which the client cannot see.
+            // The cluster dropped the reply from this node's session. The client does not know that
+            // session, so report an unknown outcome.
             Verdict::Final if is_forgotten => {
                 let text =
                     "the write may have taken effect, but the cluster no longer has its reply";
@@ -72,7 +73,7 @@ impl<W> Forwarder<W> {
         if let (Call::Write { token, .. }, Some((session, _))) = (&pending.call, pending.identity)
             && failure.code == ErrorCode::SessionExpired
         {
-            // The session still exists if its token was revoked.
+            // Close the session: it still exists if the real cause was a revoked token.
             self.closing.extend(self.sessions.remove(*token, session).then_some(session));
             if !is_in_doubt {
                 pending.identity = None;

@@ -23,8 +23,9 @@ pub enum Call {
         /// What to write.
         op: WriteOp,
     },
-    /// A command that is sent as it is: a write in the client's own session, or the opening or
-    /// closing of that session. Only a write in a session is resent without a refusal.
+    /// A command that is sent unchanged: a write in the client's own session, or the opening or
+    /// closing of that session. A write in a session can always be resent; any other command is
+    /// resent only after a refusal.
     Command {
         /// The number of the client's token; 0 for none.
         token: u64,
@@ -77,7 +78,7 @@ pub(super) struct Pending<W> {
 }
 
 impl<W> Pending<W> {
-    /// Whether another attempt cannot execute the call twice, or a repetition is harmless.
+    /// Whether the call may be sent now: either it cannot be executed twice, or that is harmless.
     pub(super) fn may_send(&self) -> bool {
         let has_no_id = match &self.call {
             Call::Command { command: Command::Write { session, .. }, .. } => *session == 0,
@@ -94,8 +95,9 @@ impl<W> Pending<W> {
         self.route_ended.map_or(latest, |ended| latest.min(ended + TIMEOUT))
     }
 
-    /// The refusal of a call that this node cannot complete, and that has had no effect. A call that
-    /// needs only the leader is passed on for as long as there is one.
+    /// The refusal that sends the client to another node, if this node cannot complete the call and
+    /// the call has had no effect. A call that does not need this node's state is refused only if
+    /// no leader can be reached.
     pub(super) fn sent_on(&self, inability: Option<Inability>) -> Option<Failure> {
         let is_read = matches!(self.call, Call::Read(_));
         let needs_state = is_read || self.call.write().is_some();
@@ -119,7 +121,8 @@ impl<W> Pending<W> {
         self.overload.as_deref().cloned().unwrap_or_else(|| Failure::new(ErrorCode::NoLeader, text))
     }
 
-    /// A client may have sent a write of its own session to another node before.
+    /// The words that say that nothing was executed. For a write in the client's own session they
+    /// cover only this attempt, because the client may have sent the write to another node before.
     fn not_executed(&self) -> &'static str {
         let has_own_id =
             matches!(self.call, Call::Command { command: Command::Write { session: 1.., .. }, .. });
@@ -132,8 +135,8 @@ impl<W> Pending<W> {
 pub(super) enum Verdict {
     /// Not executed, and another attempt may succeed.
     Refused,
-    /// Not executed, for a lasting reason. The session's cached replies were not consulted, so it
-    /// says nothing about other attempts.
+    /// Not executed, for a lasting reason. The session's cached replies were not consulted, so
+    /// another attempt may have been executed.
     Denied,
     /// Perhaps executed.
     Unknown,

@@ -42,8 +42,8 @@ impl<W> Forwarded<W> {
         }
     }
 
-    /// Returns the waiter that this result answers. A failure answers none: it may belong to an
-    /// earlier attempt, while the latest one still succeeds.
+    /// Returns the waiter that this result answers. Returns `None` for a failure, because that may
+    /// belong to an earlier attempt while the latest attempt still succeeds.
     pub fn applied(&mut self, entry: &Entry, result: &OpResult) -> Option<W> {
         let Payload::Command(command) = &entry.payload else { return None };
         let (_, waiter) = self.expected.remove(command)?;
@@ -67,8 +67,9 @@ impl<W> Forwarded<W> {
     }
 }
 
-/// Only commands with a session number qualify, because equal bytes must mean the same request.
-/// Changes of rights do not: the leader must apply them before they are acknowledged.
+/// Whether a follower may answer this command with its own result. The command needs a session
+/// number, because equal bytes must mean the same request. Changes of rights are excluded: the
+/// leader must apply them before they are acknowledged.
 fn may_answer_early(command: &Command) -> bool {
     if let Command::By { command, .. } = command {
         return may_answer_early(command);

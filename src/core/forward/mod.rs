@@ -47,7 +47,7 @@ use sessions::Sessions;
 
 /// How often waiting calls are checked, and the pause after a refusal.
 const PAUSE: Duration = Duration::from_millis(20);
-/// How long an attempt may go unanswered before the same leader gets another.
+/// How long an attempt may go unanswered before the call is sent to the same leader again.
 const SILENCE: Duration = Duration::from_secs(2);
 /// How often idle sessions are checked.
 const REST: Duration = Duration::from_secs(1);
@@ -61,7 +61,8 @@ pub struct Config {
     pub bytes: usize,
     /// How many replies a session caches.
     pub window: u64,
-    /// When a session expires if this node cannot close it, in milliseconds.
+    /// The time to live of a session, in milliseconds. It matters only if this node cannot close
+    /// the session.
     pub session_ttl_ms: u64,
     /// How many sessions the state may have.
     pub max_sessions: u64,
@@ -92,8 +93,8 @@ pub struct Finished<W> {
 }
 
 impl<W> Finished<W> {
-    /// The answer if this node has not applied the write. It must not acknowledge what its own
-    /// state does not show.
+    /// The answer if this node has not applied the write. A node must not acknowledge a write that
+    /// its own state does not show.
     fn not_applied(self) -> Self {
         if self.result.is_err() {
             return self;
@@ -272,7 +273,8 @@ impl<W> Forwarder<W> {
 
     /// Ends what has waited too long, and collects the calls that are due for an attempt.
     fn check(&mut self, now: Moment) {
-        // A write may wait for an election, for its session, for its entry, and for this node.
+        // A write may wait four times: for an election, for its session to open, for its entry to
+        // commit, and for this node to apply that entry.
         let extra = self.write_delay * 4;
         let ended = self.calls.iter().filter_map(|(tag, pending)| {
             let late = || (now >= pending.deadline() + extra).then(|| pending.timed_out());

@@ -41,8 +41,8 @@ impl Sessions {
         self.0.insert(token, Session { number, last_id: 0, pending: BTreeSet::new(), used: now });
     }
 
-    /// Returns the token's session and a new id. Returns `None` if there is no session, or if the
-    /// id's reply could push one that is still needed out of the cache.
+    /// Returns the token's session and a new id. Returns `None` if there is no session, or if
+    /// caching the new id's reply could evict a reply that is still needed.
     pub(super) fn next_id(&mut self, token: u64, window: u64) -> Option<(u64, u64)> {
         let session = self.0.get_mut(&token)?;
         if session.last_id - session.acked() >= window {

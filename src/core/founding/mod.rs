@@ -6,7 +6,8 @@
 //!
 //! **A node begins without a listed peer only if that peer has never refused it. In addition, the
 //! peer must have been silent for the whole wait, or the cluster must already be running.** This
-//! cannot protect a peer that is silent for longer, or that none of the new nodes lists.
+//! rule cannot protect the data of a peer that is silent for longer, or that none of the new nodes
+//! lists.
 //!
 //! An empty node has promised nothing, so its log can be discarded. While it waits, it records no
 //! peer's incarnation, so it cannot later refuse the node with the data.
@@ -111,8 +112,8 @@ impl Founding {
         self.ready_since = is_ready.then(|| self.ready_since.unwrap_or(now));
     }
 
-    /// Notes a member's message. If it shows that an election was held, the cluster exists, and
-    /// waiting for silent nodes would only deny it this node's vote.
+    /// Notes a member's message. If the message shows that an election was held, the cluster
+    /// exists. Waiting for silent nodes would then only keep this node's vote from the cluster.
     pub fn overheard(&mut self, message: &Message) {
         // Pre-votes carry the term after the sender's own.
         let is_ahead = matches!(message, Message::PreVote { .. } | Message::PreVoteReply { .. });

@@ -120,7 +120,8 @@ fn step(all: &mut BTreeMap<NodeId, Machine>, id: NodeId, second: u64) -> bool {
     matches!(founding.verdict(at(second)), Verdict::End(_))
 }
 
-/// Starts, crashes and restarts. A machine is down for at most `absence` seconds at a time.
+/// Runs the model, in which machines start, crash and restart. A machine is down for at most
+/// `absence` seconds at a time.
 fn run(seed: u64, absence: u64) -> BTreeMap<NodeId, Machine> {
     let mut random = Random::new(seed);
     let mut all = machines(&mut random, absence);

@@ -16,8 +16,9 @@ use crate::wire::client::{AccessOp, ErrorCode, Failure, Limits, Op};
 /// beyond it would stop every replica.
 pub const MAX_NESTING: usize = 24;
 
-/// By how much a transaction of etcd's API may exceed the limit of a value. Its translation allows
-/// that only to add a little to an existing value, as Kubernetes does before it deletes an object.
+/// By how many bytes a value in a transaction of etcd's API may exceed the size limit. The etcd
+/// translation allows this only for a small addition to an existing value, such as Kubernetes makes
+/// before it deletes an object.
 pub const VALUE_MARGIN_BYTES: u64 = 16 << 10;
 
 /// What is known of the members' versions; `None` once they can all read everything.
@@ -59,8 +60,9 @@ pub struct Admission<'a> {
 }
 
 impl Admission<'_> {
-    /// Checks a write. Ask only before it is first sent: a node may not know yet that an upgrade is
-    /// complete, although an earlier leader has executed the write.
+    /// Checks a write. Call this only before the write is first sent. A retry could be refused
+    /// wrongly: this node may not know yet that an upgrade is complete, although an earlier leader
+    /// has executed the write.
     pub fn write(&self, op: &WriteOp) -> Result<(), Failure> {
         Rule::ALL.into_iter().try_for_each(|rule| match rule {
             Rule::Rights => self.rights.check(self.name, || op.needs()),
@@ -190,8 +192,8 @@ fn check_space(op: &WriteOp, shortage: &str) -> Result<(), Failure> {
     Err(Failure::out_of_space(shortage))
 }
 
-/// Whether a write was refused by [`Rule::Space`] or [`Rule::Level`], which an earlier attempt may
-/// have passed.
+/// Whether a write was refused by [`Rule::Space`] or [`Rule::Level`]. An earlier attempt of the
+/// same write may have passed these rules.
 #[must_use]
 pub fn is_lack_of_space_or_level(failure: &Failure) -> bool {
     failure.code == ErrorCode::Unsupported || failure.is_out_of_space()

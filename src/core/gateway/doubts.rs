@@ -6,9 +6,9 @@
 //! in rounds:
 //!
 //! 1. It holds the write, and proposes an advance of the cluster's clock.
-//! 2. Once that entry is applied, so is every attempt that reached any leader's log before the write
-//!    arrived, unless that attempt never will be. The state machine
-//!    [looks the write up](crate::kv::StateMachine::first_reply).
+//! 2. Once that entry is applied, every attempt that reached any leader's log before the write
+//!    arrived has either been applied or never will be. The state machine then [looks the write
+//!    up](crate::kv::StateMachine::first_reply).
 //! 3. A write that its session does not know is checked again, by [its growth](crate::kv::Growth),
 //!    and is proposed or refused.
 //!
@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use crate::types::{Moment, Ticket};
 
-/// The shortest time between two advances for held writes. Each costs a sync on a disk that may be
-/// nearly full.
+/// The shortest time between two clock advances for held writes. Each advance costs a sync on a
+/// disk that may be nearly full.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// The writes that a leader holds, in the order of their arrival.
@@ -32,7 +32,8 @@ pub struct Doubts<W> {
     most_bytes: usize,
     /// The websockets that have a held write.
     connections: BTreeSet<u64>,
-    /// The advance of the current round, and how many writes were held before it.
+    /// The ticket of the clock advance that began the current round, and how many writes were held
+    /// before it.
     round: Option<(Ticket, usize)>,
     /// The earliest time to ask for another advance.
     next_round: Moment,
@@ -76,7 +77,8 @@ impl<W> Doubts<W> {
         self.connections.contains(&connection)
     }
 
-    /// Holds a command of this size. `ordered` is its connection, if that keeps its writes in order.
+    /// Holds a command of this size. `ordered` is the command's connection, if that connection's
+    /// writes must stay in order.
     pub fn hold(&mut self, write: W, bytes: usize, ordered: Option<u64>) {
         self.held.push(write);
         self.bytes += bytes;
@@ -110,7 +112,8 @@ impl<W> Doubts<W> {
         self.round.take_if(|(advance, _)| *advance == ticket);
     }
 
-    /// The commands to look up after this advance is applied, if it is that of the round.
+    /// The commands to look up once this advance is applied; `None` unless it began the current
+    /// round.
     #[must_use]
     pub fn covered_by(&self, ticket: Ticket) -> Option<&[W]> {
         let (_, count) = self.round.filter(|(advance, _)| *advance == ticket)?;

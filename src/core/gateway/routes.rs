@@ -16,7 +16,7 @@ use crate::wire::client::{Admin, Consistency};
 pub enum Way {
     /// A websocket of Quorate's own protocol. A follower redirects its writes.
     Native,
-    /// Such a websocket that a follower relays.
+    /// A websocket of Quorate's own protocol that a follower relays.
     Tunnel,
     /// Plain HTTP. A follower redirects it.
     Http,
@@ -79,11 +79,11 @@ pub struct Freshness<'a> {
 }
 
 impl Freshness<'_> {
-    /// Hearing the leader proves nothing: a lagging follower gets heartbeats too, and they do not
-    /// carry the leader's full commit index. A confirmed read does prove that everything committed
-    /// before it is applied.
+    /// The route of a stale read. Contact with the leader does not prove that the state is recent:
+    /// a lagging follower gets heartbeats too, and they do not carry the leader's full commit
+    /// index. A confirmed read does prove that everything committed before it is applied.
     fn stale_route(&self, max_age_ms: Option<u64>) -> ReadRoute {
-        // Such a node would report every key as missing.
+        // A node that has no state yet would report every key as missing.
         if self.is_founding || self.raft.lacks_state {
             return ReadRoute::Elsewhere;
         }
@@ -102,7 +102,8 @@ impl Way {
     pub const ALL: [Self; 6] =
         [Self::Native, Self::Tunnel, Self::Http, Self::RelayedHttp, Self::EtcdJson, Self::EtcdGrpc];
 
-    /// The way of an HTTP request that asks to be relayed. Older leaders accept nothing forwarded.
+    /// The `Way` of an HTTP request that asks to be relayed. It is not relayed if this node leads,
+    /// or if the leader is too old to accept forwarded requests.
     #[must_use]
     pub fn of_relay_request(leads: bool, leader_level: Option<u64>) -> Self {
         let is_old = leader_level.is_some_and(|level| level < V0_3);
@@ -182,8 +183,8 @@ impl Way {
     }
 }
 
-/// Whether a node must catch up before it refuses this caller for lack of a right. Another node may
-/// just have granted a user a role; a token's rights never change.
+/// Whether a node must catch up before it refuses this caller for lack of a right. That is so for a
+/// user, who may just have been granted a role through another node. A token's rights never change.
 #[must_use]
 pub fn may_gain_rights(rights: &Rights) -> bool {
     matches!(rights, Rights::Roles(_))

@@ -16,7 +16,8 @@ use crate::wire::client::{
     QUOTA_REACHED, SLOW_DISK, Status, VALUES_DAMAGED,
 };
 
-/// `quorate migrate` reports every second, by its own clock.
+/// After this many seconds without a report, `quorate migrate` counts as silent. It reports every
+/// second, by its own clock.
 const SILENT_SECONDS: u64 = 10;
 
 /// What a node knows of itself when it decides on its alarms.
@@ -86,7 +87,8 @@ const TABLE: [Alarm; 15] = [
     },
     Alarm {
         disables: true,
-        // A node without its directory holds its writes back, which does not mean that they hang.
+        // A node that has lost its data directory holds writes back on purpose: its disk does not
+        // hang.
         is_raised: |it| it.raft.disk_hangs(it.now) && it.findings.directory.is_none(),
         explain: disk_hangs,
         ..Alarm::named(DISK_HANGS)
@@ -186,7 +188,8 @@ pub fn disables_node(alarm: &str) -> bool {
     TABLE.iter().any(|it| it.disables && it.name == alarm)
 }
 
-/// Explains each of a node's alarms, with advice and its start, and warns of what may become one.
+/// Explains each of a node's alarms, with advice and the time when it began. Also warns of
+/// conditions that may become alarms.
 #[must_use]
 pub fn alarms(status: &Status) -> Vec<String> {
     let dated = |name: &str, text: String| match status.alarms_since.get(name) {
@@ -239,7 +242,8 @@ fn disk_hangs(status: &Status) -> Option<String> {
     Some(format!("n{node} has waited for its disk for more than a second: look at that disk{or}"))
 }
 
-/// Only a member that knows a leader knows the current members.
+/// The alarm's cause if the configuration lists nodes that are not members. Only a member that
+/// knows a leader checks this, because other nodes may not know the current members.
 fn not_members(signs: &Signs<'_>) -> Option<String> {
     let raft::Status { id, leader, membership, .. } = signs.raft;
     membership.member(*id).and(membership.member((*leader)?))?;
@@ -253,7 +257,7 @@ fn not_members(signs: &Signs<'_>) -> Option<String> {
     })
 }
 
-/// How far the copy of an etcd has got. All nodes have the same, so the leader reports it.
+/// The progress of a copy from etcd. It is the same on all nodes, so the leader reports it.
 fn copy(status: &Status) -> Option<String> {
     let copy = status.copy.filter(|_| status.role == "leader" || status.leader.is_none())?;
     let progress = match copy.has_keys {
@@ -269,7 +273,8 @@ fn copy(status: &Status) -> Option<String> {
     ))
 }
 
-/// A warning from four fifths of the quota on. All nodes have the same data, so the leader gives it.
+/// A warning once four fifths of the quota are used. All nodes have the same data, so the leader
+/// gives the warning.
 fn quota(status: &Status) -> Option<String> {
     let Status { size_bytes, quota_bytes, .. } = *status;
     let is_for_this_node = status.role == "leader" || status.leader.is_none();
@@ -286,7 +291,8 @@ fn quota(status: &Status) -> Option<String> {
     ))
 }
 
-/// The same warning for prefixes. It names none, because the reader may have no right to their keys.
+/// The same warning for the quotas of prefixes. It names no prefix, because the reader may have no
+/// right to those keys.
 fn prefixes(status: &Status) -> Option<String> {
     let is_for_this_node = status.role == "leader" || status.leader.is_none();
     let subject = match status.prefixes_near_quota {

@@ -74,12 +74,12 @@ impl Archives {
         self.rows(0).iter().map(|row| row.id).collect()
     }
 
-    /// The highest index up to `through` that may be trimmed. A follower that has already lost
-    /// entries to an earlier trim, up to `trimmed`, holds nothing back.
+    /// The highest index up to `through` that may be trimmed. The log is already trimmed up to
+    /// `trimmed`, and an archive that needs entries from that part no longer delays trimming.
     #[must_use]
     pub fn may_trim(&self, through: Index, trimmed: Index) -> Index {
         let needed = self.known.iter().map(|it| it.report.index).filter(|index| *index >= trimmed);
-        // The follower compares its last entry with the node's.
+        // Keep the follower's last entry too, because the follower compares it with the node's.
         needed.map(|index| Index(index.0.saturating_sub(1))).fold(through, Index::min)
     }
 

@@ -11,7 +11,8 @@ use crate::types::NodeId;
 
 /// Clocks may differ by this many milliseconds.
 pub const TOLERANCE_MS: i64 = 1_000;
-/// The narrowest of this many measurements counts, so that one slow answer does not end an alarm.
+/// How many measurements are kept. The most exact one is used, so that one slow answer does not end
+/// an alarm.
 const SAMPLES: usize = 3;
 
 /// How far a clock is ahead of this node's, in milliseconds. The default is the node's own clock.
@@ -22,8 +23,8 @@ pub struct Offset {
 }
 
 impl Offset {
-    /// From three times in milliseconds since 1970: this node's when it asked, the peer's in its
-    /// answer, and this node's when the answer arrived.
+    /// Computes the offset from three times in milliseconds since 1970: this node's when it asked,
+    /// the peer's in its answer, and this node's when the answer arrived.
     #[must_use]
     pub fn measured(asked: i64, peer: i64, answered: i64) -> Self {
         // This node's clock may have been set back in between.
@@ -60,7 +61,8 @@ pub fn widest_difference(peers: &BTreeMap<NodeId, Offset>) -> u64 {
 pub struct Offsets(VecDeque<Offset>);
 
 impl Offsets {
-    /// Adds a measurement, and returns the most exact one that it does not contradict.
+    /// Adds a measurement and drops the earlier ones that contradict it. Returns the most exact of
+    /// those that remain.
     pub fn add(&mut self, latest: Offset) -> Offset {
         self.0.retain(|earlier| earlier.gap(latest) <= 0);
         self.0.push_front(latest);

@@ -26,9 +26,10 @@ pub struct Findings {
     pub never_met: Vec<NodeId>,
     /// What is wrong with the files of large values.
     pub values: Option<String>,
-    /// Whether a follower of version 0.4.0 would refuse this node's snapshot. It outlasts the alarm.
+    /// Whether this node's snapshot would contain a lost value, which a follower of version 0.4.0
+    /// refuses. This can stay true after the alarm about values has ended.
     pub stores_lost_value: bool,
-    /// The limit of the node's memory, while it has nearly used that up.
+    /// The node's memory limit, if that memory is nearly used up.
     pub low_memory_of: Option<u64>,
     /// What is wrong with the data directory.
     pub directory: Option<String>,
@@ -38,7 +39,7 @@ pub struct Findings {
     pub clocks: BTreeMap<NodeId, Offset>,
     /// What the followers of archives have reported.
     pub archives: Archives,
-    /// The latest slow syncs in a row, and their time.
+    /// How many of the latest syncs in a row were slow, and their total duration.
     slow_run: (u32, Duration),
     /// The last sync that showed a slow disk.
     slow_at: Option<Moment>,

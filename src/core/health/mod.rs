@@ -109,7 +109,7 @@ pub enum Condition {
     NeedsSnapshot,
     /// The member's data directory is gone, so it takes no part in Raft.
     DirectoryLost,
-    /// The member is running, but refuses to report. Only the commands can find that out.
+    /// The member is running, but refuses to report its status. Only the command line detects this.
     NoReport,
 }
 
@@ -196,7 +196,8 @@ impl Sides {
         self.0.iter().map(spare).min().flatten()
     }
 
-    /// Any voter may be left with the longest log, so each must still reach a quorum.
+    /// How many more voters may fail. After a failure, any voter may have the longest log and so
+    /// have to lead. Each voter must therefore still reach a quorum.
     fn may_lose(&self, up: &[NodeId], broken_links: &[[NodeId; 2]]) -> usize {
         let linked = |a: NodeId, b: NodeId| !broken_links.contains(&[a.min(b), a.max(b)]);
         let spare = |next: &NodeId| self.spare(|id| up.contains(&id) && linked(*next, id));

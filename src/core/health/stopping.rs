@@ -1,4 +1,5 @@
-//! Decides whether writes would continue if a member were stopped now, and it could come back.
+//! Decides whether a member can be stopped now: writes must continue, and the member must be able
+//! to start again.
 
 use super::{Condition, Health, MemberHealth, Sides, Verdict, best_informed};
 use crate::types::NodeId;

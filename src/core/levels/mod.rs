@@ -12,9 +12,9 @@
 //! started counts as the oldest version that can read the store. The exception is a founding member
 //! that this node has never met: a new or restored cluster works before all its nodes have started.
 //!
-//! The store does not show that an upgrade beyond [`V0_2`] is complete, because an entry that said
-//! so would stop old nodes in clusters that use nothing new. Instead each node keeps the members'
-//! [common level](Levels::common) on its own disk, and assumes it of members that are silent.
+//! The store does not record that an upgrade beyond [`V0_2`] is complete, because such an entry
+//! would stop old nodes even in clusters that use nothing new. Instead each node keeps the members'
+//! [common level](Levels::common) on its own disk, and assumes that silent members have that level.
 //!
 //! A new kind of command, or a new field, raises [`LEVEL`] and gets that level in [`of_command`].
 
@@ -141,7 +141,8 @@ impl Levels {
     }
 
     /// Whether a new session gets a random number. Otherwise it gets the index of its entry. A
-    /// follower must be sure: it would draw a number again for each attempt that the leader refuses.
+    /// follower must be sure that all members support random numbers, or it would draw a new one
+    /// for each attempt that the leader refuses.
     #[must_use]
     pub fn numbers_sessions(&self, leads: bool, members: &Membership) -> bool {
         if leads { self.first_below(V0_2, members).is_none() } else { self.reach(V0_2, members) }
@@ -169,8 +170,8 @@ impl Levels {
         let text = "the leader does not know yet whether all members support this request: nothing \
                     was done, retry after a pause";
         let is_readable = level <= self.store || self.reach(level, members);
-        // A current state shows that no entry of this level was ever executed, so the refusal can be
-        // final. The follower that forwarded the request may not know that.
+        // An up-to-date state proves that no entry of this level was ever executed, so the refusal
+        // can be final. The follower that forwarded the request may not know that.
         let is_final = level == V0_2 && self.is_current;
         let refusal = || is_final.then(|| self.too_new(level, members)).flatten();
         (!is_readable)
@@ -183,8 +184,9 @@ impl Levels {
         self.reported.get(&node).copied().unwrap_or(assumed)
     }
 
-    /// Finds a member below the given level. For a level that the store shows, a silent member
-    /// counts only if the state is current: unapplied entries may show that it was upgraded.
+    /// Finds a member below the given level. For a level that the store records (up to `V0_2`), a
+    /// silent member counts only if the state is up to date: unapplied entries may show that the
+    /// member was upgraded.
     fn first_below(&self, level: u64, members: &Membership) -> Option<NodeId> {
         let counts =
             |id: &NodeId| level > V0_2 || self.is_current || self.reported.contains_key(id);

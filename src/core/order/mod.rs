@@ -29,7 +29,7 @@ use crate::types::Moment;
 /// between retries and the time that it waits for a silent node.
 pub const PATIENCE: Duration = Duration::from_secs(3);
 
-/// A gap of this length between two writes may mean that the node stood still.
+/// A gap of this length between two writes may mean that the node was stalled.
 const STALL: Duration = Duration::from_secs(1);
 
 /// The time during which an awaited write has blocked later ones.
@@ -47,8 +47,9 @@ impl Hold {
         Self { since: now, latest: now, may_have_stalled: false, restarted: false }
     }
 
-    /// Notes a blocked write, and returns whether [`PATIENCE`] has run out. A node that stood still
-    /// reads old writes late. So after a gap, the wait restarts once, unless the client `repeats`.
+    /// Notes a blocked write, and returns whether [`PATIENCE`] has run out. A node that was stalled
+    /// reads old writes late. So after a gap the wait restarts once, unless the client has resent a
+    /// write (`repeats`).
     fn is_over(&mut self, repeats: bool, now: Moment) -> bool {
         self.may_have_stalled |= now.since(self.latest) >= STALL;
         self.latest = now;
@@ -83,7 +84,8 @@ pub struct Order {
     holds_up: Option<Hold>,
     /// Whether the client has resent any write.
     repeats: bool,
-    /// The most ids that are awaited. A client with more unanswered writes has given up the lowest.
+    /// The most ids that are awaited. If a client has more unanswered writes, it has given up the
+    /// one with the lowest id.
     window: usize,
 }
 

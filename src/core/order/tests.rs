@@ -105,7 +105,8 @@ fn never_sends_again(mut order: Order) {
 }
 
 /// The client gives up the first write without reporting it in `acked`. It gives up each later
-/// write after a second, which is before its turn if each were awaited separately.
+/// write after a second. If the node awaited each write separately, none would get its turn in
+/// time.
 #[test]
 fn writes_that_are_given_up_one_after_the_other_do_not_hold_up_a_client_for_ever() {
     let mut order = refusing(&[1]);
@@ -123,7 +124,7 @@ fn writes_that_are_given_up_one_after_the_other_do_not_hold_up_a_client_for_ever
     assert_eq!(taken, Some(3_000));
 }
 
-/// Writes in flight when the patience ends were sent before the client saw the refusal.
+/// Writes that are in flight when `PATIENCE` runs out were sent before the client saw the refusal.
 #[test]
 fn no_write_passes_one_of_its_own_message_when_the_time_is_up() {
     let mut order = refusing(&[5]);
@@ -168,7 +169,7 @@ proptest! {
                 again.push(id);
             }
         }
-        // Then there is room for all, and each has its turn.
+        // Finally the node has room for all writes, and accepts each in its turn.
         for _ in 0..again.len() {
             again.retain(|id| {
                 let taken = order.takes(place(*id), at(0));

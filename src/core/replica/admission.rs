@@ -24,7 +24,8 @@ pub(super) struct Admission<H: Host> {
 /// Why writes that add data are refused.
 struct Shortage {
     reason: String,
-    /// Whether the store is full. Otherwise the disk is, on which every write takes space.
+    /// Whether the store is full. If not, the disk is full, and there is no reserve because every
+    /// write takes disk space.
     has_reserve: bool,
 }
 
@@ -40,8 +41,8 @@ impl<H: Host> Admission<H> {
         }
     }
 
-    /// Returns the proposals that may go to Raft, and holds or refuses the rest. The first of them are
-    /// known not to be retries, and `looked_up` has their growth.
+    /// Returns the proposals that may go to Raft, and holds or refuses the rest. `looked_up` has
+    /// the growth of the first proposals, which are known not to be retries.
     pub(super) fn admit(
         &mut self,
         proposals: Vec<Proposal<H::Reply>>,
@@ -155,9 +156,10 @@ impl<H: Host> Admission<H> {
 
 /// Adds the order's verdict to the other checks of a write.
 ///
-/// A write that is out of space holds up no later one, which may be the delete that makes room. But an
-/// older client resends it, as does any client that has lost the refusal. So before a later write
-/// passes it, the log bars its id. Without a session, [no client resends it](Failure::without_session).
+/// A write that is refused for lack of space blocks no later write, which may be the delete that
+/// makes room. But an older client resends the refused write, as does any client that missed the
+/// refusal. So before a later write overtakes it, the leader proposes an entry that makes its id
+/// unusable. Without a session, [no client resends it](Failure::without_session).
 fn keep_order<H: Host>(
     proposal: &Proposal<H::Reply>,
     checked: Result<(), Failure>,

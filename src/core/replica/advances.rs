@@ -91,7 +91,8 @@ impl<H: Host> Advances<H> {
         entries: &mut OwnEntries,
         doubts: &mut Held<H>,
     ) {
-        // The advance may end leases, which removes keys. It can follow others that are in flight.
+        // The advance may end leases, which removes keys, so propose the time first. Allow for
+        // earlier advances that are still in flight.
         let soon = Duration::from_millis(advance_ms) + self.interval;
         if self.timed.next_end.is_some_and(|end| end <= soon) {
             entries.propose_time(raft);

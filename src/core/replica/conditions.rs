@@ -15,9 +15,9 @@ pub enum Yielding {
     /// To none.
     #[default]
     Never,
-    /// To one of higher priority.
+    /// To a voter of higher priority.
     ToPriority,
-    /// Also to one that is in less [trouble](Trouble).
+    /// Also to a voter that is in less [trouble](Trouble).
     ToHealth,
 }
 
@@ -32,7 +32,7 @@ pub struct Conditions {
     pub is_stopping: bool,
     /// How serious the problems are that make this node a poor leader.
     pub trouble: Trouble,
-    /// What the operator allows.
+    /// The automatic handovers of leadership that the operator allows.
     pub yielding: Yielding,
     /// The round trip to each peer.
     pub round_trips: BTreeMap<NodeId, Duration>,
@@ -40,7 +40,7 @@ pub struct Conditions {
     pub distant: Vec<NodeId>,
 }
 
-/// What Raft knows of the conditions. It gets only the changes.
+/// The conditions that were last reported to Raft. Only changes are reported.
 #[derive(Default)]
 pub(super) struct Reported {
     is_short_of_space: bool,

@@ -24,7 +24,7 @@ pub(super) struct Consensus<H: Host> {
     pub(super) now: Moment,
     /// The last `is_current` that was reported to the levels; `None` until the store has its number.
     followed: Option<bool>,
-    /// The writes that wait for the directory; `None` while the node takes part.
+    /// The disk writes that wait for the lost data directory; `None` unless the node is secluded.
     secluded: Option<Vec<Persist>>,
     /// Writes that were refused without Raft. They are answered after Raft's refusals, so that a
     /// client receives refusals in the order of its writes.
@@ -52,7 +52,8 @@ impl<H: Host> Consensus<H> {
         self.follow_state();
     }
 
-    /// The levels are locked only if something has changed, since client threads need them too.
+    /// Reports the state to the levels. It locks them only if something has changed, since client
+    /// threads need that lock too.
     fn follow_state(&mut self) {
         let is_current = self.node.has_applied_earlier_terms();
         if self.followed != Some(is_current) {
@@ -134,8 +135,8 @@ impl<H: Host> Consensus<H> {
         }
     }
 
-    /// Drains Raft into `out`. `settled` learns of each advance of the clock whether it is
-    /// committed, and returns the commands that are to be looked up after it.
+    /// Drains Raft into `out`. `settled` is called for each advance of the clock, with whether it
+    /// was committed. It returns the commands to look up after that advance.
     pub(super) fn drain(
         &mut self,
         out: &mut Effects<H>,

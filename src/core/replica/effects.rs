@@ -85,7 +85,7 @@ impl Outcome {
 pub enum Lookup {
     /// It is a retry, and this was its outcome.
     Retry(Outcome),
-    /// It would be executed, and add this.
+    /// It is not a retry, and executing it would add this much.
     New(Growth),
 }
 
@@ -117,7 +117,8 @@ pub enum Input<H: Host> {
     Tick,
     /// Clients' commands, to be appended in this order.
     Propose(Vec<Proposal<H::Reply>>),
-    /// The [repeats](Effects::repeats) that need an entry after all.
+    /// The [repeats](Effects::repeats) that their sessions could not answer, so they need a new
+    /// entry.
     ProposeAgain(Vec<Proposal<H::Reply>>),
     /// The result of [`Effects::look_up`].
     LookedUp(Vec<Lookup>),
@@ -168,7 +169,8 @@ pub struct Apply<R> {
     pub waiting: Vec<(Index, R)>,
 }
 
-/// What the caller must do, in this order. [`raft::Effects`] explains the fields that it has too.
+/// What the caller must do, in this order. See [`raft::Effects`] for the fields that both types
+/// have.
 pub struct Effects<H: Host> {
     /// The membership, if it has changed. The messages may be for its new members.
     pub membership: Option<Membership>,
@@ -184,9 +186,9 @@ pub struct Effects<H: Host> {
     pub renewed: Vec<(Index, H::Question)>,
     /// Commands to [look up](super::look_up) after the entries are applied.
     pub look_up: Option<Vec<Bytes>>,
-    /// Whether to make a checkpoint then.
+    /// Whether to make a checkpoint after the entries are applied.
     pub capture: bool,
-    /// Writes to [recall](super::recall) then.
+    /// Repeated writes to [recall](super::recall) after the entries are applied.
     pub repeats: Vec<Proposal<H::Reply>>,
     /// The log may drop the entries up to this index.
     pub trim: Option<Index>,

@@ -20,9 +20,10 @@ const ROOM_FOR_TIME: usize = 256;
 /// Tracks which of these entries this node has proposed, and which it should propose.
 pub(super) struct OwnEntries {
     config: Config,
-    /// Whether this node started without a log, so that no unapplied entries hide old data.
+    /// Whether this node started without a log. If so, an empty state means a new store, and not
+    /// that old entries are still unapplied.
     started_empty: bool,
-    /// Whether the operator wants times, or this node has proposed one.
+    /// Whether the operator wants times in the history, or this node has already proposed a time.
     wants_times: bool,
     last_time_ms: Option<u64>,
     retention_proposed: Option<Moment>,
@@ -45,7 +46,8 @@ impl OwnEntries {
     pub(super) fn found_store<H: Host>(&self, raft: &mut Consensus<H>, pacemaker: &mut Pacemaker) {
         let mark = raft.shared.mark();
         let plain = Command::NameStore { number: StoreId::UNKNOWN, revision: 0 };
-        // An older version cannot load a state that awaits its revision, so no member runs one.
+        // If the state awaits its first revision, no member runs an older version: such a version
+        // could not load that state.
         let lacks_number =
             !mark.store.is_known() && (mark.awaits_revision || all_read(&plain, raft));
         let bytes = self.config.history_bytes;
@@ -97,7 +99,8 @@ impl OwnEntries {
         }
     }
 
-    /// Proposes the time unless the log has it. Call this before proposing changes.
+    /// Proposes the wall-clock time, unless that time was just proposed. Call this before proposing
+    /// changes.
     pub(super) fn propose_time<H: Host>(&mut self, raft: &mut Consensus<H>) {
         if raft.node.room_bytes() < ROOM_FOR_TIME {
             return;

@@ -64,7 +64,7 @@ pub enum Observation<'a, R> {
         from: u64,
         /// The new revision.
         to: u64,
-        /// Whether that is the time of day, which no other restored store has used.
+        /// Whether the new revision is the time of day, which no other restored store has used.
         is_by_clock: bool,
     },
 }

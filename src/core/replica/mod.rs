@@ -134,7 +134,8 @@ impl<H: Host> Replica<H> {
             Input::Tick => self.tick(),
             Input::Propose(proposals) => self.propose(proposals, &[]),
             Input::ProposeAgain(repeats) => {
-                // A repeat sets its session's deadline, and may have waited long for the first write.
+                // A repeat sets its session's deadline by the cluster's clock, so advance that
+                // first. The repeat may have waited a long time for the original write.
                 self.advance_before_commands();
                 self.raft.propose_again(repeats);
             }
@@ -228,7 +229,8 @@ impl<H: Host> Replica<H> {
         self.raft.step(input);
     }
 
-    /// The first proposals are known not to be retries, and `looked_up` has their growth.
+    /// Admits and proposes commands. `looked_up` has the growth of the first ones, which are known
+    /// not to be retries.
     fn propose(&mut self, proposals: Vec<Proposal<H::Reply>>, looked_up: &[Growth]) {
         if self.is_stopping {
             let refuse = |it: Proposal<_>| self.raft.refuse(it, refusals::leaving());
@@ -251,7 +253,7 @@ impl<H: Host> Replica<H> {
         };
         match refusal {
             Some(failure) => self.out.refuse(renewals.into_iter().map(|(_, it)| it), &failure),
-            // The drain proposes them, together with those that arrive until then.
+            // The next drain proposes these renewals, together with any that arrive before it.
             None => self.advances.gather(renewals),
         }
     }

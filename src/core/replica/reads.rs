@@ -79,7 +79,8 @@ impl<Q: Asked> Reads<Q> {
     }
 }
 
-/// Answers repeated writes from their sessions. Returns those that need an entry after all.
+/// Answers repeated writes from their sessions. Returns the writes that their sessions cannot
+/// answer, which need a new entry.
 pub fn recall<R>(
     state: &StateMachine,
     repeats: Vec<Proposal<R>>,
@@ -95,7 +96,7 @@ pub fn recall<R>(
     unanswered
 }
 
-/// The first reply of each of these writes, or else what it would add.
+/// For each of these writes: its first reply if it is a retry, or else how much it would add.
 #[must_use]
 pub fn look_up(state: &StateMachine, commands: &[Bytes]) -> Vec<Lookup> {
     let look_up = |command| match state.first_reply(command) {

@@ -172,7 +172,8 @@ impl Shared {
     /// Call it before anything is answered from a new state.
     pub fn set_mark(&self, mark: Mark) {
         let mut known = lock(&self.mark);
-        // A snapshot does not say which level its entries have needed.
+        // Keep the highest level seen, because a snapshot does not record which level its entries
+        // needed.
         *known = Mark { used_level: mark.used_level.max(known.used_level), ..mark };
     }
 
@@ -203,16 +204,17 @@ impl Shared {
         ask(&Freshness { now, raft: &self.status(), is_founding, confirmed })
     }
 
-    /// Whether a watch may begin. A new member is about to get all earlier writes, which a watch
-    /// would take for new ones. A restored store is about to skip revisions, which it would take for
-    /// a gap. Without its data directory, a node cannot read the history.
+    /// Whether a watch may begin. It may not on a new member, which is about to get all earlier
+    /// writes: the watch would report them as new. Nor may it in a restored store that is about to
+    /// skip revisions, which would look like a gap. Without its data directory, a node cannot read
+    /// the history.
     pub fn admits_watches(&self) -> bool {
         let mark = self.mark();
         mark.is_above_floor && mark.answerable > Index(0) && !self.is_directory_lost()
     }
 
-    /// Refuses a read while the data directory is lost. An old value is in a file, which may come
-    /// back.
+    /// Refuses a read while the data directory is lost. The read may need an old value from a file,
+    /// and that file may come back.
     ///
     /// # Errors
     /// If the directory is lost.
@@ -235,7 +237,8 @@ impl Shared {
         self.allows_everything.load(Ordering::Relaxed)
     }
 
-    /// Asks a question that depends on the members' versions. Without an upgrade, it takes no lock.
+    /// Asks a question that depends on the members' versions. It takes no lock unless an upgrade is
+    /// in progress.
     pub fn with_upgrade<T>(&self, ask: impl FnOnce(Upgrade<'_>) -> T) -> T {
         if self.allows_everything() {
             return ask(None);

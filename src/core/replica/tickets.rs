@@ -133,7 +133,7 @@ impl<H: Host> Tickets<H> {
         let known = order_of(&mut self.orders, connection);
         known.order.answered(place);
         known.denied.insert(write.id, write);
-        // A client with more unanswered writes has given up the lowest.
+        // If a client has more unanswered writes, it has given up the one with the lowest id.
         if known.denied.len() as u64 > H::number_and_window(connection).1.max(1) {
             known.denied.pop_first();
         }

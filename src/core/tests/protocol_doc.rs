@@ -231,7 +231,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// An operation that could get this reply, which is needed to decode it.
+    /// An operation that could get this reply. Decoding a reply requires its operation.
     fn asked(&self) -> Op {
         if self.words[1] != "transaction" {
             return asked(self.words[1]);

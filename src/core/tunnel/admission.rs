@@ -19,7 +19,8 @@ pub struct Situation {
     /// round trip to the farthest member.
     pub distance: Option<Duration>,
     /// Whether the leader's version accepts relayed requests, this node has not lagged lately, and
-    /// the store has its number. Before that, nodes may disagree on what all members can read.
+    /// the store has its number. Until the store has one, nodes may disagree on what all members
+    /// can read.
     pub is_possible: bool,
     /// The open tunnel, if this node has also caught up.
     pub tunnel: Option<u64>,
@@ -28,7 +29,7 @@ pub struct Situation {
 /// What to do with a `hello`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// Treat it as if it had not asked: this node leads, or knows no leader.
+    /// Treat the `hello` as if it had not asked for a relay: this node leads, or knows no leader.
     Direct,
     /// Bind the connection to this tunnel.
     Through(u64),
@@ -39,10 +40,12 @@ pub enum Admission {
 }
 
 impl Situation {
-    /// Decides on a client with the given round trip to this node, whose `hello` has `waited`.
+    /// Decides what to do with a client's `hello`. `round_trip` is between the client and this
+    /// node, and `waited` is how long the `hello` has waited.
     #[must_use]
     pub fn admit(&self, wish: Relay, round_trip: Duration, waited: Duration) -> Admission {
-        // A client near the leader has about the leader's round trip. The margin allows for jitter.
+        // A client near the leader is about as far from this node as the leader is. The margin
+        // allows for jitter.
         let is_near = self.distance.is_some_and(|distance| round_trip < distance * 3 / 4);
         let may_wait = waited < LONGEST_WAIT;
         match (self.leader, self.tunnel) {

@@ -7,7 +7,7 @@
 //!
 //! When the leader or the link changes, the tunnel ends and its connections are closed. Their
 //! clients reconnect and resend, as after any lost connection. If a connection moved on to the next
-//! tunnel instead, its next write could overtake one that was lost with the last.
+//! tunnel instead, its next write could overtake a write that was lost in the old tunnel.
 //!
 //! A result is held back until this node has applied its entry, so that a stale read on the same
 //! connection sees the write.
@@ -45,7 +45,8 @@ pub fn transfer_time(bytes: usize) -> Duration {
 #[derive(Debug)]
 pub struct Tunnels<W> {
     route: Option<Route>,
-    /// The number of the current tunnel. It differs even if a route comes back.
+    /// The number of the current tunnel. Each tunnel gets a new number, even on a route that was
+    /// used before.
     number: u64,
     last_tag: u64,
     sent: BTreeMap<u64, Sent<W>>,
@@ -93,14 +94,14 @@ impl<W> Tunnels<W> {
         self.route
     }
 
-    /// Follows the way to another node that leads. If that ends a tunnel, returns its route: its
-    /// connections must then be closed.
+    /// Updates the route to the leader, which must be another node. If that ends a tunnel, returns
+    /// the old route. The caller must then close that tunnel's connections.
     pub fn follow(&mut self, route: Option<Route>) -> Option<Route> {
         if self.route == route {
             return None;
         }
         self.number += 1;
-        // This node must not acknowledge what its own state does not show.
+        // Held results count as lost too: this node must not acknowledge what it has not applied.
         let held = std::mem::take(&mut self.held).into_iter().map(|(_, sent, _)| sent);
         for sent in held.chain(std::mem::take(&mut self.sent).into_values()) {
             self.lose(sent);
@@ -154,8 +155,9 @@ impl<W> Tunnels<W> {
         }
     }
 
-    /// Whether the tunnel should be given up, because nothing finishes or this node lags. A
-    /// [write delay](crate::raft::Status::write_delay) would be the same at another node.
+    /// Whether the tunnel should be given up, because nothing finishes or this node lags. A [write
+    /// delay](crate::raft::Status::write_delay) extends the limits, because writes would be just as
+    /// slow at another node.
     #[must_use]
     pub fn is_stuck(&self, now: Moment, write_delay: Duration) -> bool {
         let extra = transfer_time(self.bytes) + write_delay * 2;

@@ -1,11 +1,12 @@
-//! Shows a waiting client that its node is slow, not gone. A ping of the client could not do that:
-//! on a narrow link it queues after the large requests that it asks about.
+//! Shows a waiting client that its node is slow, not gone. A ping from the client could not show
+//! that: on a slow link it would queue behind the large requests that the client is waiting for.
 
 use std::time::Duration;
 
 use super::transfer_time;
 
-/// How long a client is kept waiting without progress. It would fare no better at another node.
+/// For how long a client gets signs of life without any progress. This is long, because another
+/// node would be no faster.
 const DIRECT_PATIENCE: Duration = Duration::from_secs(30);
 /// The same on a relayed connection, where the follower may be at fault.
 const RELAYED_PATIENCE: Duration = Duration::from_secs(2);

@@ -2,9 +2,9 @@
 //! longer in the leader's memory.
 //!
 //! After a truncation the segments may contain an index more than once. The valid copy is the one
-//! with the term that the log now has at that index. It is in the last segment that contains this
-//! index or a lower one, after every point at which the log was shorter. Reading starts at the
-//! latest such point.
+//! with the term that the log now has at that index. That copy is in the last segment that contains
+//! this index or a lower one. It comes after every point at which the log was too short to include
+//! the index, so reading starts at the latest such point.
 
 use bytes::Bytes;
 

@@ -115,7 +115,7 @@ pub struct Options {
 pub struct Recovered {
     /// The newest term and vote.
     pub hard_state: HardState,
-    /// The entry before the first one here; zero when nothing was removed.
+    /// The last entry that was trimmed or that the checkpoint covers; zero if there is none.
     pub base: Position,
     /// The entries after `base` that were left on disk.
     pub unloaded: Unloaded,

@@ -59,8 +59,8 @@ impl Reader {
         Ok(format::decode_record(&self.window, offset - self.start, seed))
     }
 
-    /// The highest `synced` of the whole records from an offset on, chained or not; `None` if there
-    /// is no such record. Records begin at multiples of eight.
+    /// The highest `synced` of the complete records from an offset on, even if their `chain` does
+    /// not match; `None` if there is no such record. Records begin at multiples of eight.
     pub(super) fn most_synced(
         &mut self,
         from: usize,

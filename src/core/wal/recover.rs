@@ -46,8 +46,8 @@ pub(super) struct Tail {
     pub(super) sequence: u64,
     /// The segment is full, so the next record goes into a new one.
     pub(super) sealed: bool,
-    /// The offset up to which a record shows the segment to be durable. Later data was readable,
-    /// but may exist only in the page cache.
+    /// The offset up to which the segment is durable, as proved by a later record. Data after it
+    /// was readable, but may exist only in the page cache.
     pub(super) vouched: u64,
     /// The offset of the next record.
     pub(super) end: u64,

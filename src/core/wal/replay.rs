@@ -31,7 +31,8 @@ impl Keep {
 pub struct Replay {
     keep: Keep,
     terms: Terms,
-    /// The entry before the first one that the checkpoint lacks.
+    /// The last entry that need not be replayed, because it was trimmed or the checkpoint covers
+    /// it.
     base: Position,
     /// The bytes of the entries up to `base`.
     settled_bytes: u64,
@@ -46,7 +47,8 @@ pub struct Replay {
 pub struct Replayed {
     /// The terms of all entries.
     pub terms: Terms,
-    /// The entry before the first one that the checkpoint lacks.
+    /// The last entry that need not be replayed, because it was trimmed or the checkpoint covers
+    /// it.
     pub base: Position,
     /// The entries after `base` that were left on disk.
     pub unloaded: Unloaded,
@@ -72,7 +74,7 @@ impl Replay {
     /// Adds the next entry.
     ///
     /// # Errors
-    /// If the entry leaves a gap or its term falls.
+    /// If the entry leaves a gap, or its term is lower than the last entry's.
     pub fn append(&mut self, entry: Entry) -> Result<(), &'static str> {
         let last = self.terms.last();
         let position = entry.position();

@@ -34,7 +34,7 @@ impl Terms {
     /// Appends an entry's position.
     ///
     /// # Panics
-    /// When it leaves a gap or its term falls.
+    /// If the position leaves a gap, or its term is lower than the last entry's.
     pub fn append(&mut self, position: Position) {
         let last = self.last;
         assert!(position.index == last.index.next(), "{position} after {last} leaves a gap");

@@ -181,7 +181,7 @@ impl Wal {
     fn remove_until(&mut self, through: Index) -> Result<(), StoreError> {
         let current = self.segment.extent();
         let mut keep = 0;
-        // A truncation that is not written yet needs its segments too.
+        // A staged truncation also needs the segments with the entries that it removes.
         let mut cuts_from = self.staged.cuts_from;
         let all = self.sealed.iter().chain([&current]).enumerate();
         for (place, extent) in all.collect::<Vec<_>>().into_iter().rev() {

@@ -21,7 +21,7 @@ pub const FORWARD_PATH: &str = "/v1/forward";
 /// The size limit of a message with answers.
 pub const ANSWERS_BYTES: usize = 256 << 20;
 
-/// No further item is added to a message of this size.
+/// Once a message has reached this size, no further item is added to it.
 const PACK_BYTES: usize = 128 << 10;
 
 /// An item's size apart from its command or result.
@@ -102,7 +102,7 @@ enum ResultCode {
     /// A map with named fields, so that later versions can add some.
     #[serde(rename = "s")]
     Status(Bytes),
-    /// This and the following are the results of `resolve`.
+    /// This variant and the next two are the results of `resolve`.
     #[serde(rename = "e")]
     Executed(Bytes),
     #[serde(rename = "n")]

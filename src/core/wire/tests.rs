@@ -162,7 +162,7 @@ proptest! {
         prop_assert_eq!(&frame_of(std::slice::from_ref(&message))[SEAL_BYTES..], derived(&message));
     }
 
-    /// However a message is damaged, the specialized decoder agrees with serde.
+    /// No matter how a message is damaged, the specialized decoder agrees with serde.
     #[test]
     fn what_is_read_by_hand_is_what_serde_reads(
         bytes in damaged(message().prop_map(|message| derived(&message))),

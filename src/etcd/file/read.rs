@@ -12,7 +12,7 @@ use super::users;
 use crate::lease::{MAX_TTL_SECONDS, MIN_TTL_SECONDS};
 
 const DIGEST_BYTES: u64 = 32;
-/// etcd recognizes a checksum by the bytes that follow the last whole block.
+/// etcd assumes that a file has a checksum if extra bytes follow its last whole block of this size.
 const BLOCK_BYTES: u64 = 512;
 const READ_BYTES: usize = 1 << 20;
 

@@ -1,5 +1,6 @@
-//! Reads the keys of one of etcd's files. It stores them by revision, so a scan notes where each key's
-//! newest version is. That takes memory for the names of the keys, but not for their values.
+//! Reads the keys of one of etcd's files. The file is ordered by revision, so a scan notes where
+//! each key's newest version is. That takes memory for the names of the keys, but not for their
+//! values.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +14,8 @@ use super::read::EtcdFile;
 use super::stored::{parse_revision, version_of};
 use crate::messages::KeyValue;
 
-/// What the history counts for a change, apart from its key and the value that it replaced.
+/// The bytes that the history counts for a change, in addition to its key and the value that it
+/// replaced.
 const CHANGE_BYTES: u64 = 160;
 
 /// The keys of a file at one revision.

@@ -11,8 +11,8 @@ use crate::messages::KeyValue;
 
 pub(super) const COMPACTIONS: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
 
-/// The transaction of a file that a node has written. etcd keeps the bucket `quorate` for ever, but
-/// its contents are out of date after any further transaction.
+/// The transaction number of a file that a Quorate node has written. etcd never removes the bucket
+/// `quorate`, but that bucket is out of date after any later transaction.
 pub(super) const OWN_TRANSACTION: u64 = 1;
 
 /// What a node's snapshot holds beyond etcd's data.

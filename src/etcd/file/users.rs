@@ -14,7 +14,8 @@ const PERMISSIONS: [(Permission, PermissionType); 3] = [
     (Permission::ReadWrite, PermissionType::ReadWrite),
 ];
 
-/// Stands for a password that etcd cannot check. It matches none, and can be changed.
+/// The hash that is stored for a password that etcd cannot check. No password matches it, but a new
+/// password can be set.
 const NO_MATCH: &str = "!";
 
 #[derive(Clone, PartialEq, Message)]
@@ -70,8 +71,8 @@ fn decode<T: Message + Default>(row: &Row) -> Result<T, String> {
     })
 }
 
-/// bcrypt's hash has a random salt, so the salt that is derived from it is as good as a random one.
-/// All nodes must derive the same.
+/// Converts a bcrypt hash to a password. All nodes must get the same salt, so it is derived from
+/// the hash. That is as good as a random salt, because bcrypt's own salt is random.
 fn of_bcrypt(name: &str, hash: String) -> Password {
     let digest: [u8; 32] = Sha256::new().chain_update(&hash).chain_update(name).finalize().into();
     let salt = digest.first_chunk().copied().unwrap_or_default();

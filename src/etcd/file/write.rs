@@ -14,7 +14,8 @@ use super::bolt::{self, Rows};
 use super::stored::{COMPACTIONS, Lease, OWN_TRANSACTION, Own, entry_of, revision_key};
 use super::users;
 
-/// How much of the history a snapshot holds. Listing it takes as much memory at most.
+/// The most history that a snapshot holds. Listing that history takes at most the same amount of
+/// memory.
 const HISTORY_BYTES: usize = 64 << 20;
 
 /// The size and the pieces of a snapshot of `state`, which `head` describes. This sorts all keys, so it
@@ -49,8 +50,9 @@ pub fn snapshot(state: StateMachine, head: Head) -> (u64, impl Iterator<Item = B
     (bytes + Sha256::output_size() as u64, pieces)
 }
 
-/// From 3.6 on, etcd takes a file with `confState` and `term` for one of 3.5, and upgrades it
-/// (`etcd:server/storage/schema/schema.go`). A restore replaces their values.
+/// The rows of the bucket `meta`. etcd 3.6 and later treat a file with `confState` and `term` as
+/// written by 3.5, and upgrade it (`etcd:server/storage/schema/schema.go`). A restore replaces the
+/// values of both rows.
 fn meta(compacted: u64) -> Vec<(Bytes, Bytes)> {
     let one = || Bytes::copy_from_slice(&1_u64.to_be_bytes());
     let mut rows = vec![
@@ -71,12 +73,12 @@ fn lease((lease, ttl_ms): &(u64, u64)) -> (Bytes, Bytes) {
 
 struct Keys {
     versions: Versions,
-    /// Set once a row has a stand-in for its value, so that it is never sent.
+    /// Set once a lost value was replaced by zeros, so that its row is never sent.
     is_lost: Arc<AtomicBool>,
 }
 
-/// If no key has the newest revision, an empty row stands for it. etcd's tools write the same, and take
-/// the revision from the last row (`etcd:etcdutl/snapshot/v3_snapshot.go`).
+/// If no key has the newest revision, an empty row is added for that revision. etcd's tools write
+/// the same row, and read the revision from the last row (`etcd:etcdutl/snapshot/v3_snapshot.go`).
 impl Rows for Keys {
     fn count(&self) -> usize {
         let count = self.versions.count();

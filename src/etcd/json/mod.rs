@@ -57,7 +57,7 @@ fn next_within<T: DeserializeOwned>(
     if input.trim_ascii_start().first().is_some_and(|first| *first != b'{') {
         return Err(Error::new(Code::InvalidArgument, "a request must be a JSON object"));
     }
-    // Most messages are too short to have too many brackets, and need no count.
+    // A message within `most` bytes cannot have too many brackets, so try that without counting.
     if let Some(found) = first_message(&input[..input.len().min(most)])? {
         return Ok(Some(found));
     }
@@ -117,7 +117,7 @@ fn enclosed<T: Serialize>(before: &str, message: &T, after: &str) -> Bytes {
 
 fn invalid(error: &serde_json::Error) -> Error {
     let mut message = error.to_string();
-    // These two texts are etcd's, which have no position.
+    // These two texts come from etcd, which adds no position to them.
     if [fields::BAD_BASE64, enums::UNKNOWN].iter().any(|text| message.starts_with(text))
         && let Some(position) = message.rfind(" at line ")
     {

@@ -53,7 +53,7 @@ pub(super) fn txn(request: &TxnRequest, limits: &Limits) -> Result<(), Error> {
     totals.check(request, limits, limits.txn_ops, 1)?;
     let most_parts = limits.txn_ops.saturating_mul(NESTED_LISTS);
     at_most(totals.parts, most_parts, "operations and comparisons in a transaction")?;
-    // A range may visit every key, so nesting allows no more of them than a flat transaction has.
+    // A range may visit every key, so allow no more ranges in all than a flat transaction can have.
     at_most(totals.ranges, limits.txn_ops.saturating_mul(LISTS), "ranges in a transaction")?;
     size(request.encoded_len() as u64 + totals.parts * PART_OVERHEAD_BYTES, limits)
 }
@@ -66,8 +66,8 @@ struct Totals {
 }
 
 impl Totals {
-    /// Checks and counts one level. Each list may have `room` elements, and nested transactions get
-    /// what the longest list leaves of that.
+    /// Checks and counts one level. Each list may have `room` elements. Nested transactions get
+    /// `room` minus the length of this level's longest list.
     fn check(
         &mut self,
         txn: &TxnRequest,
@@ -102,7 +102,8 @@ impl Totals {
     }
 }
 
-/// etcd lets a comparison that it does not understand hold. That would run a guarded write.
+/// Checks a comparison. etcd treats an unknown comparison as true, which would run the write that
+/// it guards, so it is refused here.
 fn comparison(compare: &Compare) -> Result<(), Error> {
     require_key(&compare.key)?;
     let Compare { result, target, .. } = *compare;

@@ -1,8 +1,10 @@
-//! Answers a write whose entries have no room in its reply, which every node caches for retries.
+//! Answers a write whose returned entries are too large for its reply, which every node caches for
+//! retries.
 //!
-//! The write is sent again without what it reads. Those entries come from the history: from the
-//! revision before the write if nothing has changed them at that point of the transaction, or from
-//! the write's own revision if nothing changes them later. Any other range stays in the log.
+//! The write is sent again without its reads, and their entries are then read from the history. If
+//! no earlier operation of the transaction changes them, they are read at the revision before the
+//! write. Otherwise, if no later operation changes them, they are read at the write's own revision.
+//! Any other range stays in the log entry.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +22,7 @@ use crate::messages::{
 };
 use crate::store::{Store, mismatch};
 
-/// Repeats a delete that has failed with `failure`, if that is for the size of its answer.
+/// Repeats a delete if its `failure` says that the answer was too large.
 pub(super) async fn delete(
     store: &impl Store,
     request: DeleteRangeRequest,
@@ -32,7 +34,7 @@ pub(super) async fn delete(
     response.responses.pop().and_then(|op| op.response_delete_range).ok_or_else(mismatch)
 }
 
-/// Repeats a transaction that has failed with `failure`, if that is for the size of its answer.
+/// Repeats a transaction if its `failure` says that the answer was too large.
 pub(super) async fn txn(
     store: &impl Store,
     request: &TxnRequest,
@@ -166,7 +168,8 @@ impl Planner<'_> {
     }
 }
 
-/// This node has applied the first attempt, and catches up if it lacks a revision.
+/// A serializable read of a key or range. That is enough, because this node has applied the first
+/// attempt, and catches up if it lacks a revision.
 fn plain(key: &Bytes, range_end: &Bytes) -> RangeRequest {
     RangeRequest {
         key: key.clone(),

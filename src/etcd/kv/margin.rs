@@ -20,7 +20,8 @@ pub(super) async fn limits_for(store: &impl Store, request: &TxnRequest) -> Resu
         (limits.value_bytes + 1..=higher.value_bytes).contains(&(put.value.len() as u64))
     };
     let Some(put) = only_put(request).filter(needs_margin) else { return Ok(limits) };
-    // Otherwise the answer would show whether a forbidden key is near the limit.
+    // Check the right to write first, or the answer would show whether a forbidden key's value is
+    // near the limit.
     let write = WriteOp::Delete { key: put.key.clone(), return_previous: false };
     Box::pin(store.permit(&write)).await?;
     let stored = Box::pin(store.state()).await?.value_length(&put.key);

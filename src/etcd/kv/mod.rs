@@ -11,8 +11,8 @@
 //! | `large_answers.rs` | reads a write's entries from the history if the log has no room for them |
 //! | `read_txn.rs` | runs a transaction without writes as reads at one revision |
 //!
-//! Forms that need [level](quorate_core::levels) 2 are used only where no older form has the same
-//! meaning, so most requests work during an upgrade.
+//! A request is translated to a command of [level](quorate_core::levels) 2 only if no older command
+//! has the same meaning, so most requests work during an upgrade.
 
 mod checks;
 mod compare;

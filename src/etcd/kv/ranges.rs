@@ -15,8 +15,9 @@ use crate::messages::{
 };
 use crate::store::{Store, mismatch};
 
-/// Go's STM reads serializably at a revision that another node gave it. This node may not have
-/// applied that one yet, so it catches up before it calls a revision a future one.
+/// Reads a range. The STM of etcd's Go client makes serializable reads at a revision that it got
+/// from another node. This node may not have applied that revision yet, so it catches up before it
+/// reports a future revision.
 pub(super) async fn read(
     store: &impl Store,
     request: &RangeRequest,
@@ -93,7 +94,7 @@ fn scan(request: &RangeRequest, keys: KeyRange) -> Scan {
     let limit = match positive(request.limit) {
         _ if filters != [0; 4] => 0,
         limit if by_key => limit,
-        // Given a target but no direction, etcd sorts only the first keys.
+        // With a sort target but no sort order, etcd sorts only the first `limit + 1` keys.
         limit if limit > 0 && request.sort_order() == SortOrder::None => limit + 1,
         _ => 0,
     };
@@ -106,7 +107,7 @@ fn scan(request: &RangeRequest, keys: KeyRange) -> Scan {
     }
 }
 
-/// Builds the response, and does the filtering, sorting and cutting that the store has left.
+/// Builds the response. Filters, sorts and limits the entries where the store has not done so.
 pub(super) fn response(request: &RangeRequest, result: Success) -> Result<RangeResponse, Error> {
     let (revision, count, mut entries, more) = match result {
         Success::Get { revision, entry, .. } => {

@@ -39,7 +39,7 @@ pub(super) async fn try_execute(
                 Ok(reader.header.map(|header| TxnResponse { header: Some(header), ..response }))
             }
             Err(_) if reader.lost_revision => Ok(None),
-            // The compaction may be newer than the comparisons, so they are made again after it.
+            // The compaction may have happened after the comparisons, so evaluate them again.
             Err(_) if reader.compacted > compacted => {
                 reader = Reader { header: None, budget: ReadBudget::default(), ..reader };
                 continue;

@@ -1,8 +1,8 @@
 //! Runs a transaction through the log.
 //!
-//! The past does not change, so ranges at a given revision are read outside the log. Whether that
-//! revision can be read does change, so the log decides it: a [`Step::Require`] takes the range's
-//! place. As in etcd, the transaction fails only if it takes that branch.
+//! Old revisions never change, so ranges at a given revision are read outside the log. But whether
+//! that revision can be read does change, so that is checked in the log: a [`Step::Require`] takes
+//! the range's place. As in etcd, the transaction fails only if it takes that branch.
 
 use quorate_core::kv::{COMPACTED_REVISION, FUTURE_REVISION, Step};
 use quorate_core::levels::V0_4;
@@ -17,7 +17,8 @@ use crate::messages::{
 };
 use crate::store::{Store, mismatch};
 
-/// The inner failure is that of an answer which is too large. Nothing was written then.
+/// Runs a transaction. The inner `Failure` means that the answer was too large, and that nothing
+/// was written.
 pub(super) async fn execute(
     store: &impl Store,
     txn: &TxnRequest,
@@ -30,8 +31,8 @@ pub(super) async fn execute(
         Err(failure) if failure.code == ErrorCode::TooLarge => return Ok(Err(failure)),
         result => result.map_err(abort_error)?,
     };
-    // A revision that did not exist may have been written before the transaction. If this read
-    // fails, that matters only to a range in the branch that was taken.
+    // Read again: a revision that did not exist at first may have been written just before the
+    // transaction. If this read fails, that matters only to a range in the branch that was taken.
     drop(old.read(store).await);
     let Success::Transaction { revision, .. } = result else { return Err(mismatch()) };
     let current = revision - u64::from(has_written(&result));
@@ -73,7 +74,8 @@ impl<'a> OldRanges<'a> {
     async fn read(&mut self, store: &impl Store) -> Result<(), Error> {
         let unread = self.ranges.iter_mut().filter(|(_, read)| *read == Err(FUTURE_REVISION));
         for (range, outcome) in unread {
-            // A node that lags would take an existing revision for a future one.
+            // Read linearizably, or a lagging node would mistake an existing revision for a future
+            // one.
             let linearizable = RangeRequest { serializable: false, ..range.clone() };
             match ranges::read(store, &linearizable).await {
                 Ok(response) => {

@@ -33,7 +33,7 @@ pub(super) async fn execute(store: &impl Store, op: WriteOp) -> Result<OpResult,
     }
 }
 
-/// Whether the store limits the keys that the write removes, or that its lease has.
+/// Whether the store limits how many keys this write may remove, or how many its lease may have.
 fn is_limited(op: &WriteOp) -> bool {
     matches!(
         op,
@@ -43,8 +43,8 @@ fn is_limited(op: &WriteOp) -> bool {
     )
 }
 
-/// The same write without those limits, or with the higher one that version 0.3.0 has for deletes.
-/// It is only the second choice, because older versions cannot read it.
+/// The same write without the limits on the number of keys, or else with the higher limit that
+/// version 0.3.0 has for deletes. This form is tried second, because older versions cannot read it.
 fn with_higher_limits(op: WriteOp, can_lift: bool) -> Option<WriteOp> {
     let deletes = contains(&op, |op| matches!(op, WriteOp::DeleteRange { .. }));
     let mut txn = match op {

@@ -5,8 +5,9 @@
 //!   Message      ◄── WatchStream ◄── Notice   ◄──┘
 //! ```
 //!
-//! A stream handles one request at a time, and even a refusal makes the round trip. So responses
-//! are in the order of their requests, which is how etcd's clients match them.
+//! A stream handles one request at a time, and even a refused request makes the round trip to the
+//! node's watches. So responses are in the order of their requests, which is how etcd's clients
+//! match them.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +27,8 @@ pub use translate::event;
 
 /// The id in responses that belong to no single watch.
 const NO_WATCH: i64 = -1;
-/// A watch that has not asked for fragments ends at a revision whose events exceed this size. No
-/// client of gRPC takes a longer message.
+/// A watch that has not asked for fragments is ended if the events of one revision exceed this
+/// size. No gRPC client accepts a longer message.
 const LONGEST_MESSAGE: usize = i32::MAX as usize;
 
 /// The watches of one stream, and the responses that wait for the client.
@@ -110,7 +111,8 @@ impl WatchStream {
         self.abandoned.len() - before
     }
 
-    /// The watch that a request would create, for a caller whose check of rights has to wait.
+    /// The watch that a request would create. It lets a caller check the rights in advance, if that
+    /// check has to wait.
     #[must_use]
     pub fn watch_of(&self, request: &WatchRequest) -> Option<Watch> {
         translate::watch(request.create_request.as_ref()?, &self.limits, self.progress_ms).ok()

@@ -65,8 +65,8 @@ impl Outbox {
         self.queue.push_back(Queued::Whole(Message { response, shared: vec![events] }));
     }
 
-    /// Raises the header of a watch's last replayed message. Some clients resume from the header,
-    /// so it never names a revision whose events are still to come.
+    /// Raises the revision in the header of a watch's last replayed message. Some clients resume
+    /// from that revision, so a header never names a revision whose events are still to come.
     pub(super) fn replayed_to(&mut self, id: i64, revision: u64) {
         if let Some((position, _)) = self.open.remove(&id)
             && let Some(Queued::Whole(message)) = self.queue.get_mut(position)

@@ -28,7 +28,7 @@ pub(super) fn watch(
 }
 
 fn keys(request: &WatchCreateRequest, limits: &Limits) -> Result<Watched, String> {
-    // The key that follows the longest one has one more byte.
+    // Allow one more byte, so that a range can end just after a key of the greatest length.
     let longest = request.key.len().max(request.range_end.len()) as u64;
     if longest > limits.key_bytes + 1 {
         let limit = limits.key_bytes;
@@ -55,7 +55,7 @@ pub(super) fn cancel_reason(error: &Error) -> String {
     format!("rpc error: code = {:?} desc = {}", error.code, error.message)
 }
 
-/// Converts an event. That of a deleted key has only the key and the revision.
+/// Converts an event. The event of a deletion has only the key and the revision.
 #[must_use]
 pub fn event(event: &native::Event) -> Event {
     let entry = KeyValue::from(event.entry.clone());

@@ -13,7 +13,7 @@ pub fn end(certificate: &CertificateDer<'_>) -> Option<u64> {
     validity(certificate).map(|(_, end)| end)
 }
 
-/// When a certificate becomes valid and when it expires. An earlier time counts as 1970.
+/// When a certificate becomes valid and when it expires. A time before 1970 counts as 1970.
 pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<(u64, u64)> {
     let parsed = parse(certificate)?;
     let seconds = |time: ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0);
@@ -33,13 +33,14 @@ pub(super) fn serial(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     Some(parse(certificate)?.serial.to_bytes_be())
 }
 
-/// Whether it is unclear whom a certificate stands for.
+/// Whether a certificate has several common names, so that its owner is unclear.
 #[must_use]
 pub fn has_several_names(certificate: &CertificateDer<'_>) -> bool {
     parse(certificate).is_some_and(|parsed| parsed.subject().iter_common_name().count() > 1)
 }
 
-/// Leaves the extensions to webpki, so that one that is odd hides neither name nor expiry.
+/// Parses a certificate without its extensions, which webpki checks. So an unusual extension cannot
+/// make the name or the expiry unreadable.
 fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
     let mut parser = X509CertificateParser::new().with_deep_parse_extensions(false);
     parser.parse(certificate).ok().map(|(_, parsed)| parsed)

@@ -19,9 +19,10 @@ pub enum Usage {
 pub enum Fault {
     /// It does not lead to a trusted CA.
     UnknownIssuer,
-    /// One of its certificates has expired or is not valid yet. The text follows the file's name.
+    /// One of its certificates has expired or is not valid yet. The text is printed after the
+    /// file's name.
     Time(String),
-    /// Any other reason, in words that follow the file's name.
+    /// Any other reason. The text is printed after the file's name.
     Other(String),
 }
 

@@ -372,7 +372,7 @@ fn server(
     };
     let mut config = builder.with_single_cert(chain, key).map_err(name_files)?;
     if matches!(role, Role::Server { .. }) {
-        // The first that the client offers wins. `accept` may move the last one to the front.
+        // The first of these that the client offers is chosen. `accept` may move `h2` to the front.
         config.alpn_protocols = ["http/1.1", "http/1.0", "h2"].map(Vec::from).into();
     }
     Ok(config)

@@ -33,11 +33,12 @@ pub struct Rules {
 pub(super) type Revoked = BTreeSet<Vec<u8>>;
 
 impl Rules {
-    /// Leaves out the suites that are not allowed. A version without suites is not spoken.
+    /// Leaves out the suites that are not allowed. A TLS version that has no suite left is
+    /// disabled.
     pub(super) fn restrict(&self, provider: &mut CryptoProvider) {
         provider.cipher_suites.retain(|suite| {
             let name = suite.suite().as_str().unwrap_or_default();
-            // Go also writes the suites of ChaCha20 without their hash.
+            // Go also names the ChaCha20 suites without the suffix `_SHA256`.
             let is_named = |it: &String| *it == name || format!("{it}_SHA256") == name;
             match suite.tls13() {
                 Some(_) => !self.refuses_1_3,
@@ -73,8 +74,9 @@ impl Rules {
     }
 }
 
-/// Reads lists in PEM, or one in DER. As in etcd, a serial number counts whoever has signed the list:
-/// a list can only refuse certificates. webpki would not read OpenSSL's lists of version 1.
+/// Reads revocation lists in PEM, or a single list in DER. As in etcd, it does not matter who
+/// signed a list, because a list can only refuse certificates. webpki is not used, because it
+/// cannot read the version 1 lists that OpenSSL writes.
 pub(super) fn read_revoked(file: &Path) -> Result<Revoked, String> {
     let name = file.display();
     let mut bytes = Vec::new();

@@ -152,7 +152,7 @@ impl Book {
         Some(call)
     }
 
-    /// Forgets a write, but not its id.
+    /// Forgets a write, but keeps its id unanswered, so that the id is not acknowledged.
     pub(super) fn give_up(&mut self, token: u64) {
         let Some(id) = self.calls.get(&token).and_then(|call| call.id) else { return };
         let ordinal = self.ordinals.get(&id).copied();
@@ -214,7 +214,7 @@ impl Book {
     }
 
     /// The id and token of the next call to send. Resends come first, together and in id order.
-    /// Nothing is sent until the writes that followed them have been answered.
+    /// While a resend is due, nothing is sent until the later writes in flight have been answered.
     pub(super) fn next(&mut self, window: u64) -> Option<(u64, u64)> {
         if self.awaits(FIRST) {
             return None;

@@ -13,17 +13,18 @@ use crate::wire::client::{Leader, Relay, Welcome};
 
 /// A node is near if a connection to it opens within this time.
 const NEAR: Duration = Duration::from_millis(5);
-/// The same for a loopback address, where a few milliseconds mean a busy machine.
+/// Like `NEAR`, for a loopback address. There a few milliseconds only mean that the machine is
+/// busy.
 const NEAR_ON_LOOPBACK: Duration = Duration::from_millis(15);
-/// The shortest delay of an address that is only a fallback.
+/// The shortest delay before a fallback address is dialed.
 const FALLBACK_DELAY: Duration = Duration::from_millis(500);
-/// How often that delay may double.
+/// How many times the fallback delay may double.
 const MOST_DOUBLINGS: u32 = 6;
 
 /// When a client learns the members' addresses. It follows a redirect to the leader in any case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Learning {
-    /// It keeps to its endpoints.
+    /// The client uses only the endpoints that it was given.
     Never,
     /// From the replies to `members`.
     WhenAsked,
@@ -78,7 +79,7 @@ pub(super) struct Dialing {
     is_redirected: bool,
     /// The addresses that failed or refused the client since it was last served.
     failed: BTreeSet<String>,
-    /// How many races a fallback has won since then.
+    /// How many races a fallback address has won since the client was last served.
     fallbacks: u32,
 }
 
@@ -169,7 +170,7 @@ impl Session {
     /// The relay option to send in `hello`. With `None`, the client neither races nor probes.
     pub(super) fn wish(&self) -> Option<Relay> {
         let wish = self.config.relay.filter(|_| !self.config.pinned)?;
-        // A second handshake as slow as this one could use up the deadline.
+        // Stay on this node: a second handshake as slow as this one could use up the deadline.
         if self.dialing.opening > self.config.silence {
             return Some(Relay::Always);
         }

@@ -4,10 +4,10 @@
 //! All connections of a client share one [`Home`]. The driver shows it each reply to `hello`
 //! ([`Home::judge`]) before the session, probe or watcher sees that reply.
 //!
-//! * The cluster's name is given, or else it is the name on which the listed nodes agree. It never
-//!   changes. A restored store has the same name, and is left to the session and the watcher.
-//! * A listed address is asked for its name unless a node counts it among its members. So a correct
-//!   list costs no connection and no wait, even if some of its nodes are far away or dead.
+//! * The user gives the cluster's name, or else it is the name on which the listed nodes agree. It
+//!   never changes. A restored store has the same name, so the session and the watcher detect it.
+//! * A listed address is asked for its cluster's name, unless a node reports it as a member. So a
+//!   correct list costs no connection and no wait, even if some of its nodes are far away or dead.
 //! * Nodes up to 0.3.0 do not name their cluster when they refuse. Their refusal of a session
 //!   counts once the address is known to belong to the cluster. Their refusal of a token also
 //!   counts if the other listed nodes confirm it.
@@ -26,7 +26,8 @@ use crate::wire::client::{ErrorCode, Failure, Introduction};
 
 /// The longest wait for the names of other nodes.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The longest wait once most listed nodes agree. The rest cannot be the intended cluster.
+/// The longest wait once most listed nodes agree. A minority with another name would not be the
+/// cluster that the user intended.
 const SHORT_PATIENCE: Duration = Duration::from_millis(250);
 
 /// What to do with a reply to `hello`.
@@ -37,8 +38,8 @@ pub enum Verdict {
     /// Drop the reply and treat the connection as lost, for this reason.
     PassOver(String),
     /// Send these addresses a sessionless `hello` with the same token. Pass their answers to
-    /// [`Home::hear`] until [`Home::awaits`] is false or [`Home::patience`] is over, and then
-    /// all of them to [`Home::conclude`].
+    /// [`Home::hear`] until [`Home::awaits`] is false or [`Home::patience`] is over. Then pass all
+    /// the answers to [`Home::conclude`].
     Ask(Vec<String>),
     /// Replace the reply with this refusal.
     Refuse(Failure),
@@ -53,9 +54,10 @@ pub struct Home {
     pub(super) stores: KnownStores,
     /// The name that each address gave last.
     named: BTreeMap<String, String>,
-    /// The members that nodes reported while the name was open.
+    /// The members that nodes reported before the cluster's name was settled.
     members: BTreeSet<String>,
-    /// Why the list is refused. This is final: later, only the wrong node might answer.
+    /// Why the list of addresses is refused. This is final, because on a later attempt the wrong
+    /// node might be the only one that answers.
     disagreement: Option<String>,
     /// The addresses that the user has been warned about.
     reported: BTreeSet<String>,
@@ -96,7 +98,8 @@ impl Home {
         if !is_expiry && !self.named.contains_key(address) {
             unknown.extend(self.listed.iter().map(String::as_str));
         }
-        // A node that refuses the token would refuse the question too.
+        // Do not ask this node again: if it refused the token, it would refuse a second `hello`
+        // too.
         unknown.remove(address);
         if is_expiry && reply.cluster.is_none() && !self.is_own(address) {
             unknown.insert(address);
@@ -130,7 +133,7 @@ impl Home {
         }
     }
 
-    /// How long to wait for the answers, counted from the questions.
+    /// How long to wait for the answers, counted from when the questions were sent.
     #[must_use]
     pub fn patience(&self) -> Duration {
         let has_majority = 2 * self.unaccounted().count() < self.listed.len();
@@ -178,8 +181,9 @@ impl Home {
         std::mem::take(&mut self.warnings)
     }
 
-    /// Takes nodes of other clusters out of a race, which a near one would always win. They are
-    /// still dialed when it is their turn, because the address may return to the cluster.
+    /// Removes nodes of other clusters from a race, because a near one would always win. Such an
+    /// address is still dialed in its turn as the preferred address, because it may lead to the
+    /// client's cluster again.
     pub fn thin_out(&self, dial: &mut Dial) {
         let is_foreign = |address: &str| self.named.contains_key(address) && !self.is_own(address);
         dial.others.retain(|(address, _)| self.name.is_none() || !is_foreign(address));

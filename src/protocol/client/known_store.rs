@@ -1,6 +1,6 @@
 //! Checks that the nodes at learned addresses have the client's store. Such an address may lead to
-//! another cluster of the same name, for example if the client uses a port forward. So only a node
-//! at a listed address can introduce a store, also after a restore.
+//! another cluster of the same name, for example if the client uses a port forward. So the client
+//! accepts a new store only from a node at a listed address, even after a restore.
 //!
 //! The driver applies this to each reply that [`Home::judge`] has believed: it asks the
 //! [witnesses](Home::witnesses), passes their answers to [`Home::hear`] until
@@ -19,15 +19,15 @@ const UNCONFIRMED: &str =
 /// The stores that nodes have reported. 0 stands for a node that knows none.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KnownStores {
-    /// The latest store of a listed node.
+    /// The store that a listed node reported last.
     own: Option<u64>,
-    /// The latest store at each other address.
+    /// The store that was last reported at each learned address.
     learned: BTreeMap<String, u64>,
 }
 
 impl KnownStores {
     pub(super) fn hear_listed(&mut self, reply: &Introduction) {
-        // A node that is still catching up does not undo what another has said.
+        // A node that is still catching up reports store 0, which must not replace a known store.
         self.own = told(reply).filter(|store| *store != 0).or(self.own).or(told(reply));
     }
 
@@ -41,7 +41,7 @@ impl KnownStores {
 }
 
 impl Home {
-    /// The addresses to send a sessionless `hello`, before the store of `reply` is judged.
+    /// The addresses that must get a sessionless `hello` before the store of `reply` is judged.
     #[must_use]
     pub fn witnesses(&self, address: &str, reply: &Introduction) -> Vec<String> {
         let mut witnesses = Vec::new();
@@ -55,7 +55,7 @@ impl Home {
         witnesses
     }
 
-    /// Whether the node is known to have the client's store, or may introduce one.
+    /// Whether the node is known to have the client's store, or is listed and so trusted with any.
     #[must_use]
     pub fn has_own_store(&self, address: &str, reply: &Introduction) -> bool {
         self.is_listed(address) || self.stores.own == Some(self.stores.of(address, reply))
@@ -71,7 +71,7 @@ impl Home {
     /// Accepts or ignores a reply. Call this after the witnesses have been asked.
     pub fn judge_store(&mut self, address: &str, reply: &Introduction) -> Verdict {
         match (self.stores.own.unwrap_or(0), self.stores.of(address, reply)) {
-            // No node has a store while a member runs 0.1.0.
+            // Both numbers may be 0: the store has no number while a member runs version 0.1.0.
             (own, theirs) if own == theirs || self.is_listed(address) => Verdict::Believe,
             (0, _) | (_, 0) => Verdict::PassOver(UNCONFIRMED.to_owned()),
             _ => self.pass_over(address, OTHER_STORE.to_owned()),

@@ -217,7 +217,7 @@ impl Session {
         }
     }
 
-    /// Leaves a node that answers, or may yet answer.
+    /// Leaves a node that is not known to be unreachable: it answers, or may still answer.
     pub(super) fn depart(&mut self, next: Option<String>) {
         self.move_on(next, false);
     }

@@ -88,8 +88,9 @@ pub struct Config {
     pub pinned: bool,
     /// When the client adds the members' addresses to its endpoints. Never if it is pinned.
     pub learning: Learning,
-    /// When a follower should serve the connection instead of redirecting it. Ignored if pinned.
-    /// With this, the client also looks for the nearest node, and asks others about a silent one.
+    /// When a follower should serve the connection instead of redirecting it. Ignored if pinned. If
+    /// this is set, the client also looks for the nearest node, and asks other nodes who leads when
+    /// its own node is silent.
     pub relay: Option<Relay>,
     /// Connect without a session, so a write that may have been executed is never resent.
     pub sessionless: bool,
@@ -129,7 +130,7 @@ impl Config {
     }
 }
 
-/// Leaves out the token.
+/// Formats the configuration without the token.
 impl std::fmt::Debug for Config {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.debug_struct("Config")
@@ -329,7 +330,8 @@ impl Session {
         self.greet(address, None);
     }
 
-    /// Like [`Self::connected_to`], if the connection took `opening`, perhaps in an earlier race.
+    /// Like [`Self::connected_to`], for a connection that took `opening` to open, perhaps in an
+    /// earlier race.
     pub fn connected_after(&mut self, now: Moment, address: &str, opening: Duration) {
         self.advance(now);
         self.greet(address, Some(opening));

@@ -1,5 +1,5 @@
-//! Tells a slow node from a lost one. Leaving a slow node only adds to its load, because all
-//! unanswered writes are sent again.
+//! Distinguishes a slow node from a lost one. Leaving a slow node only adds to its load, because
+//! all unanswered writes are sent again.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use crate::types::Moment;
 const OVERDUE: Duration = Duration::from_millis(400);
 /// How long a node may answer only pings, as a multiple of the allowed silence.
 const PINGED_SILENCES: u32 = 3;
-/// With this many bytes in flight, a ping may be stuck in the queue of a narrow link.
+/// With this many bytes in flight, a ping may be stuck in the queue of a low-bandwidth link.
 const LARGE_BYTES: u64 = 64 << 10;
-/// How often the allowed silence may double.
+/// How many times the allowed silence may double.
 const MOST_DOUBLINGS: u32 = 3;
 
 /// What the client knows about the current wait for answers.
@@ -25,7 +25,8 @@ pub(super) struct Patience {
     pub(super) has_signs: bool,
     /// An upper bound of the latest connection's round trip.
     pub(super) round_trip: Duration,
-    /// How often the client has left with large writes in flight, since a write last succeeded.
+    /// How many times the client has left a node with large writes in flight, since a write last
+    /// succeeded.
     pub(super) doublings: u32,
 }
 
@@ -76,7 +77,7 @@ impl Session {
         self.overdue_at().filter(|at| at.since(self.patience.progress) < longest)
     }
 
-    /// Allows more time on the next connection, if this one may only have been narrow.
+    /// Allows more time on the next connection, if this one may only have lacked bandwidth.
     pub(super) fn extend_patience(&mut self) {
         if self.may_be_congested() && self.wish().is_some() {
             self.patience.doublings = (self.patience.doublings + 1).min(MOST_DOUBLINGS);

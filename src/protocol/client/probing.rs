@@ -14,7 +14,7 @@ use crate::wire::client::{Hello, Op, Replies, Success, Welcome, decode_success};
 const SILENT_INTERVAL: Duration = Duration::from_millis(150);
 /// The first pause between searches for a better node. It doubles with each search.
 const FIRST_SEARCH: Duration = Duration::from_secs(2);
-/// How often that pause may double.
+/// How many times the pause between searches may double.
 const MOST_DOUBLINGS: u32 = 4;
 
 /// What a probe is to find out.
@@ -47,7 +47,7 @@ pub(super) struct Probing {
     ended: Moment,
     /// The number of probes so far, so that the nodes take turns.
     count: usize,
-    /// The number of searches since the client was last content with its node.
+    /// The number of searches since the client last had no reason to look for a better node.
     searches: u32,
     /// Whether the last connection was left by choice.
     pub(super) has_moved: bool,
@@ -114,7 +114,8 @@ impl Session {
             let overdue = self.overdue_at().filter(|_| self.route.has_others())?;
             return Some(overdue.max(self.probing.ended + SILENT_INTERVAL));
         };
-        // A search gives way to the more urgent question.
+        // A search ends early if the node is overdue, because looking for a new leader is more
+        // urgent.
         let overdue = self.overdue_at().filter(|_| probe.purpose != Purpose::NewLeader);
         let limit = self.config.silence.max(6 * self.patience.round_trip);
         overdue.into_iter().chain([probe.began + limit]).min()

@@ -81,8 +81,8 @@ impl Session {
         self.inherit(welcome.next_id);
         let elsewhere = welcome.leader.clone().filter(|leader| leader.id != welcome.node);
         self.session = Some(welcome.session);
-        // A follower up to 0.2.0 welcomes a sessionless client without serving it. One that relays
-        // sends a sign of life first.
+        // A follower up to version 0.2.0 welcomes a sessionless client without serving it. A
+        // follower that does relay sends a sign of life before its welcome.
         let may_relay = self.wish().is_some() && (welcome.session != 0 || self.patience.has_signs);
         let address = self.here();
         let welcome = self.welcome.insert(welcome);

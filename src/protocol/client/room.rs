@@ -1,5 +1,6 @@
 //! Limits the bytes of writes that a client has in flight. There is no limit until a node reports
-//! overload. After that, resending more than the node accepts would waste bandwidth and its time.
+//! overload. After that, resending more than the node accepts would waste bandwidth and the node's
+//! time.
 
 /// The limit never falls below this.
 const LEAST_BYTES: u64 = 1 << 20;

@@ -38,8 +38,8 @@ impl Session {
     }
 
     /// Takes over another program's session. The node's `next_id` is above all executed ids, but
-    /// that program may still have higher ones in flight. The wall clock in microseconds is above
-    /// those too, because no client sends a write every microsecond.
+    /// that program may still have higher ones in flight. New ids start at the wall clock in
+    /// microseconds, which is above those too, because no client sends a write every microsecond.
     ///
     /// An empty write is sent first, alone. Once it is executed, nodes refuse all lower ids.
     pub(super) fn inherit(&mut self, next_id: u64) {

@@ -1,7 +1,9 @@
-//! The identities of a cluster and of a store. A cluster that is wiped and started again keeps the
-//! first and changes the second, so only a [`StoreId`] says what a revision means.
+//! The identities of a cluster and of a store. A cluster that is wiped and started again keeps its
+//! cluster id but gets a new store id. So a revision has a meaning only together with a
+//! [`StoreId`].
 //!
-//! `Status` and `Welcome` have both as plain numbers, because the Rust client exports those types.
+//! `Status` and `Welcome` hold both ids as plain numbers, because the Rust client exports those
+//! types.
 
 use std::fmt;
 

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 
 use super::{Entry, Index, Membership, Payload, Position, Term};
 
-/// What Raft needs to know of consecutive entries without their commands: terms and memberships.
-/// Its size does not grow with the number of entries. Its owner knows where they begin.
+/// What Raft needs to know about consecutive entries whose commands are not in memory: their terms
+/// and memberships. Its size does not grow with the number of entries. It does not record where the
+/// entries begin; its owner does.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unloaded {
     /// The last entry of each term, in order.
     term_ends: Vec<Position>,
     /// The memberships among the entries.
     pub memberships: BTreeMap<Index, Membership>,
-    /// The entries that change tokens or the access mode, in order. Only a start records them.
+    /// The entries that change tokens or the access mode, in order. They are recorded only at
+    /// startup.
     pub access_changes: Vec<Position>,
     /// The bytes of all entries that were added, including those that were removed since.
     pub bytes: u64,
@@ -31,7 +33,7 @@ impl Unloaded {
         self.access_changes.last().copied()
     }
 
-    /// The term at an index that is not before the first entry; `None` after the last one.
+    /// The term at `index`, which must not be before the first entry. `None` after the last entry.
     pub fn term_at(&self, index: Index) -> Option<Term> {
         let place = self.term_ends.partition_point(|end| end.index < index);
         self.term_ends.get(place).map(|end| end.term)
@@ -59,8 +61,8 @@ impl Unloaded {
         }
     }
 
-    /// Removes the entries up to `limit`, which is not before the first one. Returns the last one
-    /// that was removed.
+    /// Removes the entries up to `limit`, which must not be before the first entry. Returns the
+    /// last entry that was removed.
     pub fn remove_through(&mut self, limit: Index) -> Option<Position> {
         let index = limit.min(self.last()?.index);
         let term = self.term_at(index)?;

@@ -1,5 +1,6 @@
 //! Remembers which nodes failed as leaders, so that a node that keeps failing does not cause one
-//! outage after another through its priority. Every node counts, because any may lead next.
+//! outage after another through its priority. Every node counts the failures, because any node may
+//! lead next.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use crate::types::{Moment, NodeId, Term};
 /// How many election timeouts a node must stay fit before it takes over, by number of failures.
 const WAITS: [u32; 6] = [3, 3, 12, 48, 192, 768];
 
-/// A node's failures are forgotten after this many election timeouts without another.
+/// A node's failures are forgotten after this many election timeouts without a new failure.
 const MEMORY: u32 = 3_600;
 
 /// The recent failures of leaders and of their chosen successors.
@@ -27,7 +28,8 @@ impl Failures {
         self.expected = self.expected.max(Some((term, successor)));
     }
 
-    /// Records a term's leader. If no transfer led to this term, the node before it has failed.
+    /// Records a term's leader. If no transfer led to this term, the previous leader or its chosen
+    /// successor has failed.
     pub(super) fn leads(&mut self, now: Moment, timeout: Duration, term: Term, leader: NodeId) {
         if let Some((_, failed)) = self.expected.take_if(|(known, _)| *known < term) {
             self.add(now, timeout, failed);

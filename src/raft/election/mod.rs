@@ -13,8 +13,8 @@ use super::notes::{NoVote, Note, StepDownReason};
 use crate::types::{HardState, Index, Membership, Moment, NodeId, Position, Term};
 
 impl Node {
-    /// Sets the first election deadline. The only member has no leader to wait for, but keeps the
-    /// promise that it may have made for a read lease before the restart.
+    /// Sets the first election deadline. A cluster's only member has no leader to wait for. It
+    /// waits only for the end of a read lease promise that it may have made before the restart.
     pub(super) fn begin_election_timer(&mut self, now: Moment) {
         self.reset_election_deadline(now);
         if self.membership.ids().eq([self.config.id]) {
@@ -64,9 +64,10 @@ impl Node {
 
     /// Whether the cluster needs this node to lead although it is not a voter.
     ///
-    /// Another node's log may end with a promotion of this node that was lost elsewhere. That node
-    /// needs this node's vote, so the voters may be unable to elect one of their own. This node has
-    /// the newest log, and leads until the voters have it too.
+    /// Another node's log may end with an entry that promotes this node, although the rest of the
+    /// cluster lost that entry. That node needs this node's vote, so the voters may be unable to
+    /// elect one of their own. This node has the newest log, and leads until the voters have it
+    /// too.
     fn is_needed(&self) -> bool {
         self.has_newer_log && self.membership.member(self.config.id).is_some()
     }
@@ -296,12 +297,12 @@ impl Node {
         if is_new && !granted {
             self.spread_elections(now);
         }
-        // The own vote may have become durable while this node was not a candidate.
+        // This node's own vote may have become durable while the node was not a candidate.
         if is_late { self.own_vote_durable(now) } else { self.count_votes(now) }
     }
 
-    /// Restarts the election timer after a slow write of the term or vote. The messages that waited
-    /// for that write leave only now.
+    /// Restarts the election timer after a slow write of the term or vote, because the messages
+    /// that waited for that write are only sent now.
     pub(super) fn hard_state_stored(&mut self, now: Moment, took: Duration) {
         if self.is_slow(took) {
             self.set_write_delay(took);

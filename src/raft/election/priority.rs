@@ -1,9 +1,10 @@
 //! How a follower offers to lead: because it has a priority, or because its leader is in trouble.
 //! `transfer` has the leader's side.
 //!
-//! Leadership goes only to a higher [`Rank`], and each node knows only its own. So it cannot go round
-//! in circles, even if all nodes are in trouble or their configuration files disagree. Elections
-//! ignore ranks, and safety does not depend on them: they only start an ordinary transfer.
+//! Leadership goes only to a higher [`Rank`], and each node knows only its own rank. So leadership
+//! cannot go round in circles, even if all nodes are in trouble or their configuration files
+//! disagree. Elections ignore ranks, and safety does not depend on them: ranks only start an
+//! ordinary transfer.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,7 +18,7 @@ use crate::message::Message;
 use crate::node::Node;
 use crate::types::{Moment, NodeId, Term};
 
-/// What the caller knows that affects the choice of a successor.
+/// The facts from outside Raft that affect the choice of a successor. The caller provides them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Surroundings {
     /// Whether all members understand [`Message::Priority`]. Otherwise priorities have no effect.
@@ -89,7 +90,8 @@ pub enum PriorityStep {
 pub struct Bid {
     /// The follower's priority.
     pub priority: u16,
-    /// The follower can campaign and is not stopping. Any trouble that it cannot name makes it unfit.
+    /// The follower can campaign and is not stopping. It is also unfit if it has trouble that it
+    /// cannot report, because some member's version would not understand the report.
     pub is_fit: bool,
     /// The follower's state is current, so it could answer requests at once.
     pub is_caught_up: bool,
@@ -181,7 +183,7 @@ impl Node {
             return;
         }
         self.track_leadership(now);
-        // Reads cause extra heartbeats.
+        // Limit the rate of bids, because reads cause extra heartbeats.
         self.priorities.next_bid = now + self.config.heartbeat / 2;
         self.priorities.echoes.retain(|_, at| now.since(*at) < self.config.election_timeout);
         let trouble = self.trouble();

@@ -20,7 +20,7 @@ use crate::types::{Moment, NodeId, Ticket};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Transfer {
     pub(crate) to: NodeId,
-    /// `None` if the target's rank started the transfer.
+    /// The request to answer. `None` if the transfer started because the target has a higher rank.
     ticket: Option<Ticket>,
     /// When the transfer is abandoned.
     deadline: Moment,
@@ -104,7 +104,8 @@ impl Node {
         if again && answered && level {
             transfer.sent_at = Some(now);
             // From now on the target may win at any time, even if the transfer is abandoned,
-            // because voters ignore their promise for it. So the read lease ends for this term.
+            // because voters elect it despite their read lease promise. So the read lease ends for
+            // this term.
             leader.lease_from = Moment(u64::MAX);
             let term = self.term();
             self.send(to, Message::TimeoutNow { term });
@@ -176,8 +177,8 @@ impl Node {
 const CHOICE_LASTS: u32 = 120;
 
 /// The most election timeouts that a leader in severe trouble waits for a voter with less trouble.
-/// If that leader stays, an outage is certain. A voter's earlier failures only make one likely. The
-/// usual wait is shorter, so a voter without failures still comes first.
+/// If that leader stays, an outage is certain, whereas a voter's earlier failures only make an
+/// outage likely. A voter without failures has a shorter wait, so it still comes first.
 const LONGEST_RELIEF_WAIT: u32 = 6;
 
 /// A follower's latest bid.
@@ -221,8 +222,9 @@ impl Node {
         self.trouble() == Trouble::Severe && bid.trouble < Trouble::Severe
     }
 
-    /// Whether a voter with less trouble may soon take over from this leader. A new leader has not
-    /// heard the bids yet, and a new bidder has not probed the other voters yet.
+    /// Whether a voter with less trouble may soon take over from this leader. This is assumed while
+    /// the leader is too new to have heard bids, or a bidder is too new to have probed the other
+    /// voters.
     #[must_use]
     pub fn expects_relief(&self, now: Moment) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
@@ -303,8 +305,8 @@ impl Node {
         if self.ends_outage(&bidder.bid) { usual.min(latest) } else { usual }
     }
 
-    /// Whether the bidder is fit and reaches every voter that this leader hears. With only a
-    /// majority it could win, but would leave the other voters without a leader.
+    /// Whether the bidder is fit and reaches every voter that this leader hears. A bidder that
+    /// reaches only a majority could win, but would leave the other voters without a leader.
     fn could_lead(&self, now: Moment, id: NodeId, bid: &Bid) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let reaches = |voter: NodeId| voter == id || bid.reaches.contains(&voter);
@@ -322,7 +324,7 @@ impl Node {
     }
 
     /// The progress of a voter that answers, and that would have the whole log before a transfer
-    /// times out. Under load no follower has all of it.
+    /// times out. It need not have the whole log yet, because under load no follower does.
     fn level_voter(&self, now: Moment, id: NodeId) -> Option<&Progress> {
         let Role::Leader(leader) = &self.role else { return None };
         let longest_lag = self.config.election_timeout / 2 + self.travel_time(id);

@@ -3,7 +3,7 @@
 //!
 //! # Narrow links
 //!
-//! A heartbeat follows the appends on their connection, which is how its reply reveals a lost one.
+//! A heartbeat follows the appends on the same connection, so its reply reveals a lost append.
 //! While appends are backed up, the leader also sends a *fast heartbeat* on another connection.
 //! Parts of a long message count as contact too, but confirm no read and give no read lease.
 //!
@@ -42,8 +42,9 @@ impl Node {
                 break;
             }
             let prev_index = progress.next_index.previous();
-            // Never send a member the entries from before it was added. An earlier node with the
-            // same id may be a voter there, and the member would mistake itself for that node.
+            // Never send a member the entries from before it was added. Those entries may list an
+            // earlier node with the same id as a voter, and the member would mistake itself for
+            // that node.
             let added = self.membership.member(peer).map_or(Index(0), |member| member.added);
             let known = self.log.term_at(prev_index).filter(|_| prev_index >= added);
             let in_memory = prev_index >= self.log.before_memory().index;
@@ -160,8 +161,9 @@ impl Node {
     }
 }
 
-/// How long a leader stays when only its fast heartbeats arrive. TCP needs a few round trips to
-/// repair a loss. It must be well below the time after which a stuck connection is replaced.
+/// How long a leader keeps its followers when only its fast heartbeats arrive. TCP needs a few
+/// round trips to repair a loss. This must be well below the time after which a stuck connection is
+/// replaced.
 const LONGEST_STALL: Duration = Duration::from_millis(2_500);
 
 /// How long a congested link may be silent. A full queue drops packets of every connection, and
@@ -185,7 +187,8 @@ impl Node {
         CONGESTED_SILENCE.saturating_sub(self.config.election_timeout)
     }
 
-    /// Handles a follower's report that bytes arrive. If they are slow, check-quorum waits longer.
+    /// Handles a follower's report that bytes are arriving. If its appends are backed up,
+    /// check-quorum waits longer.
     pub(super) fn bytes_reported(&mut self, now: Moment, from: NodeId) {
         let heard = self.contact().unwrap_or(now).min(now);
         let sent_before = now - self.config.heartbeat / 2;

@@ -106,11 +106,12 @@ impl Node {
         }
     }
 
-    /// Sends the commit index to the followers that have the whole log, once that is committed.
+    /// Once the whole log is committed, sends the commit index to the followers that have all of
+    /// it.
     ///
-    /// After the last of a series of writes, their watches would otherwise wait for the next
-    /// heartbeat. This repeats the latest one with the new commit index. It starts no round, and so
-    /// confirms no new read and extends no read lease.
+    /// After the last of a series of writes, watches on followers would otherwise wait for the next
+    /// heartbeat. This repeats the latest heartbeat with the new commit index. It starts no round,
+    /// and so confirms no new read and extends no read lease.
     pub(super) fn announce_commit(&mut self, now: Moment) {
         let Some(pause) = self.config.announce_pause else { return };
         let commit = self.commit;
@@ -133,13 +134,14 @@ impl Node {
         }
     }
 
-    /// Whether an announcement to this follower waits for its pause to end.
+    /// Whether an announcement of the commit index to this follower is still pending.
     pub(crate) fn owes_announcement(&self, progress: &Progress) -> bool {
         self.config.announce_pause.is_some() && awaits(progress, self.commit)
     }
 }
 
-/// A heartbeat may commit only entries that are known to match.
+/// Whether the follower still needs to hear of `commit`. It must have the entries first, because a
+/// heartbeat may commit only entries that are known to match.
 fn awaits(progress: &Progress, commit: Index) -> bool {
     progress.connected && progress.match_index >= commit && progress.announced < commit
 }
@@ -183,7 +185,7 @@ impl KeepingUp {
         self.overdue
     }
 
-    /// Whether the follower is known to have all that was committed this long ago.
+    /// Whether the follower is known to have all entries that were committed `lag` ago.
     pub(crate) fn lags_at_most(&self, now: Moment, lag: Duration) -> bool {
         self.proven && self.goal.is_none_or(|goal| now.since(goal.level_at) <= lag)
     }
@@ -191,7 +193,7 @@ impl KeepingUp {
     fn sample(&mut self, now: Moment, stored: Index, ends: Ends, longest: Duration) {
         let reached = self.goal.is_some_and(|goal| stored >= goal.index);
         self.proven |= reached || stored >= ends.last;
-        // Require at least one more entry: if all followers stall, so does the commit index.
+        // Require at least one more entry, because the commit index stalls if all followers stall.
         let index = if self.proven { ends.commit.max(stored.next()) } else { ends.last };
         let next = Goal { index, set_at: now, level_at: now };
         self.goal = match self.goal {
@@ -205,7 +207,7 @@ impl KeepingUp {
 }
 
 impl Node {
-    /// A leader compares what each follower and its own disk have stored with its log.
+    /// On a leader, checks how far each follower and the leader's own disk lag behind the log.
     pub(super) fn check_follower_pace(&mut self, now: Moment) {
         let ends = Ends { commit: self.commit, last: self.log.last().index };
         let longest = longest_lag(self.config.election_timeout) + self.slowness.write_delay * 2;

@@ -29,7 +29,7 @@ pub(super) struct Leader {
     pub(super) own_disk: KeepingUp,
     /// The index of this term's no-op; until it is committed, no read is served.
     pub(super) term_start: Index,
-    /// When it won the election.
+    /// When this node won the election.
     pub(super) since: Moment,
     /// The requests that wait for entries of this term, ordered by index.
     pub(super) waiting: VecDeque<(Index, Ticket)>,
@@ -81,7 +81,7 @@ impl Node {
         let last = self.log.last().index;
         self.set_write_delay(now.since(self.slowness.campaigned));
         self.slowness.extra_spread = Duration::ZERO;
-        // The first replies take as long as the votes did.
+        // Allow extra time after a slow election: the first replies will be as slow as the votes.
         let grace = now + (self.patience() - self.config.election_timeout);
         let others = self.others();
         let progress = others.iter().map(|id| {

@@ -44,8 +44,8 @@ impl ProgressState {
 pub(crate) struct Flight {
     pub(crate) last: Index,
     bytes: usize,
-    /// The newest heartbeat round when the append was sent. If the reply to a later round shows
-    /// that the follower lacks these entries, the append was lost.
+    /// The newest heartbeat round at the time when the append was sent. If the reply to a later
+    /// round shows that the follower lacks these entries, the append was lost.
     pub(crate) round: u64,
     sent: Moment,
     /// When a reply first showed that the follower has these entries.
@@ -227,8 +227,8 @@ impl Progress {
     }
 
     /// Handles the reply to heartbeat `round` from a follower whose log ends at `last`. An append
-    /// sent before that round counts as lost if its entries are missing, or if they have been there
-    /// for `timeout` without an acknowledgement. Its time on the link does not count.
+    /// sent before that round counts as lost if the follower lacks its entries, or has had them for
+    /// `timeout` without acknowledging them. The append's time in transit does not count.
     pub(crate) fn detect_loss(&mut self, round: u64, last: Index, now: Moment, timeout: Duration) {
         let oldest = self.probe.as_mut().or(self.flights.front_mut());
         let Some(flight) = oldest.filter(|flight| flight.round < round) else { return };

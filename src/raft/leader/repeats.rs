@@ -1,4 +1,4 @@
-//! Recognizes a write that this leader has already appended, so that it crosses the links once.
+//! Recognizes a write that this leader has already appended, so that it is replicated only once.
 //!
 //! This only saves work. A repeat that is not recognized is appended, and its session keeps it from
 //! being executed twice.
@@ -73,7 +73,7 @@ impl Repeats {
         self.waiting.insert((first, ticket), command);
     }
 
-    /// Adds the waiting repeats to `writes`, in the order in which all of them were proposed.
+    /// Adds the waiting repeats to `writes`, and sorts the result in the order of proposal.
     pub(super) fn add_to(&self, writes: &mut VecDeque<(Index, Ticket)>) {
         if !self.waiting.is_empty() {
             writes.extend(self.waiting.keys());

@@ -55,7 +55,8 @@ pub(crate) struct Compaction {
     pub(super) capturing: bool,
     /// An operator asked for a checkpoint, so the thresholds do not apply.
     pub(crate) asked: bool,
-    /// The end of the rest between two checkpoints. Until then `rest_ends_at` is the threshold.
+    /// The end of the rest (a pause) between two checkpoints. Until then a checkpoint is due only
+    /// at `rest_ends_at`.
     pub(crate) rests_until: Moment,
     /// The rest ends early at this percentage of the checkpoint thresholds.
     pub(super) rest_ends_at: u64,
@@ -85,9 +86,10 @@ impl Compaction {
     }
 }
 
-/// The rest after a checkpoint ends early when the new entries or bytes reach a percentage of their
-/// threshold, drawn from this range each time. All nodes apply the same entries, so with a fixed
-/// value they would always make checkpoints together and slow down a whole quorum.
+/// The rest (a pause) after a checkpoint ends early when the new entries or bytes reach a
+/// percentage of their threshold. The percentage is drawn from this range each time. All nodes
+/// apply the same entries, so with a fixed value they would always make checkpoints together and
+/// slow down a whole quorum.
 const REST_ENDS_AT: std::ops::RangeInclusive<u64> = 300..=500;
 
 impl Node {
@@ -144,7 +146,7 @@ impl Node {
         is_new
     }
 
-    /// Whether a checkpoint is due, or will be once the rest from the last one is over.
+    /// Whether a checkpoint is due, or will be due when the pause after the last checkpoint ends.
     pub(crate) fn wants_checkpoint(&self) -> bool {
         self.compaction.asked || self.reached_checkpoint_threshold(100)
     }
@@ -167,7 +169,7 @@ impl Node {
         self.trim(now);
     }
 
-    /// Starts the rest before the next checkpoint; see [`REST_ENDS_AT`].
+    /// Starts the pause before the next checkpoint; see [`REST_ENDS_AT`].
     fn rest_from_checkpoints(&mut self, now: Moment, position: Position, rest: Duration) {
         let mut chance = Random::new(self.config.seed ^ position.index.0);
         let (least, most) = REST_ENDS_AT.into_inner();
@@ -412,7 +414,8 @@ impl Node {
         let to = self.log.before_memory().index;
         let there = (begin..to).contains(&after) && after >= added;
         let shorter = |state_bytes| self.log.bytes_after(after) > state_bytes;
-        // A snapshot holds only what is applied.
+        // A snapshot holds only applied entries, so it helps only a follower that lacks some of
+        // those.
         let is_long =
             after < self.log.base().index && self.compaction.state_bytes.is_some_and(shorter);
         let Role::Leader(leader) = &mut self.role else { return };

@@ -5,10 +5,11 @@
 //!
 //! # Entries that a start left on disk
 //!
-//! The log after the checkpoint may be far longer than what a running node holds in memory. A start
-//! cannot apply it at once either: the commit index is not stored. So the node starts with the
-//! terms of these entries only ([`Unloaded`](crate::types::Unloaded)), which is enough to vote and
-//! to compare logs. It reads the entries when it learns that they are committed.
+//! The log after the checkpoint may be far longer than what a running node holds in memory. A
+//! starting node cannot apply it at once either, because the commit index is not stored. So the
+//! node starts with the terms of these entries only ([`Unloaded`](crate::types::Unloaded)), which
+//! is enough to vote and to compare logs. It reads the entries when it learns that they are
+//! committed.
 //!
 //! ```text
 //!   committed, on disk only ─► fetches: [for this node] ─► Fetched ─► apply ─► the next piece
@@ -87,8 +88,9 @@ impl Disk {
         }
     }
 
-    /// How long the other voters need to store an entry; `None` if none has stored the first one
-    /// after `durable`. A later entry that they still lack shows that they have become slow too.
+    /// How long the other voters need to store an entry; `None` if no voter has stored the first
+    /// entry after `durable`. If they still lack a later entry, its wait counts too: they may have
+    /// become slow as well.
     pub(crate) fn others_need(&self, now: Moment, durable: Index) -> Option<Duration> {
         let first = self.outstanding.partition_point(|write| write.last <= durable);
         let took = self.outstanding.get(first)?.others_took?;
@@ -178,7 +180,7 @@ impl Node {
 /// The node's progress in reading its own log from disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Loading {
-    /// The last entry that the start left on disk.
+    /// The last entry that was not loaded into memory at startup.
     until: Index,
     /// When the pending read was requested, if there is one.
     pub(crate) asked: Option<Moment>,
@@ -221,7 +223,8 @@ impl Node {
             self.loading.asked = Some(now);
             let to = to.min(on_disk);
             let peer = self.config.id;
-            // Pieces grow with the entries that wait in memory, to keep up with a heavy write load.
+            // Read larger pieces when more entries wait in memory, to keep up with a heavy write
+            // load.
             let waiting = self.log.bytes().min(self.config.memory_bytes / 4);
             let bytes = self.config.piece_bytes().max(waiting);
             self.out.fetches.push(Fetch { peer, after, to, entries: usize::MAX, bytes });

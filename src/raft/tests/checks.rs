@@ -46,10 +46,10 @@ pub(super) struct Checks {
     /// the entry before it. If these agree, the logs are equal up to that entry (log matching).
     entries: BTreeMap<(Index, Term), (Payload, Term)>,
     leaders: BTreeMap<Term, u64>,
-    /// By voter and term.
+    /// The candidate that each voter chose in each term.
     votes: BTreeMap<(u64, Term), NodeId>,
     pub(super) committed: BTreeMap<Index, Entry>,
-    /// The term in which each of them was first seen committed.
+    /// The term in which each entry was first seen committed.
     committed_in: BTreeMap<Index, Term>,
     reached: BTreeMap<u64, Reached>,
     /// The highest term that each node has sent in a message.
@@ -262,7 +262,7 @@ impl Checks {
 
     fn holds_all_committed(&self, id: u64, node: &Node) {
         for (index, entry) in &self.committed {
-            // A vote that arrives late may make a leader of a term that is over.
+            // A late vote may make a node the leader of a term that is already over.
             if self.committed_in[index] >= node.term() {
                 continue;
             }

@@ -179,7 +179,7 @@ fn reads_that_come_while_a_round_is_on_its_way_share_the_next_one_or_do_not_wait
     let effects = solo.hear(2, answered(term, first));
     assert_eq!(effects.reads, [(Ticket(1), Index(2))]);
     let second = round(&effects.messages).expect("the others' round begins with the answer");
-    // Nobody answers in time.
+    // No follower answers the round in time.
     assert_eq!(round(&solo.feed([Input::Read(vec![Ticket(4)])]).messages), None);
     let third = round(&solo.wait(10).messages).expect("a round that takes long is not waited for");
     let reads = solo.hear(3, answered(term, second)).reads;

@@ -61,7 +61,8 @@ fn a_candidate_saves_its_vote_before_it_asks_and_counts_it_after() {
     assert!(matches!(then[0], Message::RequestVote { term: Term(2), .. }));
     let saved = effects.persist.unwrap().hard_state;
     assert_eq!(saved, Some(HardState { term: Term(2), vote: Some(NodeId(1)) }));
-    // A reply that overtakes the disk's answer makes one vote, not two.
+    // A vote that arrives before the candidate's sync makes one vote, not two: the candidate's own
+    // vote does not count yet.
     solo.hear(2, Message::RequestVoteReply { term: Term(2), granted: true });
     assert_eq!(solo.node.status().role, RoleKind::Candidate);
     solo.sync();
@@ -125,7 +126,7 @@ fn a_split_vote_resolves_in_a_later_round() {
     }
 }
 
-// The loser of the same term follows.
+// A candidate that loses the election follows the winner of that term.
 #[test]
 fn a_candidate_follows_the_winner_of_its_term() {
     let mut solo = Solo::new(3, &[], 1, None);

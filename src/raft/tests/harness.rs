@@ -92,7 +92,7 @@ impl Cluster {
             for (index, term) in (2..).zip(terms) {
                 log.push(foreign(index, *term));
             }
-            // A term's entries mean that a quorum knows of the term.
+            // An entry of a term exists only if a quorum knows of that term.
             let term = logs.iter().flatten().max().map_or(Term(1), |term| Term(*term));
             let hard_state = HardState { term, vote: None };
             let disk = Disk { hard_state, log, queue: VecDeque::new(), delay: Some(1) };

@@ -40,7 +40,7 @@ fn checkpoint_of(solo: &mut Solo, state_bytes: u64) -> Option<Index> {
     solo.feed([Input::Captured { position, rest: Duration::ZERO, state_bytes }]).trim
 }
 
-/// What the disk would answer.
+/// The disk's answer to a fetch.
 fn read(fetch: &Fetch) -> Input {
     let last = fetch.to.0.min(fetch.after.0 + 5);
     let entries: Vec<Entry> = (fetch.after.0 + 1..=last).map(|index| foreign(index, 2)).collect();
@@ -265,7 +265,7 @@ fn what_is_nowhere_any_more_comes_as_a_snapshot() {
 fn a_rejection_below_memory_is_followed_up_on_the_disk() {
     let mut solo = with_a_laggard(100);
     solo.feed([Input::StepDown]);
-    // A new leader does not know what node 3 has, and begins at its own end.
+    // A new leader does not know what node 3 has, and first probes at the end of its own log.
     let term = solo.lead();
     let tried = appends(&solo.feed([Input::Connected { peer: NodeId(3) }]));
     let [(prev, 1)] = tried[..] else { panic!("one append was expected: {tried:?}") };

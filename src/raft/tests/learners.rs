@@ -21,7 +21,7 @@ fn propose(solo: &mut Solo, count: u64) -> Effects {
     solo.feed([Input::Propose(commands.collect())])
 }
 
-/// Many entries, of which the learner gets none.
+/// Commits many entries on the voters. The learner gets none of them.
 fn voters_hold_more(solo: &mut Solo) {
     propose(solo, 3 * Config::CAUGHT_UP);
     solo.sync();

@@ -83,7 +83,7 @@ fn a_change_needs_a_majority_of_both_and_ends_by_itself() {
     assert!(solo.node.status().commit < joint);
     accept(&mut solo, 2);
     assert_eq!(solo.node.status().commit, joint);
-    // The leader completes it.
+    // The leader completes the change.
     let status = solo.node.status();
     assert_eq!((status.last_index, status.membership.is_joint()), (joint.next(), false));
     assert_eq!(status.membership.removed, [NodeId(3)]);
@@ -132,7 +132,7 @@ fn a_leader_that_is_removed_commits_that_then_asks_another_to_take_over() {
     let last = solo.node.status().last_index;
     let outcome = AppendOutcome::Accepted(last);
     let reply = || Message::AppendEntriesReply { term: Term(2), prev: Index(0), outcome };
-    // Its own copy does not count any more: both others must have it.
+    // The leader's own copy no longer counts: both other nodes must have the entry.
     solo.hear(2, reply());
     assert_eq!(solo.node.status().role, RoleKind::Leader);
     let effects = solo.hear(3, reply());
@@ -225,7 +225,7 @@ fn a_log_without_a_state_votes_and_stores_and_neither_applies_nor_campaigns() {
         |(to, m): &(NodeId, Message)| *to == NodeId(2) && matches!(m, Message::WantSnapshot { .. });
     assert!(effects.messages.iter().any(wants));
     assert!(effects.apply.is_none());
-    // A snapshot that leaves a gap below the log is of no use, one that reaches it is.
+    // A snapshot is refused if it leaves a gap before the log, and accepted if it reaches the log.
     for (index, accepted) in [(99, false), (102, true)] {
         let position = at(index, 5);
         let membership = Membership::of((1..=3).map(member).collect());

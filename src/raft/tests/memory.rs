@@ -216,7 +216,8 @@ fn a_checkpoint_that_took_long_is_not_followed_by_another_at_once() {
     assert!(solo.feed([Input::Checkpoint]).capture, "who asks for one gets it");
 }
 
-/// The number of entries after which a node with this seed ends its rest and makes a checkpoint.
+/// The number of entries after which a node with this seed cuts short its pause between
+/// checkpoints.
 fn rests_for(seed: u64) -> u64 {
     let mut solo = leader();
     solo.node.config.snapshot_entries = 1_000;

@@ -1,10 +1,10 @@
-//! Parts of messages and fast heartbeats keep a leader, but not for ever.
+//! Parts of messages and fast heartbeats keep a leader in power, but not for ever.
 
 use super::solo::{Solo, messages};
 use crate::types::{Index, NodeId, Term, Ticket};
 use crate::{AppendOutcome, Input, Message, RoleKind};
 
-/// How many milliseconds of silence end the node's role.
+/// How many milliseconds of silence it takes until the node changes its role.
 fn silence_endured(solo: &mut Solo) -> u64 {
     let role = solo.node.status().role;
     let start = solo.now;

@@ -126,7 +126,8 @@ fn a_follower_of_a_live_leader_ignores_requests_of_a_higher_term() {
     assert_eq!(messages(&effects).1, [&reply]);
 }
 
-// The leader learns the term from the replies, and the next election includes it.
+// The leader learns the higher term from the candidate's replies, and the next election includes
+// the candidate.
 #[test]
 fn a_stuck_candidate_of_a_higher_term_is_freed() {
     let mut cluster = Cluster::new(3);
@@ -192,7 +193,8 @@ fn a_stable_leader_emerges_in_a_chain() {
     }
 }
 
-// The old leader must step down, so that the bridge stops refusing votes.
+// The old leader must step down, so that the only node that still hears it (the bridge) stops
+// refusing votes.
 #[test]
 fn a_leader_that_reaches_only_the_bridge_gives_way() {
     let mut cluster = Cluster::new(5);
@@ -205,7 +207,7 @@ fn a_leader_that_reaches_only_the_bridge_gives_way() {
     stays(&mut cluster, 5_000);
 }
 
-// It hears the leader, so it does not campaign.
+// The follower cannot send, but it hears the leader, so it does not campaign.
 #[test]
 fn a_follower_that_only_hears_does_not_campaign() {
     let mut cluster = Cluster::new(3);
@@ -218,7 +220,7 @@ fn a_follower_that_only_hears_does_not_campaign() {
     assert_eq!((cluster.node(1).term(), cluster.node(3).term()), (term, term));
 }
 
-// A follower that does not hear disturbs nobody.
+// A follower that receives no messages does not disturb the other nodes.
 #[test]
 fn a_follower_that_cannot_hear_deposes_nobody() {
     let mut cluster = Cluster::new(3);
@@ -230,8 +232,8 @@ fn a_follower_that_cannot_hear_deposes_nobody() {
     assert!(cluster.is_leader(1) && cluster.node(1).term() == term);
 }
 
-// A leader whose connections break is replaced within a few heartbeats; if it lives, nobody
-// disturbs it.
+// A leader whose connections break is replaced within a few heartbeats if it is dead. If it is
+// alive, it keeps leading.
 #[test]
 fn a_broken_connection_calls_an_election_only_if_the_leader_is_gone() {
     let mut cluster = Cluster::new(3);

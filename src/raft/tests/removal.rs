@@ -46,7 +46,7 @@ fn tells_to_take_over(effects: &Effects, to: u64) -> bool {
 
 #[test]
 fn a_removal_that_only_the_removed_node_holds_is_completed_by_it() {
-    // Node 2 has the joint membership: it needs node 1, whose log is longer.
+    // Node 2 has only the joint membership, so it cannot win without node 1, whose log is longer.
     let mut solo = with_memberships(removal(&[1, 2], 1), 0);
     let asks = solo.time_out();
     let asked = |effects: &Effects| effects.messages.iter().any(|(to, _)| *to == NodeId(2));
@@ -213,7 +213,7 @@ fn a_promise_to_a_leader_outlives_its_term() {
         let mut replies = effects.messages.into_iter().chain(then);
         replies.any(|(_, m)| matches!(m, Message::RequestVoteReply { granted: true, .. }))
     };
-    // 2 may answer reads until 2,500.
+    // Node 2 may use its read lease until 2,500 ms.
     assert!(!granted(&mut solo, 2), "in the term that it has learnt of");
     assert!(!granted(&mut solo, 3), "or in a later one");
     solo.now = 2_499;

@@ -114,7 +114,7 @@ fn a_conflict_is_repaired_one_term_a_round_trip() {
 // Figure 7 of the paper, each of its followers.
 #[test]
 fn figure_7_heals_in_a_few_messages() {
-    // The first entry, of term 1, is everyone's already.
+    // Every log already has the first entry, of term 1.
     let leader = vec![1, 1, 4, 4, 5, 5, 6, 6, 6];
     let followers: [&[u64]; 6] = [
         &[1, 1, 4, 4, 5, 5, 6, 6],

@@ -1,4 +1,4 @@
-//! Followers that count a majority themselves, and what their leader owes them.
+//! Tests followers that count a majority themselves, and what their leader must send them.
 
 use super::solo::{Solo, at};
 use crate::types::{Entry, Index, NodeId, Payload, Term, Ticket};
@@ -49,7 +49,7 @@ fn leader(command_bytes: usize) -> Solo {
     solo
 }
 
-/// Starts a read, and returns the id of its question.
+/// Starts a read, and returns the id of the `Ask` message that the follower sends for it.
 fn ask(solo: &mut Solo) -> u64 {
     let sent = shortcuts(solo.feed([Input::Read(vec![READ])]));
     let (2, Message::Shortcut { step: Shortcut::Ask(id), .. }) = sent[0] else {

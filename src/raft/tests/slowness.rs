@@ -1,4 +1,5 @@
-//! A delay that all nodes share stops nothing, and a node that fails alone gives way.
+//! A delay that all nodes share does not stop the cluster, but a leader that fails alone is
+//! replaced.
 
 use std::time::Duration;
 

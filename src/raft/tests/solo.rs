@@ -45,7 +45,7 @@ impl Solo {
         self.feed([received(from, message)])
     }
 
-    /// Everything handed out so far is durable.
+    /// Reports everything that was handed out so far as durable.
     pub(super) fn sync(&mut self) -> Effects {
         self.feed([Input::Persisted { seq: self.seq }])
     }
@@ -67,7 +67,8 @@ impl Solo {
         panic!("no election timeout");
     }
 
-    /// Makes it the leader of the next term, its no-op durable and committed by node 2.
+    /// Makes this node the leader of the next term, with its no-op durable. No follower has
+    /// accepted the no-op yet.
     pub(super) fn lead(&mut self) -> Term {
         self.time_out();
         let term = self.node.term().next();

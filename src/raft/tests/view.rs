@@ -11,7 +11,7 @@ impl Cluster {
         self.machines[&id].node.as_ref().is_some_and(|n| matches!(n.role, Role::Leader(_)))
     }
 
-    /// The leader of the highest term that has committed in it.
+    /// The leader of the highest term, among the leaders that have committed in their own term.
     pub(super) fn leader(&self) -> Option<u64> {
         let settled = |id: &u64| self.is_leader(*id) && self.node(*id).status().settled;
         self.ids().into_iter().filter(settled).max_by_key(|id| self.node(*id).term())
@@ -83,7 +83,7 @@ impl Cluster {
         format!("at {} ms, cut {:?}\n{lines}", self.now, self.cut)
     }
 
-    /// The write was applied, or the read answered.
+    /// Asserts that the write was applied, or that the read was answered.
     pub(super) fn assert_done(&self, ticket: Ticket) {
         let outcome = self.outcome(ticket);
         let done = matches!(outcome, Some(Outcome::Applied(_) | Outcome::Read(_)));

@@ -30,7 +30,7 @@ const SEVERAL_NAMES: &str = "client: a certificate has several common names, so 
 pub(crate) struct Door {
     keyring: Option<Arc<Keyring>>,
     also_clear: bool,
-    /// Whether the routes may take the other side's certificate for its identity.
+    /// Whether the routes may use the other side's certificate as proof of its identity.
     pub(crate) shows_certificate: bool,
     for_peers: bool,
     connections: Connections,
@@ -50,8 +50,9 @@ impl Door {
         }
     }
 
-    /// Prepares an accepted connection, performing the TLS handshake if needed.
-    /// A proxy that offers HTTP/2 may forward gRPC, so it gets that if the listener `has_http2`.
+    /// Prepares an accepted connection, performing the TLS handshake if needed. If the listener
+    /// `has_http2`, a client that offers HTTP/2 gets it, because it may be a proxy that forwards
+    /// gRPC.
     pub(crate) async fn open(self, tcp: TcpStream, has_http2: bool) -> io::Result<Stream> {
         let from = tcp.peer_addr().ok();
         tcp.set_nodelay(true)?;

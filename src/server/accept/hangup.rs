@@ -1,5 +1,5 @@
-//! Lets a request notice that its client has closed the connection, counts the connection's bytes,
-//! and ends it for an operator.
+//! Lets a request notice that its client has closed the connection. Also counts the connection's
+//! bytes, and closes the connection when an operator asks.
 //!
 //! The web server goes on serving a client that has only stopped sending, and cannot tell it from
 //! one that is gone until a write fails. An idle watch or a waiting lock writes nothing.
@@ -41,10 +41,10 @@ pub(crate) struct Observed {
     pub(crate) stream: Stream,
     /// The connection's slot, scheme and certificate, until the server of its protocol takes them.
     pub(crate) data: Cell<Extensions>,
-    /// Input that was looked at, and is read again.
+    /// Input that was peeked at, and that the next reads return again.
     peeked: Vec<u8>,
     ended: Sender<bool>,
-    /// Present on the client address.
+    /// Counts the connection's bytes. Present only on the client address.
     meter: Option<Arc<Meter>>,
 }
 

@@ -57,7 +57,8 @@ pub(crate) trait OnConnection: HttpMessage {
     /// Reads a value that the web server keeps for an HTTP/1 connection.
     fn of_http1<T: 'static>(&self) -> Option<&T>;
 
-    /// Reads a value of the connection. An HTTP/2 request has its own copy, since actix keeps none.
+    /// Reads a value that is attached to the connection. An HTTP/2 request has its own copy,
+    /// because actix keeps no values for HTTP/2 connections.
     fn of_connection<T: Clone + 'static>(&self) -> Option<T> {
         self.of_http1().cloned().or_else(|| self.extensions().get().cloned())
     }
@@ -100,8 +101,9 @@ impl Connections {
         }))
     }
 
-    /// The most sockets of peers and of clients that the servers accept. Both exceed their limits,
-    /// so accepting never stops, unless the node may have only a few `sockets` in all.
+    /// The most sockets of peers and of clients that the servers accept. Both numbers are above the
+    /// connection limits, so the servers never stop accepting, unless the node may have only a few
+    /// `sockets` in all.
     #[must_use]
     pub(crate) fn most(&self, sockets: usize) -> (usize, usize) {
         let clients = (self.0.most_clients + 2 * SPARE).min(sockets - SPARE);

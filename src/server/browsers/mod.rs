@@ -29,7 +29,8 @@ const DESTINATION: HeaderName = HeaderName::from_static("sec-fetch-dest");
 const LINKABLE: [&str; 8] =
     ["/", "/ui", "/ui/", "/healthz", "/readyz", "/leaderz", "/voterz", "/metrics"];
 
-/// Whether the request looks like a browser's. Some programs send one of the last two headers.
+/// Whether the request looks like a browser's. Some other programs send `Accept-Language` or a
+/// Mozilla `User-Agent`, so only both together count.
 pub(crate) fn is_browser(headers: &HeaderMap) -> bool {
     let is_mozilla = |agent: &HeaderValue| agent.as_bytes().starts_with(b"Mozilla/");
     headers.contains_key(SITE)
@@ -37,12 +38,12 @@ pub(crate) fn is_browser(headers: &HeaderMap) -> bool {
             && headers.get(USER_AGENT).is_some_and(is_mozilla))
 }
 
-/// Whether a browser opens the URL in a window or frame, without saying on whose behalf.
+/// Whether a browser opens the URL in a window or frame, without a `Sec-Fetch-Site` header.
 pub(crate) fn is_unmarked_navigation(headers: &HeaderMap) -> bool {
     headers.contains_key(UPGRADE_INSECURE_REQUESTS) && !headers.contains_key(SITE)
 }
 
-/// The reason to refuse a request that another origin has made without naming itself.
+/// The reason to refuse a request that a foreign page has made without an `Origin` header.
 pub(crate) fn refusal(path: &str, headers: &HeaderMap) -> Option<&'static str> {
     let site = headers.get(SITE)?;
     let is_foreign = site != "same-origin" && site != "none" && !headers.contains_key(ORIGIN);

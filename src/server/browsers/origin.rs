@@ -93,7 +93,7 @@ fn host_allowed(host: &str, allowed: &[String]) -> bool {
             .any(|other| other.eq_ignore_ascii_case(&name) || other.eq_ignore_ascii_case(host))
 }
 
-/// Whether a request names the host of that address.
+/// Whether `host` and `address` have the same host name. Ports are ignored.
 fn names(host: &str, address: &str) -> bool {
     let name = |text| without_port(text).trim_end_matches('.').to_ascii_lowercase();
     name(host) == name(address)

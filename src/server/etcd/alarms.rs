@@ -1,9 +1,9 @@
 //! etcd's NOSPACE alarm.
 //!
-//! A node has the alarm while the store is at its quota or its disk is short of space, and it ends by
-//! itself. An operator can also raise it, to see how clients behave. Such an alarm is not
-//! replicated: it holds for etcd's API on the node that was asked, until it is deactivated there or
-//! the node restarts.
+//! A node has the alarm while the store is at its quota or the node's disk is short of space. That
+//! alarm clears itself. An operator can also raise the alarm, to see how clients behave. Such an
+//! alarm is not replicated: it holds for etcd's API on the node that was asked, until it is
+//! deactivated there or the node restarts.
 
 use std::collections::BTreeSet;
 use std::sync::{MutexGuard, PoisonError};

@@ -60,7 +60,8 @@ impl Call {
         self.client.caller().map(drop).map_err(|failure| self.error(failure))
     }
 
-    /// Translates a failure. etcd's error for a token depends on what the client has shown.
+    /// Translates a failure. etcd's error for a refused token depends on which credentials the
+    /// client sent.
     pub(super) fn error(&self, failure: Failure) -> Error {
         if failure.code == ErrorCode::Unauthenticated {
             self.refusal.clone()

@@ -24,7 +24,8 @@ pub(super) async fn step(call: &Call, request: CopyRequest) -> Result<Empty, Err
     }
 }
 
-/// Needs no token, because the users that a copy brings lock out the command that sent them.
+/// Needs no token, because the copied users would otherwise lock out the `quorate migrate` that
+/// copied them.
 pub(super) async fn report(call: &Call, _: Empty) -> Result<CopyReport, Error> {
     let gateway = call.gateway();
     gateway.catch_up().await?;

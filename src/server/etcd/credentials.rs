@@ -13,7 +13,7 @@ use quorate_etcd::Error;
 pub(super) struct Credentials {
     /// The transport.
     pub(super) way: Way,
-    /// The number of a connection that has many calls at a time.
+    /// Identifies the connection, if it can carry many calls at a time.
     pub(super) socket: Option<u64>,
     /// The meter of the connection.
     pub(super) meter: Option<Arc<Meter>>,
@@ -31,7 +31,7 @@ pub(super) struct Credentials {
     pub(super) acked: u64,
     /// Whether a stream must end when the node has no leader: the metadata `hasleader`.
     pub(super) requires_leader: bool,
-    /// The version that etcd's own client names.
+    /// The API version that etcd's own client reports in its metadata.
     pub(super) version: super::series::ClientVersion,
 }
 

@@ -8,7 +8,8 @@ use super::{Api, Call};
 /// Gives an id the sixteen hexadecimal digits that scripts expect from etcd.
 const HIGH_BIT: u64 = 1 << 60;
 
-/// Where a member id repeats its node's id. Scripts read ids as doubles, which lose the low bits.
+/// The bit position at which a member id repeats its node's id. Scripts read ids as doubles, which
+/// lose the low bits.
 const REPEATED_AT: u32 = 32;
 
 impl Api {
@@ -17,7 +18,8 @@ impl Api {
         HIGH_BIT | node.0 << REPEATED_AT | node.0
     }
 
-    /// The node that has this member id, if any node can. Version 0.3.0 did not repeat the id.
+    /// The node that this member id stands for; `None` if it is not a valid member id. In version
+    /// 0.3.0, member ids did not repeat the node's id.
     pub(super) fn node_id(member_id: u64) -> Option<NodeId> {
         let node = NodeId(member_id & u64::from(u16::MAX));
         let is_known = [Self::member_id(node), HIGH_BIT | node.0].contains(&member_id);

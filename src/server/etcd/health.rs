@@ -70,7 +70,8 @@ impl Check {
 /// One check of `/livez` or `/readyz`.
 #[derive(Clone, Copy)]
 pub(super) enum Probe {
-    /// The Raft loop answers. A read could wait for the log or a leader, and a restart would not help.
+    /// The Raft loop answers. No read is tried: it could wait for the log or a leader, and
+    /// restarting the node would not help with that.
     Answers,
     DataCorruption,
     SerializableRead,

@@ -12,7 +12,8 @@ use quorate_etcd::{Error, Store, kv};
 use super::Call;
 use super::outgoing::{Listed, PIECE_BYTES};
 
-/// If the history keeps changes at least this long, a write's answer can be read from it.
+/// If the history keeps changes at least this long, the values that a write replaced can be read
+/// back from it for the answer.
 const READ_BACK_MS: u64 = 10_000;
 
 pub(super) async fn range(call: &Call, request: RangeRequest) -> Result<RangeResponse, Error> {

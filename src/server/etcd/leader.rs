@@ -10,9 +10,9 @@ use super::Api;
 const INTERVAL: Duration = Duration::from_millis(10);
 /// A node lacks a leader after this many election timeouts. An ordinary failover takes fewer.
 const ELECTION_TIMEOUTS: u32 = 3;
-/// How long a stream lasts at most without a leader on etcd, in Quorate's election timeouts and as
-/// a time. etcd's default timeout is twice Quorate's. Its follower waits up to two, and its stream
-/// three more.
+/// The longest that etcd keeps a stream open without a leader, both in Quorate's election timeouts
+/// and as a duration. etcd's default timeout is twice Quorate's. In etcd, a follower waits up to
+/// two timeouts, and a stream three more.
 const AS_ON_ETCD: (u32, Duration) = (10, Duration::from_secs(5));
 
 impl Api {
@@ -24,8 +24,9 @@ impl Api {
     }
 
     /// Waits out a transfer of leadership. etcd's clients never retry a watch after `no leader`. A
-    /// starting etcd never sends that, because it takes no calls until it has a leader. So a
-    /// starting node holds a stream for a while, and then gives an error that they retry.
+    /// starting etcd never sends that error, because it takes no calls until it has a leader. So a
+    /// starting Quorate node lets a stream wait for a while, and then returns an error that the
+    /// clients retry.
     pub(super) async fn require_leader(&self, is_stream: bool) -> Result<(), Error> {
         let view = &self.gateway.view;
         let timeout = self.settings.raft.election_timeout;

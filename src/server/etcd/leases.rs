@@ -80,7 +80,8 @@ pub(super) fn keep_alive(call: Call, encoding: Encoding, requests: Messages) -> 
             (call, turn, request)
         }
     });
-    // A task of its own gives the turn back even if the client reads no response.
+    // Each renewal runs in its own task, so it releases its turn even if the client reads no
+    // response.
     let renewals = admitted.map(move |(call, turn, request)| {
         let renewal = tasks::spawn(async move {
             let _turn = turn?;

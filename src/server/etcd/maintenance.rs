@@ -17,11 +17,12 @@ use super::members::is_learner;
 use super::{Api, Call};
 
 pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusResponse, Error> {
-    // A read waits until the state is as new as any that this node has served.
+    // This waits until the state is as new as any that this node has served.
     call.gateway().revision().await?;
     let status = call.gateway().figures();
     let header = call.header(status.revision);
-    // Both sizes are equal, because tools defragment when they differ. They also divide by them.
+    // Both sizes are reported as equal, because tools defragment when they differ. They are never
+    // 0, because tools divide by them.
     let size = status.size_bytes.max(1).cast_signed();
     let own = status.members.iter().find(|member| member.id == NodeId(status.node));
     Ok(StatusResponse {
@@ -42,7 +43,8 @@ pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusRespon
 }
 
 impl Api {
-    /// The reported version with 0 as its last number, as etcd names a cluster's or a file's.
+    /// The reported version with 0 as its last number. etcd writes the version of a cluster or a
+    /// file in this form.
     pub(super) fn minor_version(&self) -> String {
         let version = self.settings.web.etcd_version.as_str();
         format!("{}.0", version.rsplit_once('.').map_or(version, |(minor, _)| minor))
@@ -69,8 +71,8 @@ fn errors(api: &Api, status: &Status) -> Vec<String> {
         .collect()
 }
 
-/// The hash of the keys. That of the whole state changes with the clock, so it would differ between
-/// healthy nodes at one revision.
+/// The hash of the keys only. A hash of the whole state changes with the clock, so it would differ
+/// between healthy nodes at one revision.
 pub(super) async fn hash(call: &Call, _: HashRequest) -> Result<HashResponse, Error> {
     let HashKvResponse { header, hash, .. } = hash_kv(call, HashKvRequest::default()).await?;
     Ok(HashResponse { header, hash })
@@ -78,7 +80,7 @@ pub(super) async fn hash(call: &Call, _: HashRequest) -> Result<HashResponse, Er
 
 pub(super) async fn hash_kv(call: &Call, request: HashKvRequest) -> Result<HashKvResponse, Error> {
     call.client.may_operate("hash").await?;
-    // Another node may have committed the revision first.
+    // The revision may be committed already, but not yet applied on this node.
     if request.revision > call.gateway().revision().await?.cast_signed() {
         call.gateway().catch_up().await?;
     }
@@ -101,7 +103,7 @@ fn hash_at(state: &StateMachine, revision: i64) -> Result<HashKvResponse, Error>
     let oldest = state.history().oldest().min(state.revision());
     Ok(HashKvResponse {
         header: None,
-        // JSON leaves out a 0, which is the hash of an empty store.
+        // Inverted, because an empty store hashes to 0, and JSON would leave out a field that is 0.
         hash: !((hash >> 32) as u32),
         compact_revision: if oldest > 1 { oldest.cast_signed() } else { -1 },
         hash_revision: revision.cast_signed(),

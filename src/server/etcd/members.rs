@@ -25,7 +25,8 @@ pub(super) async fn list(
         call.gateway().catch_up().await?;
     }
     let members = listed(call, &call.gateway().figures().members);
-    // kubeadm asks a new member too, and assumes that an unlisted learner was promoted.
+    // Never answer with an empty list: kubeadm also asks a new member, and assumes that an unlisted
+    // learner was promoted.
     if members.is_empty() {
         return Err(Error::new(Code::Unavailable, "quorate: this member has not joined yet"));
     }
@@ -148,7 +149,7 @@ fn listed(call: &Call, members: &[MemberInfo]) -> Vec<Member> {
         tls.is_some_and(|tls| tls.clients.is_some() && (call.is_encrypted || !tls.also_clear));
     let member = |member: &MemberInfo| Member {
         id: Api::member_id(member.id),
-        // Clients take a member without a name as not started, and do not dial it.
+        // Clients treat a member without a name as not started, and do not dial it.
         name: if is_announced(member) { view.peers.names.of(member.id) } else { String::new() },
         peer_urls: url(tls.is_some_and(|tls| tls.peers.is_some()), &member.peer),
         // Clients connect to these URLs, so only real ones are listed.

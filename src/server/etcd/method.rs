@@ -1,4 +1,4 @@
-//! One row of the table of calls, and what precedes every call: its checks and its counting.
+//! One row of the table of calls, and the checks and counting that precede every call.
 
 use std::rc::Rc;
 
@@ -111,7 +111,8 @@ impl Method {
         api.gateway.metrics.requests.start(self.operation)
     }
 
-    /// Counts a call under the names that etcd has for that, until the result is dropped.
+    /// Counts a call in the series that have etcd's names. It counts as running until the result is
+    /// dropped.
     pub(super) fn count(&self, api: &Api, version: super::series::ClientVersion) -> Handled {
         let place = METHODS.iter().position(|method| std::ptr::eq(method, self));
         api.shared.series.start(place.expect("every method is in the table"), version)
@@ -157,8 +158,9 @@ impl Method {
         }
     }
 
-    /// Whether a lock or a watch is better refused at once. Other calls are refused by the forwarder,
-    /// unless they need no leader. A watch without a leader is allowed, as in etcd.
+    /// Whether to refuse a lock or a watch at once, because this node cannot serve it. Other calls
+    /// are refused by the forwarder, unless they need no leader. A watch without a leader is
+    /// allowed, as in etcd.
     fn would_wait_in_vain(&self, api: &Api) -> bool {
         let inability = || api.gateway.view.lock().inability;
         match self.handler {

@@ -17,7 +17,7 @@ use super::{Call, Encoding, kv};
 
 /// A message ends before the entry that would exceed this size. It has at least one.
 const MESSAGE_BYTES: usize = 1 << 20;
-/// The entries that the first page asks for, and the most that a later one does.
+/// How many entries the first page asks for, and the most that a later page asks for.
 const FIRST_ENTRIES: i64 = 128;
 const MOST_ENTRIES: i64 = 4_000;
 

@@ -24,7 +24,8 @@ use super::methods::METHODS;
 
 type Labels = Vec<(&'static str, &'static str)>;
 
-/// The labels of clients' versions. A client's own text could make series without end.
+/// The labels of clients' versions. Using a client's own text as a label could create an unlimited
+/// number of series.
 const VERSIONS: [&str; 6] = ["unknown", "3.4", "3.5", "3.6", "3.7", "3.8"];
 
 /// A place in [`VERSIONS`].

@@ -18,7 +18,8 @@ pub(super) fn failed(
     scheme: Option<Scheme>,
     failure: &Failure,
 ) -> HttpResponse {
-    // The leader would refuse another origin's page after a redirect: see `clients.rs`.
+    // A foreign page cannot follow a redirect, because the leader would refuse it: see
+    // `clients.rs`.
     let can_follow = !is_cross_origin(&request.uri, request.headers());
     let status = match failure.code {
         ErrorCode::NotLeader if failure.leader.is_some() && can_follow => {
@@ -42,7 +43,7 @@ pub(super) fn failed(
     if status == StatusCode::TEMPORARY_REDIRECT
         && let Some(leader) = &failure.leader
     {
-        // A URI may be absolute, and name this node.
+        // Use only the path and query, because an absolute URI would name this node.
         let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
         let scheme = scheme.map_or("http", |scheme| scheme.0);
         response.insert_header((LOCATION, format!("{scheme}://{}{path}", leader.address)));

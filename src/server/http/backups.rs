@@ -1,4 +1,5 @@
-//! Backups, the committed log for an archive, and the reports of its follower.
+//! Serves backups and the committed log for an archive, and receives the reports of
+//! `quorate backup follow`.
 
 use std::io;
 
@@ -16,7 +17,7 @@ use super::body::{no_body, nothing};
 use super::params::{Params, bad_request};
 use super::{READ, Web, at, respond};
 
-/// The most characters that a node keeps of a follower's texts.
+/// The most characters that a node keeps of each text in a report of `quorate backup follow`.
 const TEXT_CHARS: usize = 300;
 const BYTES: &str = "application/octet-stream";
 
@@ -80,7 +81,8 @@ async fn log(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> H
     respond(&request, answer.await)
 }
 
-/// Answers with the members' addresses, because the follower reports to each.
+/// Receives a report of `quorate backup follow`. Answers with the members' addresses, because that
+/// command reports to every member.
 async fn report(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
     let answer = async {
         let known =

@@ -34,7 +34,7 @@ impl Web {
         self.admit(request, token, meter(&self.gateway, request)).await
     }
 
-    /// Like [`Self::client`], for a scrape, which must not find itself among the connections.
+    /// Like [`Self::client`], for a scrape of the metrics, which must not count its own connection.
     pub(super) async fn scraper(&self, request: &RequestHead) -> Result<Client, Failure> {
         self.admit(request, bearer(request), None).await
     }

@@ -32,7 +32,8 @@ async fn events(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
     respond(&request, answer.await)
 }
 
-/// A rollback consists of ordinary writes, so the command reports it.
+/// Records a rollback in the audit log. It consists of ordinary writes, so the node learns of it
+/// only through this request.
 async fn rollback(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
     let answer = async {
         let params = Params::of(request.head(), &["prefix", "text"])?;
@@ -56,7 +57,7 @@ async fn holders(request: HttpRequest, web: web::Data<Web>, body: web::Payload) 
         let scope = web.client(request.head()).await?.scope().await?;
         let holders = web.collector.holders(lease, scope).await?.into_iter().map(|holder| {
             let mut row = json!(holder);
-            // JavaScript would round the number.
+            // The lease is sent as a string, because JavaScript would round the number.
             row["lease"] = holder.lease.to_string().into();
             row
         });

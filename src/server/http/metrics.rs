@@ -58,7 +58,7 @@ fn register_limits(
     api: &Api,
 ) {
     let Gateway { metrics, settings, .. } = gateway;
-    // The limit on watches is also that on etcd's streams.
+    // The limit on watches also applies to the streams of etcd's API.
     let watches = (metrics.watches.get() as f64).max(api.open_streams() as f64);
     let used = Family::<[(&str, &str); 1], Gauge<f64, AtomicU64>>::default();
     for (limit, ratio) in [

@@ -12,8 +12,8 @@ use super::params::{bad_request, idempotency};
 /// How many numbers are tried. An earlier attempt under the same key may have drawn the same one.
 const DRAWS: usize = 8;
 
-/// Grants a lease for a put with `ttl_ms`. Each attempt gets a new one, so that the key gets its full
-/// time.
+/// Grants a lease for a put with `ttl_ms`. Each attempt gets a new lease, so that the key gets its
+/// full time to live.
 pub(super) async fn grant(
     client: &Client,
     request: &RequestHead,
@@ -37,8 +37,8 @@ pub(super) async fn grant(
     Err(Failure::new(ErrorCode::Overloaded, text))
 }
 
-/// Lets the lease of a put with `ttl_ms` end with its key, or now if the put was not executed. If
-/// that fails, the lease expires.
+/// Makes the lease of a put with `ttl_ms` end when its key is gone, or at once if the put was not
+/// executed. If this write fails, the lease just expires.
 pub(super) async fn give_up(client: &Client, lease: u64, failure: Option<&Failure>) {
     use ErrorCode::{BadRequest, SessionExpired, StaleRequest, TooLarge};
     let op = match failure.map(|failure| failure.code) {
@@ -55,9 +55,10 @@ pub(super) async fn give_up(client: &Client, lease: u64, failure: Option<&Failur
     drop(client.write(op, WriteId::default()).await);
 }
 
-/// A lease by which a session recognizes the repeat of a put with this key and time to live.
+/// A lease number derived from the `Idempotency-Key` and the time to live, so that the session
+/// recognizes a repeated put.
 pub(super) fn lease_for(key: (u64, u64), ttl_ms: u64) -> u64 {
     let bits = bytes_for(key).first_chunk().copied().map_or(0, u64::from_le_bytes);
-    // The lowest twelve bits are not used, and neither are the highest.
+    // The lease number ignores the lowest and the highest twelve bits, so `ttl_ms` is shifted.
     lease_of_attempt(bits ^ (ttl_ms << 12), levels::draw())
 }

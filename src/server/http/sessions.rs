@@ -13,8 +13,9 @@ use super::{Web, respond};
 /// One in this many of `limits.sessions` is kept for websocket clients.
 const RESERVED_ONE_IN: u64 = 10;
 
-/// How many sessions the cluster may have when HTTP or gRPC asks for another. No connection bounds
-/// these, so a program that opens one for each request would take them all.
+/// HTTP and gRPC may open a session only while the cluster has fewer sessions than this. Their
+/// sessions are not tied to a connection, so a program that opens one for each request would
+/// otherwise take them all.
 pub(crate) fn most_without_connection(gateway: &Gateway) -> u64 {
     let most = gateway.settings.queues.sessions;
     most - most / RESERVED_ONE_IN

@@ -59,7 +59,7 @@ fn count(params: &Params, name: &str, usual: u64) -> Result<usize, Failure> {
     }
 }
 
-/// The fields of a JSON object, and some bytes beside them.
+/// Adds fields of bytes to a JSON object, in base64 and, if they are UTF-8, as text.
 pub(super) fn with_bytes(row: Value, fields: &[(&str, &[u8])]) -> Value {
     let mut row = if let Value::Object(row) = row { row } else { Map::new() };
     fields.iter().for_each(|(name, bytes)| text_or_base64(&mut row, name, bytes));
@@ -94,7 +94,7 @@ fn usage(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value
     }))
 }
 
-/// One page of an owner's leases, and how many it has with how many keys.
+/// One page of an owner's leases, with the total number of its leases and of their keys.
 fn leases(state: &StateMachine, rights: &Rights, params: &Params) -> Result<Value, Failure> {
     rights.check("of this request", || vec![Need::Read(KeyRange::all())])?;
     let owner = params.text("owner").ok_or_else(|| bad_request("this request needs `owner`"))?;

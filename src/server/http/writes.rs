@@ -62,7 +62,8 @@ pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> 
         None => web.write(&client, request, &params, &key, Op::Put(put)).await?,
     };
     if client.way() == Way::RelayedHttp {
-        // The write is done, so a failure must not be reported. The tag then matches nothing.
+        // The write is done, so a failure here must not be reported. Without the store's number,
+        // the `ETag` just matches nothing.
         drop(web.learn_store(&client).await);
     }
     match outcome {
@@ -196,7 +197,7 @@ impl Web {
         }
     }
 
-    /// The write under the request's conditions, and its id.
+    /// Wraps the write in the request's conditions, and returns it with its id.
     async fn guarded(
         &self,
         client: &Client,

@@ -35,15 +35,16 @@ impl Acceptor {
         let judged = judge_hello(&self.settings, &hello);
         judged.and_then(|()| judge_restore(&self.settings, hello.from, restored)).inspect_err(
             |refused| {
-                // An unlisted node does not indicate a second cluster, nor does an empty one, which
-                // exits.
+                // Record a conflict only if the peer suggests a second cluster. An unlisted node
+                // does not, and neither does a node without data, which exits.
                 let is_listed = self.settings.configured.contains_key(&hello.from);
                 if is_listed && !is_empty && hello.cluster == self.settings.cluster {
                     self.view.peers.conflicts.refused(hello.from, refused.why);
                 }
             },
         )?;
-        // Only without a secret: such a peer would refuse this node's disk before it sends a proof.
+        // This check runs only without a secret. It cannot wait for the proof, because a peer of
+        // the real cluster would refuse this node's disk before sending one.
         if self.settings.secrets.own().is_none() {
             stop_if_outlived(&self.settings, &self.view.membership().1, Disk::of(&hello));
         }

@@ -56,7 +56,8 @@ pub(crate) struct Acceptor {
 /// How often to check that a silent peer is still a member.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The interval during a first start, so that the peer's disk is recorded as soon as it is over.
+/// The interval during a first start, so that the peer's disk is recorded as soon as that start is
+/// over.
 const FIRST_START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The kind of traffic that a connection carries.
@@ -170,7 +171,8 @@ async fn serve(
         Lane::Picture => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
     };
     let ended = limit.exceeded().map_or(ended, |bytes| format!("a frame of {bytes} bytes"));
-    // The other connections end whenever their work is done, while the peer runs on.
+    // Only the end of the Raft lane is news. The other lanes close whenever their work is done,
+    // while the peer keeps running.
     let level = if matches!(lane, Lane::Raft) { log::Level::Info } else { log::Level::Debug };
     log::log!(level, "peer: node {peer} disconnected: {}", plain_end(&ended));
     let reason = CloseReason { code: CloseCode::Normal, description: Some(ended) };
@@ -189,8 +191,9 @@ impl Acceptor {
     ) -> String {
         let peer = hello.from;
         let gate = &self.view.first_start;
-        // Check the disk again: it was not recorded if the gate was closed during the handshake.
         let received_bytes = self.view.peers.traffic.of(peer).received_bytes;
+        // The loop below checks the peer's disk again: it was not recorded if `gate` was closed
+        // during the handshake.
         let mut judged = None;
         let mut reported = Moment(0);
         loop {

@@ -29,7 +29,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 const KEPT: usize = 4_096;
 /// The most pages that may be open at a time.
 const MAX_VIEWERS: usize = 16;
-/// The most questions about clients that are answered at a time.
+/// The most surveys that run at a time. A survey asks all nodes, for example about their clients.
 const MAX_SURVEYS: usize = 4;
 
 /// Polls all nodes and caches their latest reports.
@@ -39,7 +39,7 @@ pub struct Collector(pub(super) Arc<Inner>);
 pub(super) struct Inner {
     pub(super) reporter: Reporter,
     pub(super) dialler: Dialler,
-    /// Limits the questions about clients, each of which takes a connection to every peer.
+    /// Limits the surveys, each of which takes a connection to every peer.
     pub(super) surveys: Semaphore,
     playground: Option<Playground>,
     cache: Mutex<Cache>,
@@ -131,7 +131,8 @@ impl Collector {
         millis(self.0.dialler.settings.raft.election_timeout)
     }
 
-    /// Empties the cache if the last viewer has left. The next viewer then starts polling again.
+    /// Whether polling should continue. Empties the cache if the last viewer has left; the next
+    /// viewer then starts polling again.
     fn keeps_polling(&self) -> bool {
         let mut cache = self.lock();
         if cache.viewers == 0 {

@@ -7,7 +7,8 @@ use quorate_core::types::NodeId;
 
 use super::Collector;
 
-/// How long to wait for this node's own report. A page leaves a node that is silent for a second.
+/// How long to wait for this node's own report. A page switches to another node after a second of
+/// silence.
 const OWN_WAIT: Duration = Duration::from_millis(600);
 /// How long to wait for peers that neither answer nor refuse the connection.
 const PEER_WAIT: Duration = Duration::from_millis(150);

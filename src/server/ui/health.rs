@@ -48,8 +48,8 @@ fn reports(states: &Nodes, view: &View) -> Vec<Status> {
     reports
 }
 
-/// A leader gives its followers time before it reports them as lost, most of all after an election.
-/// One that answers neither the leader nor this node must not be shown as answering meanwhile.
+/// A leader waits a while before it reports a follower as lost, especially after an election.
+/// Meanwhile, this marks a follower as disconnected if it answers neither the leader nor this node.
 fn mark_unheard(leader: &mut Status, states: &Nodes) {
     let timeout = millis(election_timeout(leader));
     for peer in &mut leader.peers {
@@ -107,8 +107,8 @@ impl Sight<'_> {
         (leader.role == "leader" && !self.is_in_minority()).then_some(leader)
     }
 
-    /// How long writes have been stopped. An idle cluster is not stalled, and neither is one that
-    /// may be writing out of sight.
+    /// How long writes have been stopped. An idle cluster is not stalled, and neither is one whose
+    /// unreachable nodes may still be writing.
     fn stalled_ms(&self) -> Option<u64> {
         let is_stopped = match self.leader() {
             Some(leader) => !self.states.get(&NodeId(leader.node))?.pace.is_progressing(),
@@ -197,7 +197,7 @@ fn unknown(why: &str) -> Value {
     json!(["unknown", "warn", why])
 }
 
-/// The line is short, so the members that do not answer are named together, at its end.
+/// The headline must be short, so the members that do not answer are named together, at its end.
 fn sentence(mut health: Health) -> String {
     let away = health.members.extract_if(.., |it| it.condition == Condition::Unreachable);
     let away = names(away.map(|it| it.member.id));

@@ -1,4 +1,5 @@
-//! What the page shows at each node: the crown, silence, and the state of its disk and links.
+//! What the page shows at each node: the leader's crown, how long the node is silent, and the state
+//! of its disk and links.
 
 use quorate_actors::runtime::clock::millis;
 use quorate_core::health::election_timeout;
@@ -39,7 +40,7 @@ fn disk(report: &Report) -> Option<&'static str> {
     signs.into_iter().find(|(alarm, _)| report.status.has_alarm(alarm)).map(|(_, sign)| sign)
 }
 
-/// Whether `witness` has heard from node `id` since that stopped answering this node.
+/// Whether `witness` has heard from node `id` since `id` stopped answering this node.
 fn vouches(witness: &NodeState, id: NodeId, silent: &NodeState) -> bool {
     let Some(Report { status, .. }) = witness.current() else { return false };
     contact_ms(status, id).is_some_and(|ms| {
@@ -48,12 +49,14 @@ fn vouches(witness: &NodeState, id: NodeId, silent: &NodeState) -> bool {
     })
 }
 
-/// The time since a node heard from `id`, its leader or one of its followers.
+/// The time since the node with this status heard from `id`, which is its leader or one of its
+/// followers.
 fn contact_ms(status: &Status, id: NodeId) -> Option<u64> {
     if status.leader.as_ref().is_some_and(|leader| leader.id == id) {
         return status.leader_contact_ms;
     }
     let peer = status.peers.iter().find(|peer| peer.id == id.0 && peer.connected)?;
-    // A new leader starts the contact time of each follower without having heard from it.
+    // A new leader resets each follower's contact time without having heard from it, so require a
+    // match index.
     (peer.match_index > 0).then_some(peer.last_contact_ms)
 }

@@ -172,7 +172,7 @@ impl Collector {
         turn.ok_or_else(|| Failure::new(ErrorCode::Overloaded, text))
     }
 
-    /// The error continues a sentence that begins with the node's name.
+    /// Asks one node. The error's text is written to follow the node's name in a sentence.
     async fn ask_node(&self, id: NodeId, request: ReportRequest) -> Result<Report, String> {
         let dialler = &self.0.dialler;
         let asking = async {

@@ -1,8 +1,8 @@
 //! Checks the copy of another store ([`quorate_core::kv::copy`]) against a model of that store.
 //!
-//! Two commands send steps, and are killed now and then. Their steps are lost, late or repeated. The
-//! source is written and compacted until the end. Raft and the network are left to
-//! [`world`](crate::world).
+//! Two `quorate migrate` commands send steps, and are killed now and then. Their steps are lost,
+//! late or repeated. The source is written and compacted until the end. Raft and the network are
+//! left to [`world`](crate::world).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -37,7 +37,7 @@ struct Run {
     replicas: Replicas,
     /// The steps that each command has yet to send.
     senders: [VecDeque<CopyOp>; 2],
-    /// Copies of steps that will arrive, by round.
+    /// Delayed or repeated steps, by the round in which they will arrive.
     late: BTreeMap<u64, CopyOp>,
 }
 
@@ -151,7 +151,8 @@ impl Run {
         self.replicas.leader.lease_times().collect()
     }
 
-    /// Late steps change nothing, each lease lasts its whole time, and clients can write.
+    /// Checks that late steps change nothing, that each lease lasts its whole time, and that
+    /// clients can write.
     fn after_the_switch(mut self) -> Result<(), String> {
         for op in std::mem::take(&mut self.late).into_values() {
             self.apply(op)?;

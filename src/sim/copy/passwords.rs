@@ -1,4 +1,4 @@
-//! A user that a copy has brought logs in twice, while an admin may change the password.
+//! A user that was copied from etcd logs in twice, while an admin may change the password.
 
 use quorate_core::kv::WriteOp;
 use quorate_core::kv::users::{Password, User, UserChange, UserOp, Users};
@@ -14,7 +14,8 @@ pub(super) fn users() -> Users {
     Users { users: [(NAME.to_owned(), user)].into(), ..Users::default() }
 }
 
-/// Only the first login replaces etcd's hash, and none replaces a new password.
+/// Checks that only the first login replaces etcd's hash, and that no login overwrites a new
+/// password.
 pub(super) fn race(replicas: &mut Replicas, chance: &mut Chance) -> Result<(), String> {
     let mut changes = vec![UserChange::Rehash(password(0, 1)), UserChange::Rehash(password(0, 2))];
     let mut wanted = password(0, 1);

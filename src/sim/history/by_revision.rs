@@ -1,8 +1,8 @@
 //! The witness check in the order of revisions, for histories whose answers lack log indexes, as
 //! those of etcd's API do.
 //!
-//! A watch of all keys says what each revision changed. That need not be trusted either: the
-//! history is linearizable if
+//! A watch of all keys says what each revision changed. Like the indexes, these events need not be
+//! trusted: the history is linearizable if
 //!
 //! 1. each answer follows from the store at its revision, and a write causes exactly that
 //!    revision's events,
@@ -84,7 +84,8 @@ struct Answer<'a> {
     operation: &'a Operation,
     told: &'a Success,
     revision: u64,
-    /// The revision that the operation found. It is one lower if the operation wrote.
+    /// The store's revision when the operation began to execute. If the operation wrote, this is
+    /// one below the answer's revision.
     sees: u64,
 }
 
@@ -181,7 +182,8 @@ impl Store {
     }
 }
 
-/// Gives each revision an unanswered write of its own. Several may fit, such as two deletes.
+/// Assigns a different unanswered write to each revision, as its cause. Several writes may fit one
+/// revision, such as two deletes.
 #[derive(Default)]
 struct Causes {
     /// The writes that fit each revision.
@@ -196,7 +198,8 @@ impl Causes {
         self.assign(revision, &mut BTreeSet::new())
     }
 
-    /// Takes a free write, or one whose revision can take another instead (Kuhn's matching).
+    /// Assigns an unused write to the revision, or a used one whose own revision can switch to
+    /// another write (Kuhn's matching).
     fn assign(&mut self, revision: u64, tried: &mut BTreeSet<usize>) -> bool {
         for write in self.candidates[&revision].clone() {
             if tried.insert(write)

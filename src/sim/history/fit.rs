@@ -8,8 +8,8 @@
 //! ```
 //!
 //! The search tries subsets of maybes for each gap. It is depth first across gaps and breadth first
-//! within a gap, because an explanation usually needs few writes if one exists. Revisions show how
-//! many writes, to any key, a gap hides, so most gaps leave no choice.
+//! within a gap, because an explanation usually needs few writes if one exists. The revisions show
+//! how many writes to any key happened in a gap, so most gaps leave no choice.
 
 use std::collections::VecDeque;
 
@@ -86,7 +86,8 @@ impl KeyHistory<'_> {
                     gaps.push(Gap { at: at + 1, choices: VecDeque::from([next]) });
                 }
                 None if at >= reached => {
-                    // The first misfit at a place is the one with the fewest maybes.
+                    // Report the first misfit at each answer, because it is the one with the fewest
+                    // maybes.
                     furthest = Misfit::Answer(at, node.state);
                     reached = at + 1;
                 }

@@ -187,8 +187,8 @@ fn wrong_revision(before: Option<&Answer<'_>>, answer: &Answer<'_>, least: u64) 
     Violation::new(Rule::Revision, both, message)
 }
 
-/// For each moment, the operation of the largest index among those that have ended. A revision can
-/// take the place of the index.
+/// For each moment, the operation with the largest index among those that have ended. Callers may
+/// pass revisions instead of indexes.
 pub(super) struct Floors<'a> {
     by_end: Vec<Floor<'a>>,
 }

@@ -147,7 +147,7 @@ enum SearchResult {
 struct Call<'a> {
     op: &'a Op,
     told: &'a Success,
-    /// The highest version that the key may have before it.
+    /// The highest version that the key may have before this call.
     version: u64,
 }
 
@@ -166,7 +166,7 @@ struct Maybe<'a> {
 enum Cursor {
     /// An entry of the list.
     Entry(usize),
-    /// A maybe, before the return at this time.
+    /// A maybe that is tried before the return at this time.
     Maybe(usize, u64),
 }
 

@@ -12,7 +12,8 @@
 //!
 //! Writes with an unknown outcome have no index. [`check_with_log`] finds them in the log of
 //! executed writes and is exact. [`check`] has no log, so it searches for positions that explain
-//! the answers. It does not detect the same hidden revision being used for two keys.
+//! the answers. It searches each key separately, so it does not notice if unknown writes to two
+//! keys are given the same revision.
 //!
 //! Reads with consistency `stale` are compared with the replay but may return old data.
 

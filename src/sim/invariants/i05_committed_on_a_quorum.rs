@@ -43,7 +43,8 @@ impl Invariant for CommittedOnAQuorum {
                 image.is_some_and(|image| image.has_promised(index, entry))
             };
             // The leader's membership defines the quorum. A follower may report the commit first,
-            // so accept its own membership or any that the term's leader has used.
+            // so accept a quorum of the follower's own membership, or of any membership that the
+            // term's leader has used.
             let own = known.nodes.get(node).is_some_and(|image| image.is_quorum(holds));
             let leads = |image: &&NodeImage| image.led_in == Some(status.term);
             let leaders = || known.nodes.values().filter(leads);

@@ -34,7 +34,8 @@ fn broken(known: &Known, from: NodeId, to: NodeId, message: &Message) -> Option<
             }
         }
         Message::AppendEntriesReply { outcome: AppendOutcome::Accepted(index), .. } => {
-            // In a later term the entry may have been removed again since.
+            // Check only within the same term: in a later term, the entry may have been removed
+            // again.
             if durable.term == term && index.0 > 0 && image.durable_log.get(*index).is_none() {
                 return Some("the entry");
             }

@@ -32,7 +32,7 @@ struct Appended {
 /// The log determines the cluster's members.
 #[derive(Debug, Default)]
 pub(super) struct MembershipOfTheLog {
-    /// Memberships that a drain of this node has appended.
+    /// The memberships that each node has appended in its current drain.
     appended: BTreeMap<NodeId, Vec<Appended>>,
 }
 
@@ -55,7 +55,7 @@ fn changes_only_the_peer_address(moved: &Member, old: &Membership, new: &Members
 }
 
 impl MembershipOfTheLog {
-    /// A membership must complete the one before it, if that is joint.
+    /// Checks that each membership that follows a joint one completes it.
     fn staged(&mut self, node: NodeId, image: &NodeImage, from: Index) -> Result<(), String> {
         let memberships = image.log.memberships();
         let behind = memberships.range(from..).map(|(at, membership)| (*at, membership));

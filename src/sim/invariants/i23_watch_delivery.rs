@@ -1,6 +1,7 @@
 //! I23: a watch delivers every event of its keys in order, exactly once and in whole revisions,
 //! across reconnections and restarts. It may end only if the revisions that it needs have been
-//! compacted or evicted. With a retention, it must skip evicted revisions that left its keys alone.
+//! compacted or evicted. With a retention, it must continue past evicted revisions that did not
+//! change its keys.
 //!
 //! This catches a node that resends events after a restart or skips those covered by a snapshot, a
 //! client that reconnects with the wrong revision, and events dropped for a slow client.
@@ -62,7 +63,8 @@ impl WatchDelivery {
     }
 }
 
-/// Whether a watch that ends had no need of the revisions that are gone.
+/// Whether a watch that ends could have continued, because the lost revisions did not change its
+/// keys.
 fn could_go_on(known: &Known, watch: &Watch, told: Option<u64>, failure: &Failure) -> bool {
     let from = told.map_or(watch.from_revision, |told| told + 1);
     !failure.message.contains("another store") && known.oracle.is_provably_quiet(watch, from)

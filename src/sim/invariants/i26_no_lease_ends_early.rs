@@ -2,8 +2,8 @@
 //! renewal.
 //!
 //! This is measured in true time, with an allowance for the fastest clock. It catches a leader that
-//! recounts its predecessor's time, a renewal counted from the previous advance of the cluster's
-//! clock instead of the next, and a renewal confirmed before it is in the log.
+//! counts its predecessor's time again, a renewal counted from the previous advance of the
+//! cluster's clock instead of the next, and a renewal confirmed before it is in the log.
 
 use std::collections::BTreeMap;
 

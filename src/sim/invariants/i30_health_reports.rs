@@ -15,7 +15,8 @@ use crate::facts::Fact;
 use crate::known::Known;
 
 /// For the leader of each term, its clock and commit index at the last check, and the longest write
-/// delay that it has measured. A member may lag by two writes of that length, or wait for two syncs.
+/// delay that it has measured. A healthy member may lag by two writes with that delay, or wait for
+/// two syncs.
 #[derive(Debug, Default)]
 pub(super) struct HealthReports(BTreeMap<(NodeId, Term), (Moment, Index, Duration)>);
 

@@ -1,8 +1,8 @@
 //! I35: each advance of the cluster's clock counts only the time since the previous advance was
 //! proposed.
 //!
-//! This catches a new leader that recounts its predecessor's time, which makes leases expire early.
-//! I26 notices that only if a lease happens to be close to expiry.
+//! This catches a new leader that counts its predecessor's time again, which makes leases expire
+//! early. I26 notices that only if a lease happens to be close to expiry.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
-//! I36: a progress report for a whole connection is final. None of the connection's watches gets an
-//! event up to that revision afterwards, and none has got a later one before.
+//! I36: a progress report for a whole connection is final. After the report, none of the
+//! connection's watches gets an event up to its revision. Before the report, none has got an event
+//! of a later revision.
 //!
 //! With I23, which rules out lost events, this means that the watches were complete at the report.
 

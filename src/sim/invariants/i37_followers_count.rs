@@ -1,8 +1,8 @@
 //! I37: a follower that counts a majority itself follows the rules in `docs/raft.md`.
 //!
-//! A leader offers an index only of its own term, and with committed voters. A follower uses it
-//! only if a majority of those has replied to a question that was sent after the read arrived.
-//! I13 detects only reads that were actually stale, and I5 checks the commits.
+//! A leader offers only an index of its own term, together with its committed voters. A follower
+//! uses the index only if a majority of those voters has replied to a question that was sent after
+//! the read arrived. I13 detects only reads that were actually stale, and I5 checks the commits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::known::Known;
 #[derive(Debug, Default)]
 struct Question {
     term: Term,
-    /// The reads that had arrived when it was sent, and still wait.
+    /// The reads that had arrived when the question was sent, and that still wait.
     reads: BTreeSet<Ticket>,
     confirmed_by: BTreeSet<NodeId>,
     offers: Vec<Offer>,

@@ -1,4 +1,5 @@
-//! I38: a transfer that nobody asked for goes to a node that should and can lead.
+//! I38: a leadership transfer that no operator asked for goes to a node that has a higher rank and
+//! is able to lead.
 //!
 //! Ranks rise with each such transfer, so leadership cannot go back and forth.
 
@@ -14,14 +15,14 @@ use crate::known::{Known, is_quorum};
 /// What was sent by and to one follower in one term.
 #[derive(Debug, Default)]
 struct Bidder {
-    /// The highest rank in its fit bids.
+    /// The highest rank in the bids in which the follower said that it is fit to lead.
     rank: Option<Rank>,
-    /// The worst trouble in its fit bids.
+    /// The worst trouble in those same bids.
     trouble: Trouble,
     echoed_by: BTreeSet<NodeId>,
 }
 
-/// Unasked transfers follow ranks.
+/// Transfers that no operator asked for go to a node of higher rank.
 #[derive(Debug, Default)]
 pub(super) struct Priorities {
     bidders: BTreeMap<(NodeId, Term), Bidder>,

@@ -1,5 +1,5 @@
-//! I40: while links are narrow and nothing else is wrong, a leader keeps its quorum and its
-//! followers, and sends each of them an entry once.
+//! I40: while links have little bandwidth and nothing else is wrong, a leader keeps its quorum and
+//! its followers, and sends each entry to each follower only once.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// A slow link is not taken for a broken one.
+/// A slow link is not mistaken for a broken one.
 #[derive(Debug, Default)]
 pub(super) struct SlowIsNotLost {
     until: u64,

@@ -36,8 +36,8 @@ struct Stretch {
 pub(super) struct NothingEndsLate {
     /// The rate of each node's clock, in parts per million.
     rates: BTreeMap<NodeId, u64>,
-    /// The newest batch that each node has not applied, and when it was staged. A stretch may
-    /// begin while one waits.
+    /// The newest batch that each node has not applied, and when it was staged. A stretch may begin
+    /// while such a batch waits.
     unapplied: BTreeMap<NodeId, (Index, u64)>,
     stretch: Option<Stretch>,
 }
@@ -59,7 +59,7 @@ impl NothingEndsLate {
         let oldest = stretch.staged.front().map(|(_, at)| *at).or(stretch.asked).unwrap_or(now);
         stretch.delayed(now - oldest.min(stretch.last_tick));
         stretch.last_tick = now;
-        // The clock drops time on purpose if commits take very long.
+        // The cluster's clock deliberately leaves time uncounted if commits take very long.
         if stretch.longest_delay > true_us(interval_ms) / 4 {
             stretch.longest_delay = 0;
             stretch.renewed.clear();
@@ -117,7 +117,8 @@ impl Invariant for NothingEndsLate {
             Fact::Ticked { node, term, interval_ms } => {
                 return self.ticked(known, (*node, *term), *interval_ms);
             }
-            // A leader that is overloaded or hands over refuses advances too.
+            // A leader that is overloaded or hands over also refuses to advance the cluster's
+            // clock.
             Fact::Refused { node, .. } => {
                 self.stretch_of(*node).into_iter().for_each(|stretch| stretch.renewed.clear());
             }

@@ -1,7 +1,8 @@
 //! I42: a node never answers from an older state than one that it has served, even across restarts.
 //!
-//! A power failure may take it back by a second. This catches a node that answers from its checkpoint
-//! before it has applied its log, and one that has no record and takes that for a first start.
+//! A power failure may set the node's state back by up to a second. This catches a node that
+//! answers from its checkpoint before it has applied its log. It also catches a node that has no
+//! record of what it has served, and mistakes that for a first start.
 
 use std::collections::{BTreeMap, BTreeSet};
 

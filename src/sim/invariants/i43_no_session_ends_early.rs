@@ -1,8 +1,8 @@
 //! I43: a session lasts at least its time to live after its last command was proposed.
 //!
-//! The cluster's clock gives each session half an interval more, and a leader advances it before a
-//! command if it is older than that. If the leader changes before the next advance, its successor may
-//! count up to two intervals from before the command.
+//! The cluster's clock gives each session half an interval more. A leader advances the clock before
+//! a command if the last advance is older than half an interval. If the leader changes before the
+//! next advance, its successor may count up to two intervals from before the command.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ struct Touched {
     /// The command was not proposed before this true time.
     at: u64,
     ttl_ms: u64,
-    /// The command's term, until the next advance.
+    /// The command's term. It is cleared at the next advance of the clock.
     term: Option<Term>,
     has_failed_over: bool,
 }

@@ -1,7 +1,8 @@
-//! I45: a restored store gives out no revision that an earlier store can have given out, also if
-//! that one was restored from the same backup. Fencing numbers are revisions.
+//! I45: a restored store never uses a revision that an earlier store may have used, even if that
+//! store was restored from the same backup. This matters because fencing numbers are revisions.
 //!
-//! This catches a jump that is too short, and an answer from before the jump.
+//! This catches a restore that raises the revision too little, and an answer given before the
+//! revision is raised.
 
 use quorate_core::client::Outcome;
 use quorate_core::wire::client::Success;

@@ -1,7 +1,7 @@
 //! I46: a leader refuses the writes that add data, and only those, exactly while its state has
-//! reached the quota of the smallest member. A default quota never rises while a member is unheard.
-//! It takes an overwrite that adds nothing, and may take one that fits the reserve. A retry is never
-//! refused if an attempt that came before it is executed.
+//! reached the quota of the smallest member. A default quota never rises until the leader has heard
+//! the quota of every member. The leader accepts an overwrite that adds nothing, and may accept one
+//! that fits the reserve. A retry is never refused if an attempt that came before it is executed.
 //!
 //! This catches a quota that is ignored, blocks deletes, outlasts the shortage, or is lifted by a
 //! new leader that has not heard the smallest member yet.
@@ -28,7 +28,8 @@ struct Heard {
 #[derive(Debug, Default)]
 pub(super) struct Quota {
     nodes: BTreeMap<NodeId, Heard>,
-    /// The retentions that must not raise the quota, because a member was unheard.
+    /// The retentions that must not raise the quota, because the leader had not heard from some
+    /// member.
     guarded: BTreeSet<(Term, Bytes)>,
     /// The term of the latest retention in the log.
     recorded_in: Term,
@@ -58,7 +59,8 @@ impl Quota {
         }
     }
 
-    /// A leader may undo its own decrease, if that was still under way when it proposed again.
+    /// Checks that a guarded retention does not raise the quota. A leader may still undo its own
+    /// decrease, if that was uncommitted when it proposed again.
     fn check_rise(&mut self, known: &Known, entry: &Entry) -> Result<(), String> {
         let Payload::Command(command) = &entry.payload else { return Ok(()) };
         let Ok(Command::Retain(new)) = Command::decode(command) else { return Ok(()) };

@@ -1,8 +1,8 @@
 //! I47: a history with a retention evicts no recent change while it is within its limits of size and
 //! memory, and it stays within them.
 //!
-//! This catches an age that is counted early, a large removal that pushes everything else out, and a
-//! limit that is ignored. I10 checks that all replicas evict alike.
+//! This catches changes that count as old too early, a large removal that pushes everything else
+//! out, and a limit that is ignored. I10 checks that all replicas evict alike.
 
 use super::Invariant;
 use crate::facts::Fact;

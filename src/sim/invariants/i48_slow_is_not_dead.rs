@@ -1,5 +1,6 @@
 //! I48: while all nodes are slow, clients' writes go on. If only the disks are slow, a leader that
-//! has committed an entry meanwhile stays, unless it crashes or is asked to hand over.
+//! has committed an entry during that time stays leader, unless it crashes or is asked to hand
+//! over.
 
 use quorate_core::kv::Command;
 use quorate_core::raft::Message;
@@ -10,7 +11,7 @@ use crate::facts::Fact;
 use crate::known::Known;
 use crate::plan::Slowness;
 
-/// A delay that all nodes share is not taken for a failure.
+/// A delay that all nodes share is not mistaken for a failure.
 #[derive(Debug, Default)]
 pub(super) struct SlowIsNotDead {
     slowness: Option<Slowness>,
@@ -45,7 +46,8 @@ impl Invariant for SlowIsNotDead {
                 let has_begun = now_ms >= slowness.from_ms + slowness.sync_ms;
                 self.steady = Some(entry.term).filter(|_| only_disks && has_begun);
             }
-            // The longest gap allows for one change of leader. A crash or a transfer causes another.
+            // The allowed gap between writes covers one change of leader. A crash or a transfer
+            // causes another change, so the gap starts again.
             Fact::Stopped { .. } | Fact::Ordered { .. } => {
                 (self.is_disturbed, self.written_ms) = (true, now_ms);
             }

@@ -38,7 +38,7 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
-    /// How many facts there were.
+    /// How many facts have been observed so far.
     pub(super) fn facts(&self) -> u64 {
         self.facts
     }
@@ -105,7 +105,7 @@ impl Rounds {
         })
     }
 
-    /// Whether a quorum has answered a round that began after a fact.
+    /// Whether a quorum has answered a round that began after the fact with this number.
     pub(super) fn confirmed_since(
         &self,
         image: &NodeImage,

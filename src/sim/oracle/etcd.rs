@@ -34,7 +34,8 @@ impl Oracle {
         Ok(Success::Put { revision, index, previous: return_previous.then_some(Some(before)) })
     }
 
-    /// Replaces the conditions at every depth by one that always gives their current outcome.
+    /// Replaces the conditions of the transaction, and of each nested one, with a single condition
+    /// that always has their current outcome.
     pub(super) fn decided(&self, transaction: &Transaction) -> Transaction {
         let of_ranges = transaction.upfront.iter().flatten().flat_map(|range| self.per_key(range));
         let mut conditions = transaction.compare.iter().cloned().chain(of_ranges);
@@ -54,8 +55,9 @@ impl Oracle {
         }
     }
 
-    /// Leaves out, at every depth, the steps that require a revision which can be read. The size
-    /// limit of the history is ignored: no workload requires a revision that it may have dropped.
+    /// Removes each `Require` step whose revision can be read, also in nested transactions. The
+    /// size limit of the history is ignored: no workload requires a revision that this limit may
+    /// have dropped.
     pub(super) fn without_met_requirements(&self, transaction: &Transaction) -> Transaction {
         let readable = self.compacted()..=self.writes + 1;
         let left = |step: &Step| match step {

@@ -46,8 +46,8 @@ impl Oracle {
         Ok(Success::Compact { revision: now, index, oldest: self.kept.oldest.max(1) })
     }
 
-    /// The correct answer to a read. If the read names no revision, that of the actual answer is
-    /// used.
+    /// The correct answer to a read. If the read names no revision, the revision of the actual
+    /// answer is used.
     #[must_use]
     pub fn read_at(&self, op: &Op, told: &Success) -> Option<Success> {
         let (revision, index) = told.place()?;
@@ -82,7 +82,7 @@ impl Oracle {
     /// Whether a node may have dropped all revisions before `oldest`, either by compaction or
     /// because one more chunk would exceed the size limit. A chunk is a small fraction of the
     /// limit, or a single change. Revision 2 is always allowed: no changes precede it, and clients
-    /// of a replaced store are sent there. What a retention has evicted is left to I47.
+    /// of a replaced store are sent there. I47 checks the evictions under a retention.
     #[must_use]
     pub fn may_begin_at(&self, oldest: u64) -> bool {
         let bytes_from = |from: u64| -> u64 {

@@ -144,7 +144,7 @@ impl Oracle {
                 Step::Get(key) => {
                     Success::Get { revision: 0, index, entry: self.data.get(key).cloned() }
                 }
-                // The requirements that are met were removed before.
+                // `without_met_requirements` has already removed the requirements that are met.
                 Step::Abort(_) | Step::Require(_) | Step::LiftLimits => Success::Empty,
                 Step::Scan(asked) | Step::WholeScan(asked) => scan(&self.data, asked, index),
             });

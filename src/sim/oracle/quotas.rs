@@ -14,7 +14,7 @@ type Keys = BTreeMap<Bytes, KeyValue>;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Quota {
     bytes: u64,
-    /// Where its reserve begins.
+    /// The size at which the quota's reserve begins.
     from: u64,
 }
 
@@ -53,7 +53,7 @@ impl Oracle {
         refused(ErrorCode::Overloaded)
     }
 
-    /// `None` if the quota has no room.
+    /// The quota's state after the current write; `None` if the quota has no room for the write.
     fn after_write(&self, prefix: &[u8], quota: Quota, before: &Keys) -> Option<Quota> {
         let (was, is) = (size(before, prefix), size(&self.data, prefix));
         let creates =

@@ -60,7 +60,8 @@ impl Oracle {
         self.retained.all.push((index, retention));
     }
 
-    /// Dates the changes of an entry, which begin at position `first`, and notes a large removal.
+    /// Records the time of an entry's changes, which begin at position `first`. Also notes a large
+    /// removal.
     pub(super) fn end_entry(&mut self, first: usize, began_ms: u64) {
         let changes = self.changes.get_mut(first..).unwrap_or_default();
         changes.iter_mut().for_each(|change| change.clock_ms = began_ms);
@@ -112,8 +113,8 @@ impl Oracle {
         weigh(changes.filter(|change| change.is_removal()))
     }
 
-    /// What the changes from `revision` on may count towards the limits of size and memory, while
-    /// the state has `size` bytes. A large removal stays exempt for an extra `late_ms`.
+    /// How much the changes from `revision` on may count towards the limits of size and memory,
+    /// while the state has `size` bytes. A large removal stays exempt for an extra `late_ms`.
     fn counted(
         &self,
         revision: u64,
@@ -152,8 +153,8 @@ impl Oracle {
             || self.counted(revision, &limits, size, 0).into_iter().any(exceeds)
     }
 
-    /// Whether a history from `oldest` on is larger than any limit allows. It began at `before` one
-    /// entry ago.
+    /// Whether a history from `oldest` on is larger than any limit allows. `before` is its oldest
+    /// revision one entry earlier.
     #[must_use]
     pub fn keeps_too_much(&self, before: u64, oldest: u64, size: u64) -> bool {
         let Some(limits) = self.retention() else { return false };

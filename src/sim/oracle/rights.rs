@@ -57,7 +57,8 @@ pub(super) fn compares_foreign_range(grant: &Grant, op: &WriteOp) -> bool {
         || all.success.iter().chain(&all.failure).any(is_foreign)
 }
 
-/// An admin creates and revokes tokens for its own keys only.
+/// Whether `by` may create or revoke a token with `grant`. An admin may do so only within its own
+/// keys.
 pub(super) fn administers(by: &Grant, grant: &Grant) -> bool {
     let is_within = match grant.prefixes.as_slice() {
         [] => by.prefixes.is_empty(),

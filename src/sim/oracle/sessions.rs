@@ -38,7 +38,7 @@ impl Session {
     }
 }
 
-/// What the entries of a result count, each with `overhead` bytes more.
+/// The size of the entries in a result, with `overhead` bytes added for each entry.
 fn entry_bytes(success: &Success, overhead: usize) -> usize {
     let bytes = |entry: &KeyValue| entry.key.len() + entry.value.len() + overhead;
     match success {

@@ -107,8 +107,8 @@ impl Plan {
         self.workload.read_percent = self.workload.read_percent.min(30);
     }
 
-    /// Enables read leases. They need clocks that never jump and drift by at most the margin, a
-    /// fifth.
+    /// Enables read leases. They need clocks that never jump, and that drift by no more than the
+    /// read lease's margin of one fifth.
     fn lease_reads(&mut self) {
         self.knobs.lease_reads = true;
         for rate in &mut self.clock_rates {
@@ -316,7 +316,7 @@ const WEIGHTS: Weights = [
 fn faults(chance: &mut Chance, nodes: u64, run_ms: u64) -> Vec<Timed> {
     let mean_ms = chance.pick(&[150, 300, 300, 600, 1_200, 3_000]);
     let weights = WEIGHTS.map(|(kind, weight)| (kind, if chance.percent(25) { 0 } else { weight }));
-    // A quorum must be able to come back.
+    // Lose only a minority of the disks, so that a quorum can come back.
     let mut may_lose = (nodes - 1) / 2;
     let mut lost = Vec::new();
     let mut faults = Vec::new();

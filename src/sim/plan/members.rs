@@ -57,8 +57,8 @@ pub enum Order {
     Remove {
         /// The affected node.
         node: Target,
-        /// Remove it even if no quorum of the remaining members is reachable, provided one can
-        /// recover.
+        /// Remove the member even if no quorum of the remaining members is reachable, provided that
+        /// a quorum can recover.
         force: bool,
     },
     /// A member is removed and added again with an empty disk. A member with a lost disk is

@@ -110,7 +110,7 @@ pub struct Knobs {
     pub inflight_bytes: usize,
     /// The most bytes of entries not committed.
     pub uncommitted_bytes: usize,
-    /// The most bytes of entries handed out to be applied.
+    /// The most bytes of entries that are handed out to be applied.
     pub apply_bytes: usize,
     /// A segment of the log ends at about this size.
     pub segment_bytes: u64,
@@ -239,10 +239,10 @@ pub struct NetworkPlan {
     pub duplicate_millionths: u64,
     /// How many of a million messages take a hundred times as long.
     pub late_millionths: u64,
-    /// How many bytes of entries a stream carries; 0 for no limit.
+    /// How many bytes of entries a stream carries per second; 0 for no limit.
     #[serde(default)]
     pub bytes_per_second: u64,
-    /// Until this time, the plan has no other trouble than that limit.
+    /// Until this time, the plan has no fault other than the limit of `bytes_per_second`.
     #[serde(default)]
     pub only_narrow_ms: u64,
 }
@@ -278,7 +278,7 @@ pub struct Upkeep {
     /// How many events are sent at a time to a watch that is catching up.
     #[serde(default = "plenty")]
     pub part_events: usize,
-    /// Whether a start loads only a piece of the log, however short the log is.
+    /// Whether a starting node loads only the newest piece of its log, even if the log is short.
     #[serde(default)]
     pub loads_in_pieces: bool,
 }

@@ -17,7 +17,7 @@ pub struct Slowness {
     pub sync_ms: u64,
     /// How much longer each message between nodes takes.
     pub link_ms: u64,
-    /// The longest time that a process stands still. The plan has these pauses among its faults.
+    /// The longest pause of a process. These pauses are listed among the plan's faults.
     pub pause_ms: u64,
 }
 
@@ -52,7 +52,7 @@ impl Plan {
         let gap_ms = slowness.longest_gap_ms();
         slowness.until_ms = from_ms + gap_ms * 3 / 2;
         self.slowness = Some(slowness);
-        // The seed's own faults follow.
+        // Move the seed's own faults to after the slow period.
         self.faults.iter_mut().for_each(|timed| timed.at_ms += slowness.until_ms);
         self.run_ms += slowness.until_ms;
         let node = Target::Leader;

@@ -7,14 +7,14 @@ use crate::chance::Chance;
 
 /// The percentage of seeds with these settings.
 const SHARE_PERCENT: u64 = 30;
-/// The seeds that never get these settings. The ledger records them for planted bugs, and with
-/// these settings they would not find those bugs.
+/// The seeds that never get these settings. The ledger records that they find planted bugs, and
+/// with these settings they would miss those bugs.
 const RECORDED: [u64; 15] = [2, 5, 8, 12, 16, 71, 73, 75, 106, 138, 203, 264, 285, 518, 564];
 /// A size that no run reaches.
 const PLENTY: u64 = 1 << 30;
 
-/// Limits that are small enough for a run to reach. At each start, a node draws its capacity from
-/// one to three times the first three figures.
+/// Limits that are small enough for a run to reach. At each start, a node draws its capacity at
+/// random, between one and three times the values of the first three fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Storage {
@@ -28,7 +28,7 @@ pub struct Storage {
     pub has_own_quota: bool,
     /// Whether an operator has chosen the history's size.
     pub has_own_history: bool,
-    /// How long a change is recent.
+    /// How long a change counts as recent.
     pub recent_ms: u64,
     /// The most bytes of replaced values that stay in memory.
     pub spill_bytes: usize,
@@ -50,7 +50,7 @@ pub struct Storage {
 }
 
 impl Plan {
-    /// Gives some plans small limits, and the watches that meet them.
+    /// Gives some plans small limits, and at least one watcher that is affected by them.
     pub(super) fn draw_storage(&mut self, chance: &mut Chance) {
         if !chance.percent(SHARE_PERCENT)
             || RECORDED.contains(&self.seed)
@@ -77,7 +77,7 @@ impl Plan {
         });
         self.upkeep.history_bytes = chance.pick(&[2_000, 2_000, 8_000, 20_000, 200_000]);
         self.workload.watchers = self.workload.watchers.max(1);
-        // A leader waits eight intervals between two retentions.
+        // A leader waits eight clock intervals between two proposals of a retention.
         self.knobs.clock_interval_ms = 200;
     }
 }

@@ -102,7 +102,7 @@ impl Plan {
         workload.wardens = 1;
         workload.limited_tokens = true;
         workload.explorer_percent = 90;
-        // With tenants, clients also resolve each other's writes.
+        // With the tenant workload, clients also resolve each other's writes.
         workload.lease_percent = 20;
     }
 

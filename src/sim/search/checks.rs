@@ -148,7 +148,8 @@ impl History {
         self.settle();
     }
 
-    /// The read covers all earlier commits, and so would any read at the leader of this term.
+    /// Checks that a read sees all earlier commits, and that any read at this term's leader would
+    /// too.
     fn reads_are_current(&self, happened: &Happened<'_>) -> Result<(), String> {
         let Machine { id, term, commit, .. } = happened.after;
         if let Some(index) = happened.outcome.reads.iter().find(|it| Some(**it) < self.read_floor) {

@@ -68,7 +68,7 @@ pub(super) enum Event<'a> {
     Sync,
     /// The node crashes, loses its unsynced writes, and restarts.
     Crash,
-    /// A client proposes its command of that number.
+    /// A client proposes the command with this number.
     Propose(u8),
     /// Like `Propose`, but followers may commit it early.
     Forward(u8),
@@ -135,7 +135,7 @@ pub(super) struct Machine {
     /// Whether it is a follower that knows its leader.
     pub(super) follows: bool,
     pub(super) applied: Index,
-    /// For each entry of the log the fingerprint of it and all before it.
+    /// For each log entry, the fingerprint of the log up to and including that entry.
     pub(super) chain: Vec<Print>,
     pub(super) print: Print,
 }

@@ -23,7 +23,8 @@ pub(super) struct Used {
     pub(super) touched: u8,
     /// The position of the machine that crashed last.
     pub(super) crashed: u8,
-    /// The machines that have not yet noticed their broken connection to it, one bit each.
+    /// The machines that have not yet noticed their broken connection to the crashed machine, one
+    /// bit each.
     pub(super) broken: u8,
 }
 
@@ -73,7 +74,8 @@ impl State {
         sets.map(|victims| Self { used: Used { victims, ..self.used }, ..self.clone() }).collect()
     }
 
-    /// Two states with the same fingerprint have the same future, and broke the same rules.
+    /// Two states with the same fingerprint have the same possible futures, and have broken the
+    /// same rules.
     pub(super) fn print(&self) -> Print {
         let machines = self.machines.iter().map(|machine| machine.print);
         let packets = self.packets.iter().map(|packet| packet.print);

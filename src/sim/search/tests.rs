@@ -175,7 +175,8 @@ mod mutants {
         let fresh = Start::fresh(3);
         found(Mutant::LeaderCountsItselfUnsynced, &fresh, &CRASH);
         found(Mutant::AcksBeforeItsSync, &fresh, &CRASH);
-        // Within a term nothing is sent twice, unless a message comes twice.
+        // Within a term no entry is sent twice, so this bug needs a second term or a duplicated
+        // message.
         found(Mutant::TruncatesAlways, &fresh, &CRASH_OF_TWO);
         found(Mutant::TruncatesAlways, &fresh, &Bounds { proposals: 1, duplicates: 1, ..CRASH });
         found(Mutant::AnySyncSpeaksForAll, &fresh, &Bounds { proposals: 1, ..CRASH });
@@ -188,8 +189,8 @@ mod mutants {
         );
         found(Mutant::MatchesByIndexOnly, &figure_8(), &TWO);
         found(Mutant::AcksOfOlderTermsCount, &figure_8(), &CRASH_OF_TWO);
+        found(Mutant::DurableSurvivesTruncation, &figure_8(), &CRASH_OF_TWO);
         // Bugs in a follower's limits need appends that end before the leader's log does. The
         // seeded simulation covers those.
-        found(Mutant::DurableSurvivesTruncation, &figure_8(), &CRASH_OF_TWO);
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! One real state machine with a retention applies writes, and is often replaced by a snapshot.
 //! Watches begin at old revisions, and their connections report what they have sent only when they
-//! are asked. In some runs the files of values are damaged, and the state must still equal that of
-//! a replica without files. Raft and the network are left to [`world`](crate::world).
+//! are asked. In some runs the value files are damaged, and the state must still equal that of a
+//! replica without files. Raft and the network are tested in [`world`](crate::world).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -215,7 +215,8 @@ impl<'a> Node<'a> {
         self.receive(notices, 0)
     }
 
-    /// `asked` is the watch that an answer belongs to.
+    /// Passes notices to the model. `asked` is the id of the watch that any answer among them is
+    /// for.
     fn receive(&mut self, notices: Notices, asked: u64) -> Checked {
         let history = self.state.history();
         let lost = if self.sound.is_some() { history.verify_from(0) } else { 0 };

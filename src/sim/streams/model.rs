@@ -1,4 +1,4 @@
-//! The changed keys of every revision, and what each watch still needs of them.
+//! The changed keys of every revision, and which of these changes each watch must still receive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ type Keys = BTreeSet<Bytes>;
 
 #[derive(Debug)]
 struct Watch {
-    /// All keys have the same length, so this can also be one key.
+    /// All keys have the same length, so a whole key as the prefix matches only that key.
     prefix: Bytes,
     /// The lowest revision that was not delivered.
     next: u64,
@@ -63,7 +63,7 @@ impl Model {
         self.watches.insert(name, Watch { prefix, next });
     }
 
-    /// Whether the node has accepted a new watch, after its answer.
+    /// Whether the node has accepted a new watch. Call this after the node has answered.
     pub(super) fn began(&self, name: Name) -> Result<bool, String> {
         match self.watches.get(&name) {
             Some(watch) if watch.next < self.compacted => {
@@ -91,7 +91,7 @@ impl Model {
         Ok(())
     }
 
-    /// A watch ends or is refused while the history begins at `oldest`.
+    /// Checks that a watch was rightly ended or refused. The history begins at `oldest`.
     pub(super) fn ended(&mut self, name: Name, oldest: u64) -> Checked {
         let watch = self.watches.remove(&name).ok_or("a watch ends twice")?;
         let has_lost = self.due(&watch).is_some_and(|(revision, _)| revision < oldest);

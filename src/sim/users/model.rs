@@ -77,7 +77,8 @@ impl Model {
                     && (*lease == 0 || self.leased.iter().all(|key| writes(key, false)))
             }
             WriteOp::DeleteRange { keys, return_previous } => {
-                // One more key stands for all those between two keys of the workload.
+                // Add `key+` after each key, to represent all keys between it and the workload's
+                // next key.
                 let all = KEYS.iter().flat_map(|key| [Bytes::from(*key), format!("{key}+").into()]);
                 all.filter(|key| contains(keys, key)).all(|key| writes(&key, *return_previous))
             }

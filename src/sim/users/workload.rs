@@ -1,4 +1,4 @@
-//! Random commands over so few names and keys that they often meet.
+//! Random commands that use so few names and keys that they often collide.
 
 use bytes::Bytes;
 use quorate_core::kv::users::{Keys, Password, Permission, RoleChange, UserChange, UserOp};

@@ -61,13 +61,14 @@ pub fn run(plan: &Plan, story: bool) -> Run {
     run_to_its_end(World::new(plan.clone(), story, None), World::run)
 }
 
-/// Runs a plan past the violations of other claims, to see whether this one notices a planted bug.
+/// Runs a plan and ignores violations of other claims, to see whether `claim` detects a planted
+/// bug.
 #[must_use]
 pub fn run_with_one_claim(plan: &Plan, claim: &str) -> Run {
     run_to_its_end(World::new(plan.clone(), false, Some(claim)), World::run)
 }
 
-/// Runs the workload of a seed in which every member forwards calls and speaks etcd's API.
+/// Runs a seed's gateway workload, in which every member forwards calls and speaks etcd's API.
 #[must_use]
 pub fn run_gateways(seed: u64, story: bool) -> Run {
     run_gateways_with(seed, story, None)
@@ -92,7 +93,7 @@ fn run_to_its_end(mut world: World, run: impl FnOnce(&mut World)) -> Run {
     Run { plan, watch, virtual_us: now }
 }
 
-/// Runs the further simulation that belongs to a seed.
+/// Runs the additional, smaller simulation that belongs to a seed.
 fn run_smaller(seed: u64, observer: &mut Observer) {
     if seed % GATEWAYS_EVERY == 1 && observer.violation.is_none() {
         let other = run_gateways_with(seed, false, observer.only_claim()).watch;

@@ -29,7 +29,7 @@ pub(crate) enum Event {
     CatchUp { node: NodeId, epoch: u64 },
     /// A node's checkpoint is written.
     Stored { node: NodeId, epoch: u64 },
-    /// A piece of a snapshot is sent again, if it was the newest.
+    /// A snapshot piece is sent again, if it is still the newest piece.
     Resend { node: NodeId, epoch: u64, peer: NodeId, number: u64 },
     /// A piece of a snapshot, or an answer to one, arrives.
     Parcel(Parcel),

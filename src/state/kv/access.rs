@@ -28,7 +28,8 @@ pub struct Access {
     mode: Mode,
     /// Tokens by number. A token's number is the index of the log entry that created it.
     tokens: BTreeMap<u64, StoredToken>,
-    /// Not stored until it is used, so that version 0.2.0 reads the table and has the same hash.
+    /// Not stored until it is used, so that version 0.2.0 can read the table and computes the same
+    /// hash.
     #[serde(default, skip_serializing_if = "Users::is_unused")]
     users: Users,
     #[serde(skip)]

@@ -1,7 +1,7 @@
-//! The account of space: what each part of the replicated state counts towards a quota, and which
-//! writes a full store or a full prefix still takes.
+//! Space accounting: how much each part of the replicated state counts towards a quota, and which
+//! writes a full store or a full prefix still accepts.
 //!
-//! The figures estimate memory, including what a node needs for a moment to delete a key.
+//! The figures estimate memory, including the temporary memory that a node needs to delete a key.
 //! `src/store/tests/memory.rs` compares them with the allocator's count.
 
 use super::item::ENTRY_OVERHEAD_BYTES;
@@ -63,8 +63,9 @@ pub fn reserve_bytes(quota_bytes: u64) -> u64 {
     (quota_bytes / 16).min(MOST_RESERVE_BYTES)
 }
 
-/// Whether a write that adds this much may use a reserve. Kubernetes deletes an object by first
-/// adding a time to it, but a program that goes on storing data must not use the reserve up.
+/// Whether a write that adds this much may use a reserve. Small overwrites may, because Kubernetes
+/// adds a timestamp to an object before it deletes it. A program that keeps storing new data must
+/// not use up the reserve.
 pub(super) fn may_use_reserve(added_bytes: u64, is_overwrite: bool) -> bool {
     added_bytes == 0 || (is_overwrite && added_bytes <= SMALL_GROWTH_BYTES)
 }
@@ -72,16 +73,17 @@ pub(super) fn may_use_reserve(added_bytes: u64, is_overwrite: bool) -> bool {
 /// What a write would do to the size of the store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Growth {
-    /// The most that it adds, whichever branches it takes and whatever it frees.
+    /// The most that the write can add, whichever branches it takes. Bytes that it frees are not
+    /// subtracted.
     pub most_bytes: u64,
-    /// Whether it may use the reserve: it would add nothing now, or only a little to existing keys or
-    /// to the tokens and users.
+    /// Whether the write may use the reserve: executed now, it would add nothing, or only a little
+    /// to existing keys or to the tokens and users.
     pub is_small: bool,
     /// Whether it changes tokens or users.
     pub changes_access: bool,
 }
 
-/// A size for people, rounded down.
+/// Formats a size for people to read, rounded down.
 #[must_use]
 pub fn in_words(bytes: u64) -> String {
     match bytes {

@@ -1,4 +1,4 @@
-//! Bounds the work of a read without a clock.
+//! Limits the work of a read by counting steps, so that no clock is needed.
 
 use std::cell::Cell;
 

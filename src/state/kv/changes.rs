@@ -14,8 +14,8 @@ use super::history::History;
 use super::keyed::Slot;
 use super::keyed::small_bytes::SmallBytes;
 
-/// The slot list is deduplicated when it exceeds twice its distinct slots by this number.
-/// Duplicates come from keys that are created and deleted repeatedly.
+/// The slot list is deduplicated when its length exceeds twice the number of distinct slots plus
+/// this number. Duplicates come from keys that are created and deleted repeatedly.
 const SLACK: usize = 1 << 16;
 
 /// The set of records that were written or deleted since the last checkpoint.

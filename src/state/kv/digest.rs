@@ -101,13 +101,13 @@ pub(super) fn lease(numbers: [u64; 3]) -> u64 {
     row([kind::LEASE, number, ttl_ms, deadline_ms])
 }
 
-/// The hash of a store's number. Without one it is 0, to match version 0.1.0, unless the
-/// state awaits its revision.
+/// The hash of a store's number. For a store without a number it is 0, to match version 0.1.0,
+/// unless the state awaits its revision.
 pub(super) fn store(number: StoreId, awaits_revision: bool) -> u64 {
     if number.is_known() || awaits_revision { row([kind::STORE, number.0]) } else { 0 }
 }
 
-/// The hash of a copy's state. Without one it is 0, to match older versions.
+/// The hash of a copy's state. Without a copy it is 0, to match older versions.
 pub(super) fn copy(copy: Option<CopyState>) -> u64 {
     copy.map_or(0, |copy| row([kind::COPY, xxh3_64(&encode(&copy))]))
 }
@@ -126,7 +126,8 @@ pub(super) fn history(head: &HistoryHead, bytes: u64) -> u64 {
     rule.chain(timeline).fold(plain, u64::wrapping_add)
 }
 
-/// The hash of a change and the `earlier` ones: its revision, kind, ended lease and replaced item.
+/// Combines the hash of the `earlier` changes with one more change. `numbers` holds that change's
+/// revision, kind, ended lease and replaced item.
 pub(super) fn change(earlier: u64, key: &[u8], numbers: [u64; 4]) -> u64 {
     let [revision, is_gone, ended, before] = numbers;
     row([kind::CHANGE, earlier, key.len() as u64, xxh3_64(key), revision, is_gone, ended, before])

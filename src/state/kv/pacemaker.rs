@@ -11,7 +11,8 @@
 //!
 //! * The uncommitted advances add up to two intervals at most. So an outage, a paused process or a
 //!   failover counts as little time, and does not expire all sessions at once.
-//! * A new leader counts from when it applied the last advance, which is after that was proposed.
+//! * A new leader counts from when it applied the last advance, which is later than when that
+//!   advance was proposed.
 //! * The clock stops while there are no sessions or leases, so that this idle time does not count
 //!   against the first new one.
 //!
@@ -30,10 +31,10 @@ use crate::types::{Moment, Term};
 /// How often the cluster clock advances by default. Each advance costs one small log entry.
 pub const DEFAULT_CLOCK_INTERVAL: Duration = Duration::from_millis(1_000);
 
-/// The most time that uncommitted advances may count, in intervals.
+/// The most time that uncommitted advances may add up to, in intervals.
 const MAX_ADVANCE_INTERVALS: u32 = 2;
 
-/// How long the commands that initialize a store may go without being applied, in intervals.
+/// How many intervals to wait for the commands that initialize a store to be applied.
 const PATIENCE_INTERVALS: u32 = 8;
 
 /// If an expiry is pending, the clock may advance after `1 / SOONEST` of an interval.
@@ -52,10 +53,11 @@ pub fn session_lifetime_ms(ttl_ms: u64, interval: Duration) -> u64 {
     ttl_ms.saturating_add(millis(interval / 2))
 }
 
-/// What the sessions and leases need of the cluster clock.
+/// How soon the next session or lease may expire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Timed {
-    /// The cluster-clock time until the next of them might expire; `None` if there are none.
+    /// The cluster-clock time until the next session or lease might expire; `None` if there are
+    /// none.
     pub next_end: Option<Duration>,
 }
 
@@ -122,7 +124,7 @@ impl Pacemaker {
     }
 
     /// Notes the state of this node. `leading` is its term if it leads and has applied all entries
-    /// of earlier terms, because those may already advance the clock.
+    /// of earlier terms. Those entries matter because they may advance the clock too.
     pub fn follow(&mut self, now: Moment, leading: Option<Term>, timed: Timed) {
         self.leading = leading;
         self.timed = timed;
@@ -134,8 +136,8 @@ impl Pacemaker {
         }
     }
 
-    /// Returns the milliseconds to advance the clock by, if an advance is due. It must carry the
-    /// `renewals` that wait.
+    /// Returns the milliseconds to advance the clock by, if an advance is due. `renewals` is the
+    /// number of waiting renewals, and the advance must carry them.
     pub fn due(&mut self, now: Moment, renewals: usize) -> Option<u64> {
         let soonest = self.interval / SOONEST;
         let wait = self.timed.next_end.unwrap_or(self.interval).clamp(soonest, self.interval);
@@ -155,7 +157,8 @@ impl Pacemaker {
     }
 
     /// Returns an advance that must precede the commands that clients send now. Later advances then
-    /// count at most half an interval of earlier time, as [`session_lifetime_ms`] assumes.
+    /// include at most half an interval from before these commands, as [`session_lifetime_ms`]
+    /// assumes.
     pub fn before_commands(&mut self, now: Moment) -> Option<u64> {
         let excess = self.elapsed(now).checked_sub(self.interval / 2)?;
         let advance_ms = self.advance(now, 0);
@@ -171,7 +174,8 @@ impl Pacemaker {
     }
 
     /// Records that the advance that was just proposed is refused, for example under overload. The
-    /// next one counts its time. Call this before any other proposal, or not at all.
+    /// next advance then includes the refused time. Call this before any other proposal, or not at
+    /// all.
     pub fn advance_refused(&mut self) {
         (self.since, self.advanced_in) = self.before_advance;
     }

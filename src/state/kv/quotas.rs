@@ -10,7 +10,8 @@ use super::command::write::WriteOp;
 use super::record::{QuotaRecord, encode};
 use crate::wire::client::{ErrorCode, Failure};
 
-/// The most quotas. Replicas must agree on this constant and the next, so they must never change.
+/// The maximum number of quotas. Replicas must agree on this constant and the next, so they must
+/// never change.
 const MOST: usize = 1_000;
 
 /// The longest prefix of a quota.
@@ -26,7 +27,8 @@ pub struct Quota {
     pub quota_bytes: u64,
     /// How many bytes the keys under the prefix count towards the quota.
     pub size_bytes: u64,
-    /// Where the reserve begins: at the limit or, if the size was above it, at the lowest such size.
+    /// The size at which the reserve begins. This is the limit, unless the size was already above
+    /// the limit: then it is the lowest such size.
     reserve_from: u64,
 }
 
@@ -146,7 +148,8 @@ impl Quotas {
         loop {
             let (prefix, quota) = self.map.get_prev(key)?;
             let shared = prefix.iter().zip(key).take_while(|(one, other)| one == other).count();
-            // No longer part of the key can be a prefix, or it would sort after this one.
+            // Only the shared part can match: a longer prefix of the key would sort after the
+            // prefix just found.
             key = key.get(..shared)?;
             if shared == prefix.len() {
                 return Some((key, quota));

@@ -66,11 +66,11 @@ fn add_write(op: &WriteOp, all: &mut Vec<Need>) {
         WriteOp::SetQuota { .. } => {
             all.extend([Need::Role(Role::Operator), Need::Write(KeyRange::all())]);
         }
-        // As with a compaction, the history of all keys ends.
+        // Like a compaction, this discards the history of all keys.
         WriteOp::Copy(op) if matches!(**op, CopyOp::Raise(_)) => {
             all.extend([Need::Role(Role::Operator), Need::Write(KeyRange::all())]);
         }
-        // A user can be given any key, and a copy brings users.
+        // A user can be given rights to any key, and a copy imports users.
         WriteOp::Users(_) | WriteOp::Copy(_) => {
             all.extend([Need::Role(Role::Admin), Need::Write(KeyRange::all())]);
         }

@@ -34,7 +34,7 @@ impl Watches {
     }
 
     /// Sends the new events, up to `revision`, to the live watches. It stops early once `has_time`
-    /// is false, but never before a change that the history has evicted.
+    /// is false, but always sends the changes that the history has already evicted.
     pub fn publish(
         &mut self,
         history: &History,
@@ -81,7 +81,8 @@ impl Watches {
 
     /// Ends a watch whose event of `revision` has a lost value.
     fn end_damaged(&mut self, name: WatchId, revision: u64, history: &History, out: &mut Notices) {
-        // The change that replaced the lost value lacks only its previous entry.
+        // The change that replaced the lost value matters only to a watch that wants previous
+        // entries.
         let needs_previous =
             self.watches.get(&name).is_some_and(|it| it.previous != Previous::Never);
         let oldest =
@@ -179,7 +180,8 @@ impl Watches {
     }
 
     /// Sends the changes of one revision. If `behind` is `None`, they go to the live watches.
-    /// Otherwise they go to the watches that are catching up from that revision or a later one.
+    /// Otherwise they go to the watches that are catching up and whose next revision is at least
+    /// `behind`.
     ///
     /// At the revision of a compaction, etcd has no previous entries, and Kubernetes expects none.
     fn deliver(

@@ -34,7 +34,8 @@ impl Watches {
 }
 
 impl Publisher {
-    /// How many revisions the slowest watch has yet to get, beyond those queued for its connection.
+    /// How many revisions the slowest watch is behind, not counting those queued for its
+    /// connection.
     #[must_use]
     pub fn lag(&self) -> u64 {
         self.watches.applied + 1 - self.watches.next()

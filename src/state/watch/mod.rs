@@ -15,7 +15,8 @@
 //! * A watch receives every event of its keys from its first revision on, in order and exactly
 //!   once. All events of one revision arrive in one reply. If that is impossible, the watch ends
 //!   with the revision from which a new watch can start.
-//! * A watch whose keys have not changed goes on although the history has moved past it (`quiet.rs`).
+//! * A watch whose keys have not changed continues, even if the history no longer has its next
+//!   revision (`quiet.rs`).
 //! * A slow client does not delay others. A connection queues at most [`Bounds::lag_events`]
 //!   replies and [`Bounds::lag_bytes`] bytes, and less if many queues are long (`queues.rs`). Then
 //!   its watches pause, and later catch up from the history.
@@ -188,8 +189,8 @@ pub struct Watches {
     /// The revision where the next catch-up step starts. It sweeps upwards and wraps around, so
     /// that the watches take turns.
     sweep: u64,
-    /// Where the sweep wraps around: at the newest revision when it began. Otherwise it would follow
-    /// the writes for ever.
+    /// The revision where the sweep wraps around: the newest one when the sweep began. Without this
+    /// limit, the sweep would follow new writes for ever.
     sweep_end: u64,
     read_ahead: ReadAhead,
     /// When each watch's next progress report is due.

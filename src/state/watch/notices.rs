@@ -19,7 +19,7 @@ pub enum Notice {
     Event(Bytes),
     /// The failure that ends a watch.
     End(Failure),
-    /// Asks the connection to report the events before this notice as soon as it has sent them.
+    /// Asks the connection for a report as soon as it has sent all events before this notice.
     Report,
     /// A message that native clients never get.
     Stream(StreamNotice),
@@ -58,13 +58,13 @@ impl IntoIterator for Notices {
 /// a message may hold several replies.
 const EVENT_BYTES: usize = 16 << 20;
 
-/// The events of large revisions that some stream still has, each with its [`Selection::places`].
-/// Streams that catch up at different times then share them too.
+/// The events of large revisions that some stream still holds, each with its [`Selection::places`].
+/// This lets streams share the events even if they catch up at different times.
 #[derive(Debug, Default)]
 pub(super) struct LargeEvents(Vec<(Arc<[usize]>, Weak<SharedEvents>)>);
 
 impl LargeEvents {
-    /// Fewer events than this are not worth a search.
+    /// Revisions with fewer selected events than this are not worth looking up.
     const LEAST: usize = 1_024;
 
     fn find(
@@ -109,10 +109,11 @@ pub(super) struct EventEncoder<'a> {
     selections: Vec<Selection>,
 }
 
-/// Each form is made when it is first needed: without, and with the previous entries.
+/// Some changes of one revision. Each array caches two results, computed when first needed: one
+/// without the previous entries, and one with them.
 struct Selection {
     places: Arc<[usize]>,
-    /// `None` inside stands for a reply that would be too long, or has a lost value.
+    /// A cell holds `None` if the reply would be too long, or has a lost value.
     encoded: [OnceCell<Option<Bytes>>; 2],
     shared: [OnceCell<Arc<SharedEvents>>; 2],
     is_readable: [OnceCell<bool>; 2],
@@ -161,8 +162,8 @@ impl<'a> EventEncoder<'a> {
         Arc::clone(form(&selection.shared, with_previous).get_or_init(make))
     }
 
-    /// Whether the selected changes have all their values. A stream reads them too late to end the
-    /// watch cleanly, so they are verified here unless that would take long.
+    /// Whether all values of the selected changes can be read. A stream reads the values too late
+    /// to end the watch cleanly, so they are verified here, unless that would take long.
     pub(super) fn is_readable(&self, selected: Selected, previous: Previous) -> bool {
         let with_previous = previous != Previous::Never;
         let selection = self.selection(selected);

@@ -17,7 +17,7 @@ use crate::wire::client::encode_progress;
 /// The shortest interval between progress reports.
 pub(super) const LEAST_PROGRESS: Duration = Duration::from_millis(100);
 
-/// A request for a report that waits. Further requests of the connection share its report.
+/// A waiting request for a progress report. Further requests on the connection share that report.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
     /// The lowest revision to report.
@@ -98,8 +98,8 @@ impl Watches {
     }
 }
 
-/// A watch that starts in the future has not reached `revision`: its client would resume from the
-/// report, and get events from before the start.
+/// A watch that starts at a future revision has not reached `revision`. Otherwise its client could
+/// resume from the reported revision, and get events from before the watch's start.
 fn has_reached(watch: &Watch, revision: u64) -> bool {
     let is_live = watch.delivery == Delivery::Live;
     is_live && watch.next <= revision + 1

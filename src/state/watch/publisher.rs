@@ -113,13 +113,15 @@ impl Publisher {
     }
 
     /// The values that must be read from files before watches can catch up. Call this after
-    /// [`catch_up`](Self::catch_up), lend them on another thread, and call [`loaded`](Self::loaded).
+    /// [`catch_up`](Self::catch_up), read the values with `lend` on another thread, and pass the
+    /// result to [`loaded`](Self::loaded).
     #[must_use]
     pub fn wanted_values(&mut self) -> Option<LargeValues> {
         self.watches.read_ahead.take_wanted()
     }
 
-    /// Takes the [wanted values](Self::wanted_values). Call [`catch_up`](Self::catch_up) next.
+    /// Accepts the [wanted values](Self::wanted_values) once they are in memory. Call
+    /// [`catch_up`](Self::catch_up) next.
     pub fn loaded(&mut self, loan: Loan) {
         self.watches.read_ahead.receive(loan);
     }
@@ -181,7 +183,8 @@ impl Publisher {
     }
 
     fn open_history(&mut self, from: u64, state: &mut StateMachine) {
-        // Opening the whole history takes long, and a watch from before it will be refused.
+        // Opening the whole history takes long, so skip it for a watch that starts before the
+        // oldest revision. That watch will be refused.
         let is_kept = from >= state.history().oldest();
         state.open_history(if is_kept { from } else { u64::MAX });
         self.idle = 0;

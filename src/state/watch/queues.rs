@@ -1,7 +1,7 @@
 //! Bounds what is queued for each connection, and for all of them together.
 //!
-//! A queue may take as much memory as an eighth of what the others leave free, so a few connections
-//! get long queues and thousands get short ones. It always takes a few events, so none starves.
+//! A queue may use an eighth of the memory that is still free, so a few connections get long queues
+//! and thousands get short ones. Every queue has room for a few events, so no connection starves.
 //!
 //! Connections report what they have sent only now and then, because a report costs as much as an
 //! event. A connection that has used half of its share is asked for a report.
@@ -10,7 +10,7 @@ use super::{Bounds, Notice, Notices, WatchId, Watches};
 
 /// The estimated memory of a queued notice whose event is shared with other connections.
 pub(super) const NOTICE_BYTES: usize = 128;
-/// The estimated memory of a replayed event, which may not be shared with other streams.
+/// The estimated memory of a replayed event, which other streams might not share.
 pub(super) const REPLAYED_BYTES: usize = 768;
 /// Each queue may take this much memory, however little is free.
 const LEAST_BYTES: usize = 16 * NOTICE_BYTES;
@@ -23,7 +23,7 @@ pub(super) struct Queue {
     events: usize,
     bytes: usize,
     memory: usize,
-    /// Whether a request for a report is among them.
+    /// Whether the queue holds a request for a report.
     is_asked: bool,
 }
 
@@ -48,7 +48,7 @@ impl Watches {
         waiting.is_none_or(|waiting| waiting.queue.is_full(&self.bounds, self.share()))
     }
 
-    /// Queues an event of `bytes` bytes, which takes `memory`.
+    /// Queues an event whose size is `bytes`, and whose estimated use of memory is `memory`.
     pub(super) fn queue_notice(
         &mut self,
         name: WatchId,
@@ -65,7 +65,8 @@ impl Watches {
         self.ask_for_report(name.0, out);
     }
 
-    /// Asks a connection whose queue has half of its share to report, unless it was asked already.
+    /// Asks a connection for a report once its queue has used half of its share, unless it was
+    /// asked already.
     pub(super) fn ask_for_report(&mut self, connection: u64, out: &mut Notices) {
         let share = self.share();
         let Some(waiting) = self.connections.get_mut(&connection) else { return };

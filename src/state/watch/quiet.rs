@@ -14,14 +14,14 @@ use crate::kv::StateMachine;
 /// The most ranges whose result is remembered.
 const REMEMBERED: usize = 256;
 
-/// The revisions in which some ranges did not change. Many watches have the same keys, they all
-/// resume together after a restart, and a proof visits all those keys.
+/// A cache of the revisions in which some key ranges did not change. Checking a range visits all
+/// its keys, and after a restart many watches of the same keys resume together.
 #[derive(Debug, Default)]
 pub(super) struct Quiet(BTreeMap<Range, RangeInclusive<u64>>);
 
 impl Quiet {
-    /// The revision at which a watch that needs `from` goes on: the oldest retained one if it loses
-    /// no event by that, and otherwise `from`.
+    /// The revision at which a watch resumes if its next revision is `from`. This is the oldest
+    /// retained revision if skipping to it loses no event, and otherwise `from`.
     pub(super) fn resume_at(
         &mut self,
         state: &StateMachine,
@@ -45,7 +45,7 @@ impl Quiet {
         }
         let end = if let End::Before(end) = &range.1 { Some(&end[..]) } else { None };
         let up_to = |to| Some(state.quiet_within(&range.0, end, from, to)?..=to);
-        // A proof up to now stays useful while the history moves on.
+        // Try up to the current revision first: that result stays useful as the history is trimmed.
         let Some(quiet) = up_to(state.revision()).or_else(|| up_to(last_lost)) else {
             return false;
         };
@@ -58,7 +58,8 @@ impl Quiet {
 }
 
 impl Watches {
-    /// Moves the quiet watches that would end because their next revision is no longer in memory.
+    /// Advances the watches whose next revision is no longer in memory, if their keys did not
+    /// change. They would otherwise have to end.
     pub(super) fn skip_quiet(&mut self, state: &StateMachine, quiet: &mut Quiet) {
         let here = state.history().oldest_here();
         let mut lost: Vec<(u64, WatchId)> = self.queue.range(..(here, (0, 0))).copied().collect();

@@ -1,5 +1,6 @@
-//! Old events may have their values in files, and the thread that replays them also applies writes.
-//! So a replay stops before such an event, and goes on once another thread has lent the values.
+//! Old events may have their values in files. The thread that replays them also applies writes, so
+//! it must not wait for the disk. A replay therefore stops before such an event, and continues once
+//! another thread has read the values into memory.
 
 use std::ops::RangeInclusive;
 
@@ -45,7 +46,7 @@ impl ReadAhead {
         matches!(self, Self::Lent(..))
     }
 
-    /// Lets the lent values leave memory.
+    /// Allows the values that were read ahead to leave memory.
     pub(super) fn release(&mut self) {
         if self.holds_values() {
             *self = Self::Idle;
@@ -58,8 +59,9 @@ impl ReadAhead {
 }
 
 impl Watches {
-    /// Whether the replay must stop before the changes of one revision. It then wants their values.
-    /// It stops only once for a revision, so it makes progress whatever leaves memory meanwhile.
+    /// Whether the replay must stop before the changes of one revision. If so, their values are
+    /// requested. It stops only once for each revision, so it makes progress even if values leave
+    /// memory meanwhile.
     pub(super) fn awaits_values(&mut self, history: &History, changes: &[&KeyChange]) -> bool {
         let revision = revision_of(changes);
         let mut all = changes.iter().flat_map(|change| change.values(true)).flatten();
@@ -92,7 +94,7 @@ impl Watches {
         ReadAhead::Wanted(first..=last, values.into_iter().collect())
     }
 
-    /// The values of a change that the watches that are catching up may send.
+    /// The values of a change that may be sent to the watches that are catching up.
     fn watched_values<'a>(
         &self,
         change: &'a KeyChange,

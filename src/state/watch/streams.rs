@@ -47,8 +47,8 @@ pub enum StreamNotice {
     AllProgress(u64),
 }
 
-/// Events of one revision, shared by all watches that want exactly these. Their values are read only
-/// when they are sent, so a queue holds none in memory.
+/// Events of one revision, shared by all watches that want exactly these events. Their values are
+/// read only when they are sent, so a queue keeps no values in memory.
 #[derive(Debug)]
 pub struct SharedEvents {
     /// The revision.
@@ -67,7 +67,7 @@ pub struct SharedEvents {
 }
 
 impl SharedEvents {
-    /// The events of some changes of one revision. The history must be open from there.
+    /// The events for some changes of one revision. The history must be open from that revision on.
     #[must_use]
     pub fn of(changes: &[&KeyChange], with_previous: bool) -> Self {
         Self {

@@ -22,7 +22,8 @@ const EVERY_BYTES: usize = 8 << 20;
 #[derive(Clone, Default)]
 pub(super) struct Evictor {
     trees: Arc<[sled::Tree]>,
-    /// The bytes since the last eviction. Clones share the count, so that short runs add up.
+    /// The bytes counted since the last eviction. Clones share the count, so that the bytes of
+    /// short runs add up to an eviction.
     bytes: Arc<AtomicUsize>,
 }
 

@@ -1,4 +1,5 @@
-//! Loads the state: the whole run with the later changes merged into it, and then the large values.
+//! Loads the state: first the run with the whole state, merged with the later runs of changes, and
+//! then the large values.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -81,7 +82,8 @@ impl SledCheckpoints {
         }
     }
 
-    /// Reads the values of the keys into memory. Returns whether `replay` was needed for that.
+    /// Reads the keys' current values into memory. If that fails, calls `replay` and tries again.
+    /// Returns whether `replay` was needed.
     pub(super) fn load_values(
         &self,
         state: &mut StateMachine,

@@ -18,8 +18,9 @@
 //! three times if the changing records are unusually large. One more copy exists while a new
 //! generation is written.
 //!
-//! Once the state has a retention, records hold only the places of large values, which are in plain
-//! files (`values.rs`). A large value is then written once, and the sizes above are those of the rest.
+//! Once the history has a `Retention`, records hold only the places of large values, which are in
+//! plain files (`values.rs`). A large value is then written once, and the sizes above exclude such
+//! values.
 //!
 //! Records are not stored as individual sled keys. If small values are overwritten repeatedly,
 //! sled's memory and file grow without limit; it handles a few large values well.
@@ -118,8 +119,9 @@ impl SledCheckpoints {
         Self::open_with_log(path, cache_bytes, |_| ())
     }
 
-    /// Like [`open`](Self::open). If a value of a key cannot be read, `replay` applies the committed
-    /// entries after the checkpoint. They may replace that value, which is then only an old one.
+    /// Like [`open`](Self::open). If a key's value cannot be read, `replay` applies the committed
+    /// entries after the checkpoint. They may overwrite that key, so that only the history lacks
+    /// the value.
     ///
     /// # Errors
     /// See [`open`](Self::open).
@@ -149,8 +151,8 @@ impl SledCheckpoints {
         })
     }
 
-    /// Loads a state for its keys alone, as they are after `replay`. Only their values must be
-    /// readable. This writes no checkpoint and removes no file.
+    /// Loads a state only to read its keys, as they are after `replay`. Only the keys' current
+    /// values must be readable. This writes no checkpoint and removes no file.
     ///
     /// # Errors
     /// See [`open`](Self::open).
@@ -328,7 +330,7 @@ impl CheckpointStore for SledCheckpoints {
     fn save(&mut self, state: StateMachine, changes: Option<Changes>) -> Result<(), StoreError> {
         self.limit_cache(self.unwritten_bytes(&state))?;
         self.values.allow_waste_for(state.summary().state_bytes);
-        // A checkpoint of all records needs room for them, too.
+        // Moving values forces a full checkpoint, so reserve space for its records first.
         let spare = self.spare_bytes.saturating_sub(self.whole);
         let moves_values = self.values.retire_emptiest(spare);
         let unnamed = self.values.begin_checkpoint();
@@ -379,7 +381,8 @@ impl CheckpointStore for SledCheckpoints {
     }
 }
 
-/// Runs `open`. sled panics at some damage, and so does an entry that needs a lost value.
+/// Runs `open`, and turns a panic into an error. sled panics on some kinds of damage, and so does
+/// applying an entry that needs a lost value.
 fn opening<T>(
     path: &Path,
     open: impl FnOnce() -> Result<T, CheckpointError>,

@@ -28,7 +28,7 @@ use crate::sled_db::{Db, PIECE, ROUNDED, SEGMENT_BYTES};
 /// The number of pieces in a part.
 const PART: u32 = 8;
 
-/// How many times the piece size doubles from one part to the next.
+/// The piece size doubles with each part, at most this many times.
 const DOUBLED: u32 = 2;
 
 /// A part is one sled node. It must stay within half the size at which sled would move it to a
@@ -98,8 +98,8 @@ pub(super) struct Writer<'a> {
     rests: Rests,
 }
 
-/// Pauses half of the time, to free the disk and the CPU. Holds the end of the last pause, or `None`
-/// if it never pauses.
+/// Makes a writer pause half of the time, to free the disk and the CPU. Holds the time at which the
+/// last pause ended, or `None` if the writer never pauses.
 pub(super) struct Rests(Option<Instant>);
 
 impl Rests {

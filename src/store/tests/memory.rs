@@ -1,8 +1,9 @@
-//! Compares the account of space with the allocator's count, for shapes of data that seeds draw.
+//! Compares the store's own count of its size with the allocator's count, for random shapes of
+//! data.
 //!
-//! This is a node of 256 MiB, whose quota is 80 MiB, without its log and its connections. It is
-//! filled, overwritten, restarted, sent as a snapshot, emptied and filled again. `QUORATE_SHAPES` sets
-//! the number of seeds.
+//! The test imitates a node with 256 MiB of memory and a quota of 80 MiB, without a log or
+//! connections. Its state is filled, overwritten, restarted, sent as a snapshot, emptied and filled
+//! again. `QUORATE_SHAPES` sets the number of seeds.
 
 #![expect(clippy::unwrap_used, reason = "a failure ends the test")]
 
@@ -35,12 +36,12 @@ struct Shape {
     keys_per_lease: u64,
     /// How many sessions write in turn. They acknowledge nothing, and ask for the old values.
     sessions: u64,
-    /// How often each key is overwritten.
+    /// How many times each key is overwritten.
     versions: u64,
 }
 
 impl Shape {
-    /// Any six seeds in a row have all lengths of keys.
+    /// Any six consecutive seeds cover all key lengths.
     fn of(seed: u64) -> Self {
         let mut random = seed;
         let mut pick = |all: &[u64]| {
@@ -206,7 +207,7 @@ fn reopen(dir: &TempDir) -> (SledCheckpoints, StateMachine) {
     }
 }
 
-/// Takes a node through its life, and checks the peak of each step.
+/// Runs a node through all the steps, and checks the peak memory of each.
 fn live(seed: u64) {
     let shape = Shape::of(seed);
     let before = ALLOCATOR.current_usage();

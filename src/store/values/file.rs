@@ -1,4 +1,4 @@
-//! Reads one file of values. There may be thousands, so only the latest few stay open.
+//! Reads one file of values. There may be thousands of files, so only the latest few stay open.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -65,13 +65,13 @@ impl Folder {
 pub(super) struct StoredFile {
     folder: Arc<Folder>,
     number: u64,
-    /// Which file it was when it was created or found.
+    /// The file's inode when it was created or found.
     inode: Option<Inode>,
     usage: Usage,
     pub(super) length: AtomicU64,
     /// Whether values are still appended to it.
     pub(super) is_head: AtomicBool,
-    /// Whether the durable checkpoint may name it.
+    /// Whether the durable checkpoint may refer to this file.
     pub(super) is_named: AtomicBool,
     pub(super) is_damaged: AtomicBool,
 }
@@ -94,7 +94,7 @@ impl StoredFile {
         self.length.load(Ordering::Acquire)
     }
 
-    /// What somebody else has done to the file, if its name and size show it.
+    /// Describes how another program has removed, replaced or truncated the file, if that happened.
     pub(super) fn fault(&self) -> Option<String> {
         let length = self.length();
         let path = self.folder.file(self.number);

@@ -1,9 +1,10 @@
-//! The files of large values, in `state/values/`. Checkpoints and the history refer to them by file,
-//! offset and length, and have each value's checksum. So a file is nothing but values.
+//! The files of large values, in `state/values/`. Checkpoints and the history refer to a value by
+//! file, offset and length, and store its checksum. So a file contains nothing but values.
 //!
-//! Files are only appended to, and never again after a restart. A file is removed once no value in
-//! it is used. If the others waste too much, a checkpoint moves the values out of the emptiest.
-//! It also moves them out of a damaged file, from memory or from what can still be read.
+//! Files are only appended to, and a restarted node appends only to new files. A file is removed
+//! once no value in it is used. If the remaining files waste too much space, a checkpoint moves the
+//! values out of the emptiest ones. It also moves the values out of a damaged file, taking them
+//! from memory or from what can still be read.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -46,7 +47,7 @@ pub struct ValueFiles {
     synced: Mutex<Result<(), StoreError>>,
     /// The bytes that the state machine has appended since the last checkpoint.
     spilled: AtomicU64,
-    /// How much may be wasted before values are moved.
+    /// How many bytes may be unused in the files before values are moved.
     allowed_waste: AtomicU64,
 }
 
@@ -79,7 +80,7 @@ impl ValueFiles {
         self.folder.halt.get_or_init(|| halt);
     }
 
-    /// Gives up the files that somebody else has removed, replaced or cut short.
+    /// Marks the files that another program has removed, replaced or truncated as damaged.
     pub(crate) fn check(&self) {
         for file in self.all().iter().filter(|file| !file.is_damaged.load(Ordering::Acquire)) {
             let is_in_use = |_: &String| lock(&self.files).contains_key(&file.number());
@@ -146,7 +147,7 @@ impl ValueStore for ValueFiles {
     fn append(&self, writer: Writer, values: &[Arc<[u8]>]) -> Result<Vec<Place>, StoreError> {
         let failed = |error| io_error("write", &self.folder.path, &error);
         let mut slot = lock(&self.heads[writer as usize]);
-        // After a failure the file's length is unknown, so the head is not put back.
+        // After a failure the file's length is unknown, so the file is not appended to again.
         let head = slot.take().filter(|head| !head.stored.usage().is_retired());
         let head = head.map_or_else(|| self.create(), Ok).map_err(failed)?;
         let places = self.append_to(&head, values).map_err(failed)?;
@@ -162,8 +163,8 @@ impl ValueStore for ValueFiles {
     }
 
     fn find(&self, file: u64, offset: u64, length: u64) -> Option<Place> {
-        // A new file must not take the number of a missing one that the checkpoint still names. The
-        // largest number stands for no file.
+        // A new file must not get the number of a missing file that the checkpoint still refers to.
+        // The largest number is reserved to mean "no file".
         self.next_number.fetch_max(file.checked_add(1)?, Ordering::Relaxed);
         let file = Arc::clone(lock(&self.files).get(&file)?);
         let is_within = offset.checked_add(length)? <= file.length();
@@ -204,8 +205,9 @@ fn list(folder: &Arc<Folder>) -> io::Result<BTreeMap<u64, Arc<StoredFile>>> {
     Ok(files)
 }
 
-/// Makes Linux begin to write the pages, and keep them until that is done (posix_fadvise(2)). One
-/// large sync would delay the log's syncs, and a cgroup counts unwritten pages.
+/// Makes Linux start writing the pages to disk; they stay cached until that is done
+/// (posix_fadvise(2)). Otherwise one large sync would delay the log's syncs, and the unwritten
+/// pages would count towards a cgroup's memory limit.
 fn start_writeback(file: &File, offset: u64, length: u64) {
     #[cfg(target_os = "linux")]
     let _ = rustix::fs::fadvise(file, offset, length.try_into().ok(), rustix::fs::Advice::DontNeed);

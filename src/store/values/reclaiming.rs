@@ -1,7 +1,7 @@
-//! Frees the space of values that have ended. Only the checkpoint's thread removes a file.
+//! Frees the space of values that are no longer used. Only the checkpoint's thread removes a file.
 //!
-//! A file may go once no value in memory has a place in it, and the durable checkpoint does not name
-//! it. A checkpoint names no file that was unused, or retired, when it began.
+//! A file may be removed once neither a value in memory nor the durable checkpoint refers to it. A
+//! checkpoint never refers to a file that was unused or retired when the checkpoint began.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,11 +15,12 @@ use super::{ValueFiles, lock};
 /// A checkpoint is due when it would free this much, or would have this much to sync.
 const MUCH_BYTES: u64 = 64 << 20;
 
-/// The files that a checkpoint which has begun will not name.
+/// The files that the checkpoint in progress will not refer to.
 pub(crate) struct Unnamed(Vec<Arc<StoredFile>>);
 
 impl Unnamed {
-    /// Whether earlier runs may name a file that still has values, so that all records must be written.
+    /// Whether earlier runs may refer to a retired file. Its values move, so all records must be
+    /// written again.
     pub(crate) fn moves_values(&self) -> bool {
         self.0.iter().any(|file| file.usage().is_retired() && file.is_named.load(Ordering::Relaxed))
     }
@@ -30,13 +31,13 @@ impl ValueFiles {
         lock(&self.files).values().cloned().collect()
     }
 
-    /// The bytes of the values that have a place.
+    /// The total size of the values in the files that are still in use.
     pub(crate) fn used_bytes(&self) -> u64 {
         self.all().iter().map(|file| file.usage().bytes()).sum()
     }
 
-    /// Allows waste of half of the state's size. Moving values also rewrites all records, which are
-    /// no larger than that, so the work stays in proportion to the writes.
+    /// Allows unused space of at least half the state's size. Moving values also rewrites all
+    /// records, which are no larger than the state, so this work stays in proportion to the writes.
     pub(crate) fn allow_waste_for(&self, state_bytes: u64) {
         let allowed = (state_bytes / 2).max(self.used_bytes() / 8).max(MUCH_BYTES);
         self.allowed_waste.store(allowed, Ordering::Relaxed);
@@ -56,8 +57,9 @@ impl ValueFiles {
             || waste > self.allowed_waste.load(Ordering::Relaxed)
     }
 
-    /// If too much is wasted, retires the emptiest files until half of that is. At most `room` bytes
-    /// of values will have to move. Returns whether any file was retired.
+    /// If the unused space exceeds its limit, retires the emptiest files until it is at most half
+    /// the limit. At most `room` bytes of values will have to move. Returns whether any file was
+    /// retired.
     pub(crate) fn retire_emptiest(&self, mut room: u64) -> bool {
         let allowed = self.allowed_waste.load(Ordering::Relaxed);
         let mut files = self.partly_used();
@@ -75,13 +77,13 @@ impl ValueFiles {
             file.usage().retire();
             has_retired = true;
         }
-        // Without room, further checkpoints would not help either.
+        // If there was no room to move values, raise the limit: more checkpoints would not help.
         self.allowed_waste
             .fetch_max(if has_retired { 0 } else { waste + MUCH_BYTES }, Ordering::Relaxed);
         has_retired
     }
 
-    /// Call this while the state of the checkpoint exists, after any files were retired.
+    /// Call this after retiring any files, and before dropping the state that the checkpoint saves.
     pub(crate) fn begin_checkpoint(&self) -> Unnamed {
         self.spilled.store(0, Ordering::Relaxed);
         let mut files = self.all();

@@ -123,7 +123,7 @@ fn members_found_a_cluster_by_name_and_a_learner_joins_it_but_not_again_without_
     let request = json!({"peerURLs": [format!("http://{}", peers[3])], "isLearner": true});
     let id = red.ok("/cluster/member/add", &request)["member"]["ID"].clone();
     let mut late = machine.start("late", &flags(3, 4, "existing"));
-    // kubeadm takes a learner for promoted if a list lacks it.
+    // kubeadm assumes that a learner was promoted if the member list lacks it.
     wait_until("list", || {
         match Gateway::at(&clients[3]).send("POST", "/v3/cluster/member/list", "{}") {
             Ok((200, list)) => list["members"].as_array().expect("members").len() == 4,

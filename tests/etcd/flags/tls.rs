@@ -1,4 +1,4 @@
-//! Each flag that decides who is let in keeps somebody out.
+//! Each flag that restricts access really refuses some client.
 
 use std::fs;
 

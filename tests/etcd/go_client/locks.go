@@ -12,8 +12,8 @@ func newSession(client *clientv3.Client) *concurrency.Session {
 	return must(concurrency.NewSession(client, concurrency.WithTTL(60)))
 }
 
-// mutexes counts with a get and a put, which loses steps unless the lock has one holder. The
-// client's own mutex and the Lock service must exclude each other.
+// mutexes increments with a get and a put, which loses updates unless the lock has only one holder.
+// The client's own mutex and the Lock service must exclude each other.
 func mutexes() {
 	increment := func(client *clientv3.Client) {
 		count := 0

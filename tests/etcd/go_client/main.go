@@ -70,7 +70,7 @@ func equal[T any](got, want T) {
 	}
 }
 
-// fail names the line that called its caller.
+// fail prints the reason with the file and line that called the failing check, and exits.
 func fail(reason any) {
 	_, file, line, _ := runtime.Caller(2)
 	fmt.Fprintf(os.Stderr, "%s:%d: %v\n", file, line, reason)

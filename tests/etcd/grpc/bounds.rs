@@ -134,7 +134,7 @@ async fn a_request_cannot_grow_to_hundreds_of_megabytes_when_it_is_decoded() {
         assert_eq!(txn(&request).status().await.0, 3);
     }
     assert!(peak_kib(cluster.pid(1)) < before + 50_000);
-    // A value is not counted, whatever it looks like.
+    // The bytes of a value do not count as operations, even if they look like operations.
     let put = [field(1, b"a"), field(2, &empty(2, 500_000))].concat();
     txn(&field(2, &field(2, &put))).only::<()>().await.unwrap();
 }

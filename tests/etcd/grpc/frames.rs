@@ -103,7 +103,7 @@ fn the_first_bytes_may_arrive_one_by_one() {
     let cluster = start(1, "");
     let mut grpc = send(&cluster, b"P");
     let mut http = send(&cluster, b"P");
-    // The node has read both by the time it answers a later connection.
+    // The node has read both first bytes by the time it answers a later connection.
     Gateway::at(cluster.endpoint(1)).wait_until_healthy();
     grpc.write_all(&PREFACE[1..]).unwrap();
     assert!(!next(&mut grpc, SETTINGS).is_empty());

@@ -8,7 +8,7 @@ use crate::etcd::start;
 
 const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
 
-/// Adds the rest of a stream to `whole`, and returns how many messages that were.
+/// Adds the rest of a stream to `whole`, and returns the number of messages added.
 async fn merge(call: &mut Call, whole: &mut RangeResponse) -> usize {
     let mut count = 0;
     loop {

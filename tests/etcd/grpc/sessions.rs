@@ -80,7 +80,7 @@ async fn a_tenth_of_the_sessions_is_left_to_websockets() {
     assert!(code == 8 && text.contains("9 sessions"), "{code}: {text}");
 }
 
-/// Checks that a session needs a valid token, and obeys only the one that opened it.
+/// Checks that a session needs a valid token, and accepts only the token that opened it.
 async fn check_owner(node: &Grpc, owner: &str, other: &str) {
     let owner = node.with("token", owner);
     let other = node.with("token", other);

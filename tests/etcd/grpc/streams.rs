@@ -1,4 +1,4 @@
-//! Calls that last, and what ends them.
+//! Streaming calls, and what ends them.
 
 use prost::Message;
 use quorate_etcd::messages::{
@@ -73,7 +73,7 @@ async fn thousands_of_renewals_may_arrive_at_once() {
     assert_eq!(call.status().await.0, 0);
 }
 
-/// The health messages are encoded like a lone string and a lone number.
+/// A health request is encoded like a single string, and its response like a single number.
 #[tokio::test]
 async fn a_node_without_a_leader_is_not_serving_and_ends_the_calls_that_require_one() {
     let mut cluster = start(2, "");

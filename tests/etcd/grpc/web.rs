@@ -16,7 +16,8 @@ use crate::etcd::{Gateway, b64, quorate, start};
 async fn send(sender: &SendRequest<Bytes>, line: &str, body: Vec<u8>) -> Response<RecvStream> {
     let (method, path) = line.split_once(' ').unwrap();
     let request = Request::builder().method(method).uri(format!("http://localhost{path}"));
-    // A node may answer a request without a body, and close its stream, before an empty frame.
+    // End a request without a body at its headers. The node may answer it and close the stream
+    // before an empty data frame could be sent.
     let (response, mut stream) =
         sender.clone().send_request(request.body(()).unwrap(), body.is_empty()).unwrap();
     if !body.is_empty() {

@@ -1,4 +1,4 @@
-//! etcd's files come in, and a node's snapshots go back.
+//! Restoring from etcd's files, and restoring a node's snapshots into etcd.
 
 use bytes::Bytes;
 use quorate_core::raft::Random;
@@ -48,12 +48,12 @@ fn a_snapshot_goes_there_and_back_with_its_revisions_leases_and_users() {
         assert_eq!(ann.post("/kv/put", &json!({"key": b64("other")})).0, 403);
     }
 
-    // The part that the node has added is still in etcd's file, but out of date.
+    // The data that Quorate added to the snapshot is still in etcd's file, but is out of date.
     let later = again.snapshot(&["--user", "root:root's word"]);
     let (cluster, node) = restored(1, &[later.to_str().unwrap(), "--planned-move"]);
     assert_eq!(revision(&log_in(&node, "root")), original["revision"].as_u64().unwrap() + 1);
 
-    // A password that is set here cannot go back.
+    // A password that is set in Quorate cannot be exported to etcd.
     log_in(&node, "root").ok("/auth/user/changepw", &login);
     let new = node.ok("/auth/authenticate", &login)["token"].take();
     std::fs::write(token, new.as_str().unwrap()).unwrap();
@@ -184,7 +184,8 @@ async fn nodes_restored_with_different_histories_refuse_each_other_and_equal_one
     let save = |name: &str| {
         let file = source.dir.path().join(name).to_str().unwrap().to_owned();
         source.quorate(&["backup", "save", "--format=etcd", &file]).success();
-        // etcd's own files have no bucket of this name, and no checksum in a member's directory.
+        // Imitate a file from an etcd member's directory: no checksum, and no bucket named
+        // `quorate`.
         let mut bytes = std::fs::read(&file).unwrap();
         bytes.truncate(bytes.len() - 32);
         let bucket = bytes.windows(7).rposition(|name| name == b"quorate").unwrap();

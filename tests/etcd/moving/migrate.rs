@@ -21,7 +21,8 @@ fn finish(cluster: &Cluster, from: &str, more: &[&str]) -> Finished {
     cluster.quorate(&[&["migrate", "--finish", "--from", from], more].concat())
 }
 
-/// The time limit holds for each advance, because a failover on either side takes seconds.
+/// The time limit restarts whenever the revision rises, because a failover in either cluster takes
+/// seconds.
 fn wait_for_revision(node: &Gateway, wanted: u64) {
     let mut reached = 0;
     while reached < wanted {
@@ -244,7 +245,7 @@ fn copied(from: &str, revision: u64) -> Cluster {
 fn a_copy_of_a_damaged_member_is_not_opened_and_a_missing_member_is_named() {
     let mut etcd = Etcd::start(3);
     let last = put(&etcd.gateway(), "account", "balance=100", 0);
-    // A hash is computed from the database, so that is written by then.
+    // etcd computes the hash from its database, so this call makes it write the put there.
     etcd.gateway().ok("/maintenance/hash", &json!({}));
     etcd.kill(0);
     let db = etcd.data_dir(0).join("member/snap/db");

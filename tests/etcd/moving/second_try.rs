@@ -51,7 +51,8 @@ fn write_keys(cluster: &Cluster, value: &str) {
 impl Scene {
     fn of(tool: Tool) -> Self {
         let has_leader = [Tool::Import, Tool::Rollback, Tool::Migrate].contains(&tool);
-        // The history has room for one round of changes, so a rollback pushes its source out.
+        // The history holds only one round of changes, so a rollback evicts the revision that it
+        // reads.
         let mut cluster = start(if has_leader { 3 } else { 1 }, "history_bytes = 1_000_000\n");
         write_keys(&cluster, "good");
         if ![Tool::Import, Tool::Migrate].contains(&tool) {
@@ -80,7 +81,7 @@ impl Scene {
         Self { tool, line: in_dir(&cluster, &line), cluster, etcd }
     }
 
-    /// Returns whether the tool has exited with 0 all the same.
+    /// Runs the tool and disturbs it after `after`. Returns whether it still exited with 0.
     async fn disturb(&mut self, after: Duration, signal: Option<Signal>) -> bool {
         let has_nodes = self.cluster.is_started(1);
         let leader = if has_nodes { Some(self.cluster.leader().await) } else { None };

@@ -112,8 +112,8 @@ impl Requests {
             0 => json!({}),
             1..90 if depth > 0 => json!({"request_txn": self.txn(depth - 1, may_write)}),
             90..240 if may_write => json!({"request_put": self.put()}),
-            // An unbounded delete escapes etcd's check for duplicates, and etcd then cannot execute
-            // a put that keeps the value of a deleted key.
+            // Deletes are bounded here. etcd's check for duplicate keys misses an unbounded delete,
+            // and etcd then cannot execute a put that keeps the value of a deleted key.
             240..290 if may_write => json!({"requestDeleteRange": self.delete(false)}),
             _ => json!({"request_range": self.range()}),
         }

@@ -23,7 +23,8 @@ use crate::recorder::Recorder;
 
 pub(crate) mod translate;
 
-/// Longer than a member tries to reach the leader, so that its own verdict usually arrives.
+/// Longer than a member spends trying to reach the leader, so that its answer usually arrives
+/// first.
 const DEADLINE: Duration = Duration::from_secs(6);
 
 /// The errors after which a write was not executed and never will be.

@@ -1,5 +1,6 @@
-//! Native operations as requests of etcd's API, and its responses as native results. Those have the
-//! log index 0. The node's own translation runs the other way, and none of it is used here.
+//! Translates native operations to requests of etcd's API, and etcd's responses to native results,
+//! whose log index is 0. The node's own translation runs the other way, and none of it is used
+//! here.
 
 use bytes::Bytes;
 use quorate_core::wire::client::{

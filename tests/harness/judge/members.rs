@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::recorder::Served;
 
-/// Describes each member's first step back. Calls that overlap may be answered in either order.
+/// Describes the first time that each member answered with an older revision than before. Calls
+/// that overlap may be answered in either order.
 pub(super) fn steps_back(served: &[Served]) -> Vec<String> {
     // A call and an answer in the same microsecond count as overlapping, so calls sort first.
     let moments = served.iter().flat_map(|it| [(it.invoked, false, it), (it.ended, true, it)]);

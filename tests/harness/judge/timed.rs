@@ -15,7 +15,8 @@ use crate::recorder::{Hold, Record};
 /// What is known about one lease. Times are in microseconds.
 #[derive(Default)]
 struct Lease {
-    /// The latest start of an acknowledged grant or renewal, plus the time to live.
+    /// The earliest time at which the lease may expire: the latest start of an acknowledged grant
+    /// or renewal, plus the time to live.
     promised: u64,
     /// The first time at which a client knew of its end.
     ended: Option<u64>,
@@ -82,7 +83,8 @@ impl<'a> Ends<'a> {
         self.leases.entry(id).or_default()
     }
 
-    /// The leases that ended before anybody revoked them, each with its promise and its end.
+    /// The leases that ended before anybody revoked them, each with its promised and its actual
+    /// end.
     fn expired(&self) -> impl Iterator<Item = (u64, u64, u64)> {
         self.leases.iter().filter(|(_, lease)| lease.promised > 0).filter_map(|(id, lease)| {
             let ended = lease.ended.filter(|ended| lease.revoked.is_none_or(|it| *ended < it))?;
@@ -114,7 +116,8 @@ impl<'a> Ends<'a> {
                 failures.push(format!("a fencing number did not increase: {pair:?}"));
             }
         }
-        // Without its key, a holder excludes nobody, whether or not another client was waiting.
+        // A holder whose key is deleted has lost the lock, whether or not another client was
+        // waiting.
         for hold in holds {
             let mut deletes = self.deletes.get(&hold.key).into_iter().flatten();
             if deletes.any(|(revision, known)| *revision > hold.fence && *known < hold.until) {

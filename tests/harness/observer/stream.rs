@@ -19,7 +19,7 @@ pub(super) struct Stream {
 }
 
 struct Received {
-    /// The member has sent all events up to this revision, or has reported that.
+    /// The member has sent all events up to this revision, as an event or a progress report shows.
     reached: u64,
     events: Vec<Event>,
     failure: Option<String>,

@@ -55,7 +55,8 @@ impl Chooser {
             return self.on_group();
         }
         match self.habits.next(workload, generation) {
-            // The judge needs every change, and a compaction could take some from the watches.
+            // The judge needs every change, and a compaction could remove some before the watches
+            // get them.
             Op::Compact { .. } => self.on_group(),
             // The judge knows a lease by its id, so no id is used twice.
             Op::Lease(LeaseOp::Grant { ttl_ms, .. }) => {

@@ -81,7 +81,7 @@ struct Etcd {
 }
 
 impl Round for Etcd {
-    /// Takes a new lease each time, so that a late unlock cannot hit a later hold.
+    /// Takes a new lease each time, so that a late unlock cannot release the lock of a later round.
     async fn round(&mut self) {
         let number = self.number;
         let began = self.recorder.now();
@@ -111,8 +111,8 @@ impl Round for Etcd {
 }
 
 impl Etcd {
-    /// Asks one member after another with the same lease. It often gives a call up at once, so that
-    /// the retry may overtake it.
+    /// Asks one member after another for the lock, with the same lease. It often abandons a call at
+    /// once, so that the retry may overtake that call.
     async fn acquire(&mut self, lease: u64, safe_until: u64) -> Option<LockResponse> {
         let request = LockRequest { name: ETCD_LOCK.into(), lease: lease.cast_signed() };
         while self.recorder.now() < safe_until {

@@ -30,13 +30,13 @@ mod choices;
 mod contenders;
 mod probes;
 
-/// Added to a member's id, it gives the number of its client of etcd's API.
+/// The client of etcd's API at each member has this number plus the member's id.
 const ETCD_CLIENTS: u64 = 100;
 
-/// The percentage of writes that a client gives up early, if it resolves unknown outcomes.
+/// The percentage of writes that are abandoned early, by the clients that resolve unknown outcomes.
 const IMPATIENT_PERCENT: u64 = 10;
 
-/// The longest wait of such a write.
+/// How long a client waits at most before it abandons such a write.
 const IMPATIENT_US: u64 = 20_000;
 
 /// Clients that make calls until they are stopped.
@@ -78,7 +78,8 @@ impl Load {
         }
     }
 
-    /// The first clients are stuck at one node, and the last ones are relayed.
+    /// The lowest-numbered clients are pinned to one node, and the highest-numbered ones are
+    /// relayed.
     fn start_native(&mut self, mut endpoints: Vec<String>, workload: &Workload, number: u64) {
         let is_among = |place: u64, percent| place * 100 <= workload.clients * percent;
         let first = usize::try_from(number).unwrap_or(0) % endpoints.len().max(1);

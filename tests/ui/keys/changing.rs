@@ -71,7 +71,7 @@ async fn undo_and_restore_never_overwrite_a_later_write() {
         until_shown(&mut browser, value).await;
     }
 
-    // Even a later write of the same value counts.
+    // Undo is refused after a later write, even if that wrote the same value.
     write(&mut browser, "third").await;
     client.put("a", "third").await.unwrap();
     press(&mut browser, "Undo").await;

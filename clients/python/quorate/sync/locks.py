@@ -215,7 +215,7 @@ def _has_failed(client: Client) -> bool:
 
 
 def _wait_for_loss(held: Lease | Lock, lost: Callable[[], Coroutine[Any, Any, None]]) -> None:
-    """A blocked thread renews nothing and reports nothing, so the clock is asked as well."""
+    """Wait for a loss. Also poll `is_lost`: a blocked thread neither renews nor reports."""
     while not held.is_lost:
         try:
             held._client._background.run(lost(), limit=STUCK_SECONDS)

@@ -86,9 +86,9 @@ class Follow(Stream):
         return self._follow.is_caught_up
 
     def existing(self) -> list[Change]:
-        """Take all existing keys at once, even if there are none. Only changes are left."""
+        """Return all existing keys at once, possibly none. Iteration then yields only changes."""
         follow = self._follow
-        # Without the keys that a caller has given up, going on would hide a gap.
+        # If the caller gives up, these keys are lost. Close the stream, so that it hides no gap.
         return self._background.run(follow.existing(), lambda _: follow.aclose(), self._deadline)
 
 

@@ -15,7 +15,7 @@ use super::{failed, read, unusable};
 use crate::cli::args::Signing;
 use crate::cli::shared::output::Failed;
 
-/// The scheme for each kind of key, which is also the one that rcgen names in what it signs.
+/// The signature scheme for each kind of key. rcgen names the same scheme in what it signs.
 const SCHEMES: [SignatureScheme; 4] = [
     SignatureScheme::RSA_PKCS1_SHA256,
     SignatureScheme::ECDSA_NISTP256_SHA256,
@@ -73,7 +73,7 @@ impl rcgen::SigningKey for Key {
 pub(super) struct Ca {
     issuer: Issuer<'static, Key>,
     file: PathBuf,
-    /// What follows each new certificate in its file, as PEM.
+    /// The intermediate certificates, as PEM. They are appended to each new certificate's file.
     intermediates: String,
     trusted: Vec<CertificateDer<'static>>,
 }

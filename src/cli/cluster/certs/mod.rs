@@ -132,7 +132,8 @@ fn signer(config: &Config, signing: &Signing) -> Result<Option<Ca>, Failed> {
 /// A file's path, text and mode.
 type NewFile = (PathBuf, String, u32);
 
-/// Makes a key and its certificate, or else a signing request beside the certificate's place.
+/// Makes a key and its certificate. Without a `ca`, makes a signing request instead of the
+/// certificate, in the same directory.
 fn issue(
     ca: Option<&Ca>,
     mut params: CertificateParams,
@@ -142,7 +143,7 @@ fn issue(
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    // The certificate that is in use needs its key until the new one has come.
+    // Keep an existing key: the current certificate needs it until the request is signed.
     let is_kept = ca.is_none() && key_file.exists();
     let text = if is_kept { read(key_file, Content::Key)? } else { key_pair()?.serialize_pem() };
     let key = Key::parse(&text, key_file)?;

@@ -52,7 +52,7 @@ impl Url {
         is_local(&host_of(&self.address()))
     }
 
-    /// Whether both lead to one socket, as etcd compares them.
+    /// Whether this URL and `address` lead to the same socket, by etcd's rules of comparison.
     pub(super) fn leads_to(&self, address: &str) -> bool {
         let resolved =
             |address: &str| address.to_socket_addrs().into_iter().flatten().collect::<Vec<_>>();
@@ -88,7 +88,8 @@ pub(super) fn preferred(urls: &[Url]) -> Option<&Url> {
     urls.iter().min_by_key(|url| (!url.has_tls, url.is_local()))
 }
 
-/// Where a node listens for one purpose. The first address is its own, and has TLS if any has.
+/// The URLs on which a node listens for clients, or for peers. The first is its main address, and
+/// has TLS if any of them has.
 pub(super) struct Listening {
     pub(super) urls: Vec<Url>,
     /// Holds the ports that the system has chosen, until the node listens on them.
@@ -123,7 +124,8 @@ impl Listening {
         &self.urls[0]
     }
 
-    /// The address to advertise. The node's own URL replaces a missing one, a wrong scheme, or port 0.
+    /// The address to advertise: `wanted`, or the node's main URL if `wanted` is missing or has the
+    /// wrong scheme. Port 0 is replaced by the main URL's port.
     pub(super) fn advertised(&self, wanted: Option<&Url>) -> Url {
         let own = self.own();
         match wanted.filter(|url| url.has_tls == own.has_tls) {

@@ -1,4 +1,5 @@
-//! The certificates of `--auto-tls` and `--peer-auto-tls`. As in etcd, they encrypt, and prove nothing.
+//! The certificates of `--auto-tls` and `--peer-auto-tls`. As in etcd, they encrypt the traffic but
+//! prove no identity.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -13,8 +14,8 @@ use crate::cli::shared::out_file::OutFile;
 use crate::cli::shared::output::Failed;
 use crate::config::machines::host_of;
 
-/// PKCS #8 for the Ed25519 key whose seed is all zeros (RFC 8410 §7). Peers without certificates have
-/// nothing in common, so their CA has a key that everybody knows. Their own keys are random.
+/// PKCS #8 for the Ed25519 key whose seed is all zeros (RFC 8410 §7). Peers without certificates
+/// share no secret, so their CA uses this publicly known key. Their own keys are random.
 const OPEN_KEY: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
 /// The certificate, the key and the CA of `side`, which is `client` or `peer`.

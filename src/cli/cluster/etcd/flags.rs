@@ -1,4 +1,4 @@
-//! Every flag of etcd 3.4 to 3.7, and what becomes of it. The manual's table is made from this.
+//! Every flag of etcd 3.4 to 3.7, and how Quorate treats it. The manual's table is made from this.
 //!
 //! A flag that protects something is translated or refused, never ignored.
 

@@ -14,7 +14,7 @@ use crate::config::keys::nearest;
 #[derive(Debug, Default)]
 pub(super) struct Given {
     pub(super) values: BTreeMap<&'static str, String>,
-    /// What was given, and is not a flag.
+    /// Notes for the log about settings that were given but are not read.
     pub(super) notes: Vec<String>,
 }
 
@@ -65,7 +65,7 @@ impl Given {
             Value::Switch => switch(value).is_none().then_some("true or false"),
             Value::Number => number(value).is_none().then_some("a whole number"),
             Value::Time => duration(value).is_none().then_some("a time such as 5s"),
-            // Files with Windows' line ends would name other directories.
+            // A carriage return from a file with Windows line ends would silently change a path.
             Value::Text => value.contains(char::is_control).then_some("one line of text"),
         };
         if let Some(wanted) = wanted {
@@ -101,7 +101,8 @@ impl Given {
                      protect nothing: unset it, and run `etcdctl user add root` and `etcdctl auth enable`",
                 ));
             }
-            // Not flags: Kubernetes sets these for a service named etcd, and images set the last two.
+            // Skip variables that are not flags. Kubernetes sets those with `PORT` or `SERVICE` for
+            // a service named etcd, and container images set the other two.
             if ["port", "service"].iter().any(|it| name.split('-').any(|word| word == *it))
                 && table::find(&name).is_none()
                 || ["version", "unsupported-arch"].contains(&name.as_str())

@@ -20,7 +20,8 @@ use crate::cli::shared::output::{Failed, exit};
 use crate::store::data_dir::DataDir;
 use crate::store::first_start::FirstStartFile;
 
-/// The others may be starting, or may not have applied the change that adds this member.
+/// How long to try to join. The other members may be starting, or may not have applied the change
+/// that adds this member.
 const JOIN_TIME: Duration = Duration::from_secs(60);
 const NEWS_TIME: Duration = Duration::from_secs(5);
 const ANSWER_TIME: Duration = Duration::from_secs(3);
@@ -37,7 +38,7 @@ pub(super) struct Place {
     pub(super) join: Vec<String>,
 }
 
-/// The members of `--initial-cluster` by name, each with the URL that all of them choose.
+/// The members of `--initial-cluster` by name, each with one URL. Every node picks the same URL.
 pub(super) fn listed(given: &Given) -> Result<BTreeMap<String, Url>, Failed> {
     let mut all = BTreeMap::<&str, Vec<Url>>::new();
     for entry in given.list("initial-cluster") {
@@ -58,14 +59,15 @@ impl Place {
         Self { cluster, id, peers: Vec::new(), joins: None, join: Vec::new() }
     }
 
-    /// The place of a node that has taken part in a cluster. As in etcd, the flags no longer count.
+    /// The place of a node that has already been in a cluster. As in etcd, it overrides the flags.
     pub(super) fn stored(data_dir: &Path) -> Result<Option<Self>, Failed> {
         let owner = DataDir::owner(data_dir);
         let owner =
             owner.map_err(|it| Failed::new(it.exit_code(), "data_directory", it.to_string()))?;
         let has_begun = !FirstStartFile::of(data_dir).exists() && data_dir.join("log").exists();
         let Some((cluster, id)) = owner.filter(|_| has_begun) else { return Ok(None) };
-        // Without the others, the saved file would found or restore a cluster of one node.
+        // Keep the saved lists of other nodes. Without them, the file that is saved next would
+        // found or restore a cluster of one node.
         let saved = std::fs::read_to_string(data_dir.join(LOCAL_CONFIG)).unwrap_or_default();
         let saved: toml::Table = saved.parse().unwrap_or_default();
         let list = |key: &str| saved.get("cluster")?.get(key)?.clone().try_into().ok();
@@ -73,7 +75,8 @@ impl Place {
         Ok(Some(Self { peers, join, ..Self::new(cluster, id) }))
     }
 
-    /// All founders number each other in the order of their names.
+    /// The place of a founding node. Ids follow the order of the names, so all founders agree on
+    /// them.
     pub(super) fn founding(
         given: &Given,
         name: &str,
@@ -97,7 +100,7 @@ impl Place {
         Ok(place)
     }
 
-    /// Asks the other members for the one that was added with the URL `own`.
+    /// Asks the other members for the id of the member that was added with the URL `own`.
     pub(super) fn joining(agent: &Agent, own: &Url, others: &[&Url]) -> Result<Self, Failed> {
         if others.is_empty() {
             return Err(refused(

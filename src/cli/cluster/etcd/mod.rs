@@ -32,7 +32,7 @@ use crate::cli::shared::out_file::OutFile;
 use crate::cli::shared::output::{Failed, exit, print_bytes, print_line, warn};
 use crate::config::{Config, Warning, keys};
 
-/// What a node gets beside its configuration.
+/// What a node gets from etcd's flags, in addition to its configuration.
 pub(super) struct FromFlags {
     /// The cluster that a new member joins.
     pub(super) joins: Option<ClusterId>,
@@ -40,7 +40,8 @@ pub(super) struct FromFlags {
 }
 
 impl FromFlags {
-    /// Saves the configuration for the other commands. A node on a full disk must start without it.
+    /// Saves the configuration for the other commands. A failure is not fatal, because a node on a
+    /// full disk must still start.
     pub(super) fn save(&self, data_dir: &Path) {
         let path = data_dir.join(LOCAL_CONFIG);
         if std::fs::read_to_string(&path).is_ok_and(|saved| saved == self.text) {
@@ -58,8 +59,9 @@ impl FromFlags {
     }
 }
 
-/// Makes the arguments of a program named `etcd`, or of `quorate etcd`, into those of this command.
-/// None of them is an option of Quorate's own, although some have the same names.
+/// Rewrites the arguments of a program named `etcd`, or of `quorate etcd`, to
+/// `quorate etcd -- FLAGS`. None of the flags is Quorate's own option, although some have the same
+/// names.
 #[must_use]
 pub fn as_command(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let words: Vec<OsString> = words.collect();
@@ -136,7 +138,8 @@ fn refused(text: impl Into<String>) -> Failed {
     Failed::new(exit::CONFIG, "config", text)
 }
 
-/// Also refuses a node's own directory into which one of etcd's restores has put its files.
+/// Refuses directories with etcd's data. That includes a node's own directory, if one of etcd's
+/// restores has put its files there.
 fn refuse_etcds_data(given: &Given) -> Result<(), Failed> {
     let data_dir = translation::data_dir(given)?;
     quorate_node::founding::refuse_etcds_data(&data_dir)?;

@@ -11,7 +11,7 @@ use crate::cli::shared::output::Failed;
 /// The certificate, the key and the CA of one side.
 pub(super) struct Side {
     pub(super) files: [PathBuf; 3],
-    /// Whether the node must make them.
+    /// Whether the node must generate these files.
     pub(super) is_automatic: bool,
 }
 
@@ -41,7 +41,7 @@ pub(super) fn side(given: &Given, prefix: &str, data_dir: &Path) -> Result<Side,
     }
 }
 
-/// The flags that decide who is let in. The first of each side names its CA.
+/// The flags that decide who is let in. The first flag in each list names the CA.
 const CLIENT_CHECKS: [&str; 4] =
     ["trusted-ca-file", "client-cert-auth", "client-crl-file", "client-cert-allowed-hostname"];
 const PEER_CHECKS: [&str; 5] = [
@@ -52,7 +52,7 @@ const PEER_CHECKS: [&str; 5] = [
     "peer-cert-allowed-hostname",
 ];
 
-/// Refuses a check that would protect nothing, which etcd only warns of.
+/// Refuses a security flag that would protect nothing. etcd only warns of such a flag.
 fn refuse_idle(given: &Given, checks: &[&str], side: Option<&Side>) -> Result<(), Failed> {
     let is_set = |name: &&&str| {
         if name.ends_with("-auth") { given.is_on(name) } else { given.text(name).is_some() }
@@ -87,7 +87,8 @@ pub(super) fn translate(
     settings.set("tls.connections", connections);
     if let Some(side) = clients {
         settings.paths(["tls.client_cert", "tls.client_key", "tls.ca"], &side.files);
-        // With a CA, etcd requires a certificate. It uses the name as a user only if a flag says so.
+        // With a CA, etcd requires a client certificate. The name in that certificate counts as a
+        // user only with `--client-cert-auth`.
         settings.set("tls.client_certificates", given.text("trusted-ca-file").is_some());
         settings.set("tls.certificate_logins", given.is_on("client-cert-auth"));
     }

@@ -10,7 +10,7 @@ use super::refused;
 use crate::cli::shared::output::Failed;
 use crate::config::keys::{Kind, find};
 
-/// What etcd lets a request exceed `--max-request-bytes` by.
+/// The bytes by which etcd lets a request exceed `--max-request-bytes`.
 const REQUEST_OVERHEAD: u64 = 512 << 10;
 
 /// The sections of a configuration.

@@ -7,7 +7,7 @@ use super::given::{Given, switch};
 use super::refused;
 use crate::cli::shared::output::{Failed, escape};
 
-/// What a flag takes.
+/// The kind of value that a flag takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Value {
     Switch,
@@ -18,9 +18,9 @@ pub(super) enum Value {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// It is translated, or always holds.
+    /// The flag is translated, or Quorate always behaves that way.
     Becomes,
-    /// It has no meaning here, which the node logs.
+    /// The flag has no meaning here, and the node logs that it is ignored.
     Ignored,
     /// The node does not start, unless the flag is off or empty.
     Refused,
@@ -36,7 +36,7 @@ pub(super) static FLAGS: LazyLock<Vec<Flag>> = LazyLock::new(|| {
     each.collect()
 });
 
-/// The gates that only tune etcd, or ask for what always holds here.
+/// The feature gates that only tune etcd, or ask for what Quorate always does.
 const HARMLESS_GATES: [&str; 8] = [
     "InitialCorruptCheck",
     "StopGRPCServiceOnDefrag",
@@ -48,7 +48,7 @@ const HARMLESS_GATES: [&str; 8] = [
     "PriorityRequest",
 ];
 
-/// Many flags began with `experimental-`, which makes no difference.
+/// Finds a flag by name. The prefix `experimental-`, which many flags once had, is ignored.
 pub(super) fn find(name: &str) -> Option<&'static Flag> {
     let name = name.strip_prefix("experimental-").unwrap_or(name);
     FLAGS.iter().find(|flag| flag.0 == name)
@@ -124,7 +124,7 @@ impl Fate {
     }
 }
 
-/// Test tools look in this for a flag at the start of a line.
+/// The help text. Each flag starts a line, because test tools search for flags that way.
 pub(super) fn help() -> String {
     let mut text = "Usage: etcd [FLAGS], or quorate etcd [FLAGS]\n\nRuns a node of Quorate with \
                     etcd's flags, its ETCD_* variables or its --config-file.\n"

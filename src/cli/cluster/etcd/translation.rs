@@ -19,7 +19,8 @@ use crate::cli::shared::access::http_tls_of;
 use crate::cli::shared::connect::agent_with;
 use crate::cli::shared::output::{Failed, escape};
 
-/// etcd begins as soon as a majority runs. This leaves a slower member the time to show its data.
+/// How long founders wait for a missing member, which may already have data. It is short, because
+/// etcd begins as soon as a majority runs.
 const FIRST_START_WAIT_MS: i64 = 5_000;
 
 pub(super) struct Translation {
@@ -198,7 +199,7 @@ fn first_place(
 /// A client for the peer addresses of the other members.
 fn agent(tls: Option<&Side>, own: &Url) -> Result<Agent, Failed> {
     let Some(side) = tls else { return Ok(agent_with(TlsConfig::default(), false)) };
-    // The node's own files are made only once it is known to start.
+    // Use temporary certificates: the node's own are made only once it is certain to start.
     let scratch = side.is_automatic.then(tempfile::tempdir).transpose();
     let scratch = scratch.map_err(|error| Failed::file("a temporary directory", &error))?;
     scratch

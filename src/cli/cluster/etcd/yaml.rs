@@ -80,7 +80,7 @@ fn flag_of(section: &str, key: &str) -> String {
     }
 }
 
-/// A value as its flag would have it.
+/// Converts a YAML value to the text that its flag would take on the command line.
 fn word(value: &Yaml, kind: Value) -> Option<String> {
     Some(match (value, kind) {
         (Yaml::Integer(nanoseconds), Value::Time) => format!("{nanoseconds}ns"),

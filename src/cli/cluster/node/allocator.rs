@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mimalloc::sys::mi_option_purge_delay;
 
-/// With less memory, a node cannot afford to keep what it has freed in the last seconds.
+/// A node with less memory than this cannot afford to keep freed memory for a few seconds.
 const ROOMY_BYTES: u64 = 1 << 30;
 /// mimalloc's default. Giving memory back at once makes writes up to a fifth more costly.
 const DELAY_MS: std::ffi::c_long = 1_000;
@@ -12,14 +12,14 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
 const IS_USED: bool = !cfg!(all(unix, feature = "jemalloc"));
 
-/// Gives memory back at once, as long as the node does not know how much it has.
+/// Makes mimalloc return freed memory at once, until the node knows how much memory it has.
 pub(super) fn begin() {
     if IS_USED {
         mimalloc::option_set(mi_option_purge_delay, 0);
     }
 }
 
-/// Lets a node with enough memory reuse it for a while.
+/// If the node has enough memory, lets mimalloc keep freed memory for a while, for reuse.
 pub(super) fn fit(memory_bytes: u64) {
     if !IS_USED || memory_bytes < ROOMY_BYTES {
         return;

@@ -52,7 +52,8 @@ fn check_address(key: &str, address: &str) -> Result<(), Failed> {
         Err(error) if error.kind() != ErrorKind::InvalidInput => error.to_string(),
         _ => return Ok(()),
     };
-    // The unit does not restart after a configuration error, but the network may still come up.
+    // systemd does not restart the unit after a configuration error, so use another exit code: the
+    // network may still come up.
     let code = if systemd::supervises() { exit::UNREACHABLE } else { exit::CONFIG };
     Err(Failed::new(code, "address", format!("cannot listen on {address} ({key}): {why}")))
 }
@@ -73,7 +74,7 @@ fn check_disk(data_dir: &Path) -> Result<(), Failed> {
 
 /// Looks for signs of an unmounted disk. A missing directory is not one: a first start creates it.
 fn sign_of_missing_disk(data_dir: &Path) -> Option<String> {
-    // Collecting drops a trailing slash, which would make the system follow a link.
+    // Collecting the components drops a trailing slash. With it, the system would follow a link.
     let path: PathBuf = std::path::absolute(data_dir).ok()?.components().collect();
     let nearest = path.ancestors().find(|part| part.symlink_metadata().is_ok())?;
     let Ok(real) = nearest.canonicalize() else {

@@ -61,7 +61,7 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     serve(common, args, Launch { config, id, log, signals, etcd: None })
 }
 
-/// What a node runs with.
+/// Everything that a node needs to start.
 pub(super) struct Launch {
     pub(super) config: Config,
     pub(super) id: NodeId,
@@ -156,7 +156,7 @@ fn cluster_to_join(
     connect::run(async { Ok(Some(asking.await?)) })
 }
 
-/// Raises the soft limit to the hard limit. If that fails, the node fits itself into the old one.
+/// Raises the soft limit to the hard limit. If that fails, the node works within the old limit.
 fn raise_open_files_limit() {
     let limit = getrlimit(Resource::Nofile);
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });

@@ -18,7 +18,8 @@ use crate::config::Config;
 pub(in crate::cli::cluster) struct Reloads(Signals);
 
 impl Reloads {
-    /// Installs the handlers. A signal that arrives before [`Self::serve`] waits for it.
+    /// Installs the handlers. A signal that arrives before [`Self::serve`] is handled once that
+    /// runs.
     pub(super) fn listen() -> io::Result<Self> {
         Signals::new([SIGHUP, SIGUSR1]).map(Self)
     }
@@ -67,7 +68,8 @@ fn reload_certificates(config: &Config, id: NodeId, tls: &Tls) {
     }
 }
 
-/// Loads the configuration as the next start would, unless it cannot be read twice.
+/// Returns a function that loads the configuration as the next start would. `None` if the
+/// configuration is a pipe, which cannot be read twice.
 pub(super) fn reread(common: &Common, id: NodeId) -> Option<Reread> {
     let common = Some(common.clone()).filter(|common| !is_pipe(common))?;
     Some(Box::new(move || {

@@ -67,7 +67,7 @@ fn describe(alive: &Alive) -> String {
 }
 
 fn notify(state: NotifyState<'_>) {
-    // Other messages repeat, and would fill the log.
+    // Warn only if `Ready` cannot be sent. The other messages repeat, and would fill the log.
     let is_ready = matches!(state, NotifyState::Ready);
     let level = if is_ready { log::Level::Warn } else { log::Level::Debug };
     if let Err(error) = send(state) {

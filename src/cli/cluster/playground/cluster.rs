@@ -214,7 +214,8 @@ impl Cluster {
             command.arg("--join").arg(others.collect::<Vec<_>>().join(","));
         }
         command.stdin(Stdio::null()).stdout(log).stderr(errors);
-        // A separate process group sends Ctrl-C only to this process, which then stops the nodes.
+        // In its own process group the node gets no Ctrl-C. This process gets it, and stops the
+        // nodes.
         let child = command.process_group(0).kill_on_drop(true).spawn().map_err(|error| {
             Failed::new(exit::INTERNAL, "spawn", format!("cannot start node {id}: {error}"))
         })?;

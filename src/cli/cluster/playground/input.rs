@@ -74,13 +74,14 @@ impl Controls {
         };
         let (reply, answer) = oneshot::channel();
         let _ = self.sender.send(Request { action: Ok(action), reply: Some(reply) });
-        // The reply is dropped if the playground ends first, which only `quit` intends.
+        // If the playground ends first, the reply is dropped. That is a success only for `quit`.
         let said = "the playground is stopping".to_owned();
         answer.await.unwrap_or(PlaygroundReply::new(said, action == Action::Quit))
     }
 }
 
-/// Accepts the page's commands through the nodes, and tells it the `url` of the direct way.
+/// Accepts the page's commands through the nodes. On request, sends the page the `url` of the
+/// playground's own websocket.
 pub(super) fn listen_to_pages(
     folder: &Path,
     controls: Controls,

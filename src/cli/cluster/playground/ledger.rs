@@ -56,7 +56,7 @@ impl Ledger {
                 self.counts.doubled += usize::from(self.doubled.insert((key.to_owned(), token)));
             }
         }
-        // An outdated read does not prove a loss. A later read of the key will.
+        // A stale read does not prove a loss. If a token is lost, a later read will show that.
         if revision < expected.revision {
             self.counts.stale += 1;
             return;

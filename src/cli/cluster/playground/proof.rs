@@ -120,7 +120,7 @@ impl Proof {
             let rate = self.wait_for_load(writer).await;
             let began = Instant::now();
             let key = format!("playground/{writer}/{}", token / TOKENS);
-            // The wait includes the read, because an outage may catch every writer in its read.
+            // Start the wait before the read, because an outage may begin while all writers read.
             lock(&self.outages).begin_wait(writer, began);
             if token % READ_EVERY == READ_EVERY - 1 {
                 self.check(&client, &key).await;
@@ -134,7 +134,7 @@ impl Proof {
         }
     }
 
-    /// Connects a writer. The usual time that this takes is not an outage.
+    /// Connects a writer. The wait counts as an outage only if it exceeds `CONNECT_TIME`.
     async fn connect_writer(&self, writer: u64, endpoints: &[String]) -> Client {
         let began = Instant::now();
         if let Ok(client) = timeout(CONNECT_TIME, connect(endpoints)).await {

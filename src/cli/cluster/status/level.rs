@@ -44,7 +44,7 @@ impl Level {
 pub(super) fn level_of(id: NodeId, survey: &Survey) -> Option<u64> {
     let listed = |report: &Status| report.levels.iter().find(|it| it.id == id).map(|it| it.level);
     if let Some(own) = survey.report_of(id) {
-        // Only these two versions do not report levels.
+        // Only versions 0.1 and 0.2 do not report levels.
         let by_version = if own.version.starts_with("0.1.") { V0_1 } else { V0_2 };
         return listed(own).or(Some(by_version));
     }

@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 use crate::cli::shared::connect::http_get;
 use crate::cli::shared::connect::refusal::Refusal;
 
-/// Parts of the errors that only a running node can cause.
+/// Fragments of the error messages that only a running node can cause.
 const REFUSALS: [&str; 4] =
     ["its certificate", "asks for a certificate", "encrypted connections only", "speaks no TLS"];
 

@@ -85,7 +85,8 @@ pub(crate) fn filter_by_name(
     Ok(())
 }
 
-/// Replaces a report with the reason, if a member's address leads to another store from here.
+/// Replaces a node's report with an error if, from this machine, the member's address leads to a
+/// node of another store.
 fn filter_by_store(filter: &mut ClusterFilter, answers: &mut [Answer]) -> Result<(), Failed> {
     for Answer { address, status, .. } in answers.iter() {
         status.iter().for_each(|status| filter.hear_status(address, status));
@@ -170,7 +171,7 @@ async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
     Answer { address, status, took: started.elapsed(), is_full, runs }
 }
 
-/// A full node opens no session, but keeps room for this request.
+/// A node with too many clients opens no session, but still answers this HTTP request.
 async fn ask_by_http(address: &str, timeout: Duration) -> Option<Box<Status>> {
     let request = http_get(address, "/v1/status").config().timeout_global(Some(timeout));
     let request = request.http_status_as_error(true).build();
@@ -299,7 +300,7 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
     placement.chain(last).chain(way_back).try_for_each(print_line)
 }
 
-/// The lag of each archive, by the node with the newest report of it.
+/// The lag of each archive, taken from the node that has the newest report of it.
 fn archives(survey: &Survey) -> Vec<String> {
     let mut all: Vec<_> = survey.reports().flat_map(|status| &status.archives).collect();
     all.sort_by_key(|archive| (archive.id, archive.lag_ms));

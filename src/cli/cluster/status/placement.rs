@@ -1,4 +1,5 @@
-//! Shows the round trips between the nodes, their priorities, and when leadership will follow them.
+//! Shows the round trips between the nodes, their priorities, and when the node with the highest
+//! priority will take over as leader.
 
 use std::collections::BTreeMap;
 

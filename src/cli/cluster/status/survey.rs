@@ -14,9 +14,9 @@ use crate::cli::shared::output::{Failed, exit};
 
 /// The pause before nodes are asked again.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long a node has for its status, unless all nodes are slow.
+/// How long a node may take to send its status, unless all nodes are slow.
 const BRIEF: Duration = Duration::from_secs(2);
-/// Parts of the errors that a slow node causes.
+/// Fragments of the error messages that a slow node causes.
 const LATE: [&str; 3] = ["without an answer", "no answer within", "no answer for"];
 
 /// The nodes' answers, and the cluster health derived from them.
@@ -218,7 +218,7 @@ impl Survey {
     }
 }
 
-/// Leaves out the reports that do not count.
+/// Leaves out the reports of nodes that belong to another cluster or store.
 struct Filtering {
     filter: ClusterFilter,
     /// See [`filters_by_name`].
@@ -239,8 +239,8 @@ pub async fn ask_endpoints(common: &Common, endpoints: &[String]) -> Vec<Answer>
     ask_patiently(common, endpoints, ClosedPort::Retry).await.0
 }
 
-/// Asks briefly. If no node answers in that time, all may be slow, so they then get the command's
-/// whole time. Returns the limit that further questions need.
+/// Asks with a short timeout. If no node answers in time, all may be slow, so it asks again with
+/// the command's full timeout. Also returns the timeout to use for further requests.
 async fn ask_patiently(
     common: &Common,
     endpoints: &[String],
@@ -259,8 +259,9 @@ async fn ask_patiently(
     (ask_each(endpoints, long, closed).await, long)
 }
 
-/// Whether to leave out the nodes of other clusters. Otherwise the report says that the endpoints
-/// belong to several, which is what an operator needs to hear about a list or a configuration.
+/// Whether to leave out the nodes of other clusters. If they are kept, the report says that the
+/// endpoints belong to several clusters, so the operator learns that the list or configuration is
+/// wrong.
 fn filters_by_name(common: &Common, filter: &ClusterFilter, answers: &[Answer]) -> bool {
     let Some(own) = filter.cluster() else { return false };
     let mut reports = answers.iter().filter_map(|answer| answer.status.as_ref().ok());

@@ -32,7 +32,7 @@ pub(super) enum WayBack {
 #[derive(Clone, Copy)]
 enum Member {
     Silent(NodeId),
-    /// An older version of this level, which does not say what its data needs.
+    /// It runs an older version, which has this level and does not report what its data needs.
     Old(u64),
     /// Its data needs this level.
     Needs(u64),
@@ -62,7 +62,8 @@ impl WayBack {
                 Member::Needs(level) => needed = needed.max(Some(level)),
             }
         }
-        // No node can tell whether 0.1.0 would read its data, unless a member still runs it.
+        // A node cannot tell whether 0.1.0 would read its data. That is known only while a member
+        // still runs 0.1.0.
         let needed = Some(needed?).filter(|level| *level > V0_2 || old.is_empty());
         let level = old.iter().copied().chain(needed).max()?;
         let version = usize::try_from(level).ok().and_then(|level| OLDER_VERSIONS.get(level));

@@ -3,12 +3,12 @@
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, Table};
 
-/// The cell for nothing. A column that has only these is left out.
+/// An empty cell. A column that has only empty cells is left out.
 pub(super) const NONE: &str = "-";
 
 pub(super) struct Column<T> {
     pub(super) head: &'static str,
-    /// The column with the highest number is left out first, and one with 0 never.
+    /// The column with the highest rank is left out first. A column of rank 0 is always shown.
     pub(super) rank: u8,
     pub(super) cell: Cell<T>,
 }

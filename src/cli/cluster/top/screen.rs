@@ -81,7 +81,8 @@ pub(super) fn show(source: Source, report: ClusterTop, order: Order) -> Result<(
     Ok(())
 }
 
-/// The thread fetches at once when it is sent an order, and ends with the channels.
+/// Starts the thread that fetches reports. It fetches at once when it is sent a sort order, and
+/// ends when the sender is dropped.
 fn start_fetching(mut source: Source, mut order: Order) -> (Sender<Order>, Receiver<Fetched>) {
     let (orders, wanted) = channel();
     let (fetched, reports) = channel();
@@ -157,12 +158,12 @@ fn next_key() -> Option<u8> {
     let stdin = io::stdin();
     let mut asked = [PollFd::new(&stdin, PollFlags::IN)];
     poll(&mut asked, Some(&KEY_WAIT)).ok().filter(|ready| *ready > 0)?;
-    // Not through the standard library, whose buffer would hide further keys from `poll`.
+    // Bypass the standard library, whose buffer would hide further keys from `poll`.
     let mut key = [0];
     Some(if rustix::io::read(&stdin, &mut key) == Ok(1) { key[0] } else { CONTROL_D })
 }
 
-/// Has the whole terminal, and gives it back as it was when it is dropped.
+/// Takes over the whole terminal. Dropping this restores the terminal.
 struct Screen;
 
 impl Screen {

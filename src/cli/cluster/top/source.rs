@@ -14,7 +14,7 @@ use crate::cli::shared::connect::refusal::{Refusal, plain, refused};
 use crate::cli::shared::connect::{http_agent, shows_token};
 use crate::cli::shared::output::{Failed, exit};
 
-/// The name under which this command finds itself in the list.
+/// The program name under which this command appears in the list of clients.
 const PROGRAM: &str = concat!("quorate-top/", env!("CARGO_PKG_VERSION"));
 
 /// The cluster's nodes. The one that answered last is asked first.

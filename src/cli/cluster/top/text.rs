@@ -103,7 +103,8 @@ fn summary(report: &ClusterTop) -> Vec<String> {
     lines
 }
 
-/// No row of the table stands out for such a program, so the line also says what it does.
+/// A remark on a program with many connections. None of its rows stands out in the table, so the
+/// line also says what the program mostly does.
 fn program_remark(ClientRow { who, rates, mostly, remark }: &ClientRow) -> Option<String> {
     let name = format!("{} {}", who.address, cut(&who.program, PROGRAM_CHARS));
     let user = user(who);
@@ -174,7 +175,8 @@ fn cut(text: &str, most: usize) -> String {
     format!("{head}..{}", text.chars().skip(count - tail).collect::<String>())
 }
 
-/// Nodes escape names and keys. This also covers error messages, and answers from other servers.
+/// Replaces unprintable characters. Nodes already escape names and keys, but error messages and
+/// answers from other servers may have such characters.
 pub(super) fn printable(lines: Vec<String>) -> Vec<String> {
     lines.into_iter().map(|line| line.replace(is_unprintable, "?")).collect()
 }

@@ -98,7 +98,7 @@ fn known_in_transactions() -> impl Iterator<Item = &'static str> {
     Op::NAMES.iter().copied().filter(|name| arguments_of(name).is_some())
 }
 
-/// Whether that argument is bytes, and so may be written in base64.
+/// Whether the argument `name` holds bytes, and so may be written in base64.
 fn is_bytes(name: &str) -> bool {
     ["key", "value", "start", "end", "prefix"].contains(&name)
 }

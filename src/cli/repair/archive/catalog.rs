@@ -1,4 +1,4 @@
-//! What the names of an archive's files say: which moments are covered, and which files they need.
+//! Works out from an archive's file names which moments it covers, and which files each one needs.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,7 +7,7 @@ use quorate_core::types::Index;
 
 use super::names::{File, Kind, LineId, Moment};
 
-/// Clocks may differ by this much without an alarm.
+/// Clocks may differ by this much without raising an alarm.
 const TOLERANCE_MS: u64 = quorate_core::health::TOLERANCE_MS.cast_unsigned();
 
 /// The files of an archive.
@@ -18,12 +18,12 @@ pub(super) struct Catalog {
     pub(super) damaged: Vec<File>,
 }
 
-/// Moments that follow each other without a gap.
+/// A period without a gap, in which every moment can be restored.
 #[derive(Debug)]
 pub(super) struct Span {
     /// The states to start from, in order. The first one begins the span.
     pub(super) bases: Vec<File>,
-    /// The log after the first base. Neighbours overlap if two followers have written them.
+    /// The log files after the first base. They may overlap if two followers have written them.
     pub(super) logs: Vec<File>,
     pub(super) begin: Moment,
     pub(super) end: Moment,
@@ -79,8 +79,8 @@ impl Span {
         self.bases.iter().rfind(|base| goal.compare(base.moment).is_ge()).copied()
     }
 
-    /// The revisions between which a time lies, by the files around it. The lower one is higher if a
-    /// leader's clock was wrong.
+    /// The lowest and highest revision that the store can have had at a time, judging by the files
+    /// before and after it. If a leader's clock was wrong, the first may exceed the second.
     pub(super) fn revisions_around(&self, time_ms: u64) -> (u64, u64) {
         let moments = self.bases.iter().chain(&self.logs).map(|file| file.moment);
         let before = moments.clone().filter(|it| it.time_ms + 2 * TOLERANCE_MS < time_ms);
@@ -116,13 +116,13 @@ impl Catalog {
         self.files.iter().filter(move |file| file.line == line && file.kind == kind)
     }
 
-    /// The newest moment of which a line has any trace.
+    /// The newest moment that any file of a line names.
     pub(super) fn latest(&self, line: LineId) -> Moment {
         let files = self.files.iter().filter(|file| file.line == line);
         files.map(|file| file.moment).max().unwrap_or_default()
     }
 
-    /// The oldest moment of which a line has any trace.
+    /// The oldest moment that a base or log of a line names.
     pub(super) fn earliest(&self, line: LineId) -> Moment {
         let files = self.files.iter().filter(|file| file.line == line && file.kind != Kind::Gap);
         files.map(|file| file.moment).min().unwrap_or_default()
@@ -169,7 +169,7 @@ impl Catalog {
         Some(if has_next(&next) { Break::Gap } else { Break::Missing(before.name(), next.after) })
     }
 
-    /// The span that has the goal, or else what is covered instead.
+    /// The span that contains the goal. The error says which moments are covered instead.
     pub(super) fn span_for(&self, goal: Goal) -> Result<Span, String> {
         let mut spans = self.all_spans();
         let covers = |span: &Span| match goal {
@@ -184,7 +184,7 @@ impl Catalog {
         }
     }
 
-    /// Whether no file shows a later entry, or a later store.
+    /// Whether the archive ends with this span: no file has a later entry, or is of a later store.
     fn ends_with(&self, span: &Span) -> bool {
         let mut files = self.files.iter().chain(&self.damaged);
         files.all(|file| (file.line, file.last) <= (span.line, span.last))
@@ -209,8 +209,8 @@ impl Catalog {
         }
     }
 
-    /// The files that no moment from `horizon_ms` on needs, in an order in which they can be removed.
-    /// The newest moment of the line `own` always stays.
+    /// The files that are not needed to restore any moment from `horizon_ms` on, in a safe order
+    /// for removal. The files for the newest moment of the line `own` are always kept.
     pub(super) fn obsolete(&self, own: LineId, horizon_ms: u64) -> Vec<File> {
         let mut obsolete: Vec<File> = Vec::new();
         let has_base = self.of(own, Kind::Base).next().is_some();
@@ -223,7 +223,7 @@ impl Catalog {
             }
             let old = self.of(line, Kind::Base).take_while(|it| it.moment.time_ms <= horizon_ms);
             let Some(kept) = old.last() else { continue };
-            // A follower goes on after the last log, so that stays.
+            // Keep the last log, because a follower resumes after it.
             let last_log = self.of(line, Kind::Log).last();
             obsolete.extend(
                 files.filter(|it| {
@@ -231,7 +231,7 @@ impl Catalog {
                 }),
             );
         }
-        // If this is interrupted, no base is left without its log.
+        // Bases go first, so that an interrupted removal leaves no base without its log.
         obsolete.sort_by_key(|file| (file.kind, *file));
         obsolete
     }

@@ -57,7 +57,8 @@ pub(super) fn faults(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
     faults
 }
 
-/// The logs before a line's first base. A few belong to its first minutes, or to a removal under way.
+/// Reports logs that come before a line's first base. Up to ten minutes of them are normal: the
+/// line has just begun, or old files are being removed.
 fn without_base(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
     let of_line = |line| {
         let (earliest, first) = (catalog.earliest(line), spans.iter().find(|it| it.line == line)?);
@@ -142,7 +143,7 @@ fn read_each(reader: &Reader, catalog: &Catalog) -> Result<(Each<Mark>, Each<Str
     Ok((marks, damaged))
 }
 
-/// Replays a span from its first base, and compares the state with each later one.
+/// Replays a span from its first base, and compares the state with each later base.
 fn replay(reader: &Reader, span: &Span, bases: &Each<Mark>) -> Result<(), Unread> {
     let later = bases.iter().filter(|(file, _)| span.bases.contains(file));
     let later: Vec<Mark> = later.map(|(_, mark)| *mark).collect();

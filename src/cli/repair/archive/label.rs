@@ -43,7 +43,7 @@ impl Label {
         if let Some(label) = Self::read(storage)? {
             return Ok(label);
         }
-        // JavaScript holds such a number exactly.
+        // Keep 53 bits, so that JavaScript holds the number exactly.
         let id = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))? >> 11;
         let label = Self { format: FORMAT, cluster: cluster.to_owned(), id };
         write_whole(storage, NAME, &serde_json::to_vec(&label)?)?;

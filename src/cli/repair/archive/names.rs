@@ -15,7 +15,8 @@ use crate::cli::shared::times;
 
 const TIME: &str = "%Y%m%dT%H%M%S%.3fZ";
 
-/// The part of an archive that has one store's files. A later store has a higher number.
+/// Identifies a line: the part of an archive that has one store's files. A later store's line has a
+/// higher number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LineId {
     pub(super) number: u64,
@@ -61,7 +62,8 @@ impl fmt::Display for Moment {
 pub(super) enum Kind {
     /// The state at `last`.
     Base,
-    /// The entries in `(after, last]`. Without any, it shows that nothing happened for a time.
+    /// The entries in `(after, last]`. A log without entries shows that nothing happened for a
+    /// time.
     Log,
     /// An empty file: the cluster no longer had the entries in `(after, last]`.
     Gap,
@@ -69,7 +71,7 @@ pub(super) enum Kind {
 
 const KINDS: [(Kind, &str); 3] = [(Kind::Base, "base"), (Kind::Log, "log"), (Kind::Gap, "gap")];
 
-/// A file of an archive. Files are ordered by line, and then as the log is.
+/// A file of an archive. Files are ordered by line, and then by their position in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct File {
     pub(super) line: LineId,
@@ -78,7 +80,8 @@ pub(super) struct File {
     /// The newest moment that the file is known to reach.
     pub(super) moment: Moment,
     pub(super) kind: Kind,
-    /// In a log, that of the entry at `last`; in a base, that of its public keys. 0 for none.
+    /// For a log, the fingerprint of the entry at `last`; for a base, the fingerprint of the public
+    /// keys that it is encrypted to. 0 for none.
     pub(super) fingerprint: u32,
     pub(super) is_encrypted: bool,
     /// Its size, which is not part of the name.

@@ -28,7 +28,7 @@ pub(super) enum Unread {
     Failed(Failed),
 }
 
-/// The failure of a destination.
+/// Converts an error of the archive's storage to a command's failure.
 pub(super) fn failed(storage: &dyn Storage, error: &io::Error) -> Failed {
     let (exit, code) = match error.kind() {
         ErrorKind::PermissionDenied => (exit::NOT_PERMITTED, "permission_denied"),
@@ -48,7 +48,7 @@ impl Reader {
     /// Opens an archive, and lists its files.
     pub(super) fn open(path: &Path, identities: Identities) -> Result<(Self, Catalog), Failed> {
         let reader = Self { storage: storage::open(path)?, identities };
-        // The files do not need the label, unless it names another format.
+        // Ignore a missing or damaged label: reading needs it only to detect an unknown format.
         if let Err(error) = Label::read(&*reader.storage)
             && error.kind() != ErrorKind::InvalidData
         {
@@ -71,7 +71,8 @@ impl Reader {
         storage::catalog(&*self.storage).map_err(|error| failed(&*self.storage, &error))
     }
 
-    /// Passes a file's plain bytes to `decode`. If the destination fails, the file is not to blame.
+    /// Passes a file's decrypted bytes to `decode`. A failure of the storage does not count as
+    /// damage to the file.
     fn read<T>(
         &self,
         file: File,
@@ -144,7 +145,7 @@ fn misnamed() -> String {
     "it does not hold what its name says".to_owned()
 }
 
-/// Keeps a reader's error, which the decoders turn into text.
+/// Saves a reader's original error, because the decoders turn it into text.
 struct Watched<'a> {
     from: Box<dyn Read + 'a>,
     failure: &'a Cell<Option<io::Error>>,

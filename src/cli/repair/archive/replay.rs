@@ -131,7 +131,7 @@ fn replay(reader: &Reader, span: &Span, goal: Goal) -> Result<(Head, StateMachin
     Ok((head, state))
 }
 
-/// A state on its way through the log.
+/// A state to which the archive's log is being applied.
 pub(super) struct Replay {
     state: StateMachine,
     revision_before: u64,
@@ -191,7 +191,8 @@ impl Replay {
             })?),
             Payload::Noop | Payload::Membership(_) => None,
         };
-        // A revision lasts until the next one, and tokens and leases may change meanwhile.
+        // Tokens and leases may change within a revision, so the goal is the last state before the
+        // next revision. Save the state, in case this entry goes past the goal.
         let before = match (goal, command) {
             (Goal::Time(time_ms), Some(Command::Time { unix_ms })) if unix_ms >= time_ms => {
                 return Ok(false);
@@ -214,7 +215,8 @@ impl Replay {
     }
 }
 
-/// If an excerpt reaches beyond a time, the last index that the follower saw before it.
+/// For a store that records no times: the last index that the follower saw before the goal's time.
+/// `None` unless the excerpt reaches beyond that time.
 fn end_without_times(excerpt: &Excerpt, goal: Goal) -> Option<Index> {
     let Goal::Time(time_ms) = goal else { return None };
     let marks = &excerpt.head.marks;

@@ -132,7 +132,7 @@ impl Sample {
         revisions.chain(times).chain([(Goal::Newest, self.mark(ENTRIES))]).collect()
     }
 
-    /// Returns the refusal, and panics for a wrong state.
+    /// Restores `goal`, and panics if the state is wrong. The error is the message of a refusal.
     fn restore(&self, goal: Goal, wanted: Mark) -> Result<(), String> {
         let found = state_at(&self.reader, self.catalog(), goal, |_| {});
         let (_, state, _) = found.map_err(|failed| failed.message)?;
@@ -151,7 +151,7 @@ impl Sample {
         !self.faults().is_empty()
     }
 
-    /// A file with entries after the first base, which is not the last one.
+    /// A random log file that has entries after the first base, and is not the last log.
     fn some_log(&mut self) -> File {
         let files = self.catalog().files;
         let inner = |it: &File| {

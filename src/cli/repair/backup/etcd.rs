@@ -27,7 +27,8 @@ pub(crate) enum Input {
 }
 
 impl Input {
-    /// Without a `file` that can be read again, `all` is copied to the file system of `dir`.
+    /// Uses `file` if there is one. Otherwise the input cannot be read twice, so `all` is copied to
+    /// the file system of `dir`.
     pub(super) fn of(
         path: &Path,
         file: Option<File>,

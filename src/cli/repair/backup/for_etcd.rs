@@ -74,7 +74,7 @@ fn quoted(names: &[&String]) -> String {
     names.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ")
 }
 
-/// What etcd cannot take from the snapshot.
+/// Warnings about what etcd cannot take over from the snapshot.
 fn left_out(access: &Access) -> Vec<String> {
     let mut texts = vec![
         "etcd has no sessions: a write of Quorate's own clients cannot be retried there".to_owned(),

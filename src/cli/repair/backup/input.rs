@@ -71,7 +71,7 @@ pub(super) fn open(source: &Source<'_>) -> Result<Opened, Failed> {
     Ok(Opened { from, file, is_etcds: is_etcds(&start) })
 }
 
-/// Returns the first bytes, and a reader of all.
+/// Returns the first bytes, and a reader of the whole input, including those bytes.
 fn peek(path: &Path, mut from: impl Read + 'static) -> Result<(Vec<u8>, Box<dyn Read>), Failed> {
     let mut start = Vec::new();
     let read = from.by_ref().take(512).read_to_end(&mut start);

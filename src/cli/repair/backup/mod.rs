@@ -206,7 +206,8 @@ pub(crate) fn not_sent(error: NotSent) -> ureq::Error {
     }
 }
 
-/// The address of the node that has applied the most. Another would silently give an older state.
+/// The address of the node with the highest applied index. Any other node might silently give an
+/// older state.
 fn most_advanced(common: &Common) -> Result<Vec<String>, Failed> {
     let survey = crate::cli::shared::connect::run(Survey::take_now(common))?;
     admitted(&survey.answers)?;
@@ -280,7 +281,7 @@ pub(crate) fn write(
 fn finish(common: &Common, (file, out): (&Path, OutFile), head: &Head) -> Result<(), Failed> {
     let to_stderr = out.is_stdout();
     out.finish().map_err(|error| Failed::file(&name(file), &error))?;
-    // cron sends a mail for any output.
+    // Print nothing with `--quiet`, because cron sends a mail for any output.
     if common.quiet && !common.json() {
         return Ok(());
     }

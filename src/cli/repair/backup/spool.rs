@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 /// Bytes that can be read more than once. They are kept in a private file without a name, which
-/// disappears however the process ends. What the disk does not accept is kept in memory.
+/// disappears no matter how the process ends. What the disk does not accept is kept in memory.
 pub(crate) struct Spool {
     file: Option<File>,
     file_bytes: u64,

@@ -71,7 +71,7 @@ impl<'a> Verified<'a> {
         matches!(self.contents, Contents::Etcd(_))
     }
 
-    /// The snapshot, if etcd has written it.
+    /// The snapshot, if it was written by etcd and not by a Quorate node.
     pub(crate) fn of_etcd(&self) -> Option<&Snapshot> {
         match &self.contents {
             Contents::Etcd(snapshot) if snapshot.file.own.is_none() => Some(snapshot),

@@ -40,7 +40,8 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
     let warnings = scrapes.warnings();
     warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;
     findings.problems = match &survey.health.split {
-        // Any other advice could cost the only copy of the data.
+        // After a split, report only that: any other advice could destroy the only copy of the
+        // data.
         Some(split) => vec![split.clone()],
         None => problems(common, &survey, &scrapes).await?,
     };
@@ -156,7 +157,7 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
         Condition::NeedsSnapshot if it.votes => Some(format!(
             "n{id} does not count until it has its snapshot: quorate status shows the progress; {MTU}"
         )),
-        // A new learner normally needs a snapshot, and the others are reported as alarms.
+        // It is normal for a new learner to need a snapshot. The other two are reported as alarms.
         Condition::NeedsSnapshot | Condition::DiskHangs | Condition::DirectoryLost => None,
     }
 }

@@ -52,7 +52,7 @@ impl Scrapes {
         })
     }
 
-    /// Trouble that is recent or ahead, though the cluster may work right now.
+    /// Warnings about recent or coming trouble, even if the cluster works right now.
     pub(super) fn warnings(&self) -> Vec<String> {
         let of_node = |(node, series)| {
             warnings(series).into_iter().map(move |text| format!("n{node}: {text}"))
@@ -97,7 +97,7 @@ fn parse(text: &str) -> Series {
     pairs.filter_map(|(name, value)| Some((name.to_owned(), value.parse().ok()?))).collect()
 }
 
-/// Names the operations that have ever had the bad outcomes which a ratio counts.
+/// Names the operations that have ever had one of the bad outcomes that `ratio` counts.
 fn operations(series: &Series, ratio: &str) -> String {
     let outcomes: &[&str] = match ratio {
         "failed_requests" => &["not_executed", "unknown"],

@@ -197,7 +197,7 @@ fn inspect_checkpoint(path: &Path, name: &str) -> Result<Inspection, Failed> {
     let opened = SledCheckpoints::open(&copied.path().join(name), 64 << 20);
     match opened {
         Ok((_store, state)) => {
-            // The copy's files must still exist for this.
+            // Verify the history here, while the copy's files still exist.
             _ = state.as_ref().map(|state| state.history().verify_from(0));
             Ok(Inspection::Done(Ok(state.map(Box::new))))
         }

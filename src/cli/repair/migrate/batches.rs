@@ -1,4 +1,5 @@
-//! Packs changes into steps. A step has whole revisions, because readers must not see half of one.
+//! Packs changes into steps. A step has only whole revisions, so that readers never see half of
+//! one.
 
 use quorate_core::kv::copy::{CopyStep, Removal, Version, keys_digest};
 use quorate_etcd::messages::CopyReport;
@@ -13,7 +14,7 @@ const STEP_BYTES: u64 = 1 << 20;
 const VERSION_OVERHEAD: u64 = 48;
 const STEP_OVERHEAD: u64 = 128;
 
-/// How many bytes of versions a step should have, and how many it may have.
+/// The usual and the largest size of the versions in one step, in bytes.
 pub(super) fn room(limits: &CopyReport) -> (u64, u64) {
     let most = limits.request_bytes.saturating_sub(STEP_OVERHEAD);
     (most.min(STEP_BYTES), most)
@@ -32,7 +33,7 @@ pub(super) struct Batches<'a> {
     /// Whole revisions that wait to be sent.
     ready: Vec<Version>,
     ready_bytes: u64,
-    /// The changes of the newest revision, which may lack some.
+    /// The changes of the newest revision, which may still be incomplete.
     open: Vec<Version>,
 }
 
@@ -42,7 +43,8 @@ impl<'a> Batches<'a> {
     }
 
     pub(super) async fn add(&mut self, change: Version) -> Result<(), Halt> {
-        // If a change is too large, the copy restarts after it. That fails if the key is still there.
+        // If a change is too large, the copy restarts from a later state. That fails if the key is
+        // still too large in that state.
         let fits = Longest::of(&change).check(self.limits.key_bytes, self.limits.value_bytes);
         fits.map_err(|_| Halt::TooLarge(change.mod_revision))?;
         if self.open.last().is_some_and(|last| last.mod_revision < change.mod_revision) {

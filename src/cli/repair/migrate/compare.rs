@@ -78,7 +78,7 @@ impl Migration<'_> {
 pub(super) struct KeysHash<'a> {
     snapshot: &'a Snapshot,
     events: Events<'a>,
-    /// The share of each key that has changed since the snapshot.
+    /// For each key that has changed since the snapshot, its contribution to the hash.
     changed: BTreeMap<Vec<u8>, u64>,
     hash: u64,
 }
@@ -89,7 +89,7 @@ impl<'a> KeysHash<'a> {
         Self { snapshot, events, changed: BTreeMap::new(), hash: snapshot.keys_hash }
     }
 
-    /// The hash at `revision` or, if etcd is still written, at a later one.
+    /// The hash at `revision`, or at a later revision if etcd still receives writes.
     pub(super) async fn at(&mut self, revision: u64) -> Result<u64, Halt> {
         while self.events.revision < revision {
             let changes = self.events.next(Duration::from_secs(1)).await?;

@@ -11,7 +11,7 @@ use super::Halt;
 use super::source::Source;
 use crate::cli::shared::grpc::{Refused, Responses};
 
-/// The command gives up after this many watches in a row that etcd has not even created.
+/// The command gives up after this many attempts in a row in which etcd has not created the watch.
 const REFUSALS: u32 = 20;
 /// A watch that is behind etcd's revision is opened again if it is silent for this long.
 const SILENCE: Duration = Duration::from_secs(15);
@@ -21,7 +21,7 @@ pub(super) struct Events<'a> {
     /// All changes up to this revision were returned.
     pub(super) revision: u64,
     responses: Option<Responses>,
-    /// The changes of a revision of which more may follow.
+    /// The changes received so far of a revision that may be incomplete.
     partial: Vec<Version>,
     refusals: u32,
     /// When the watch last answered, or was known to be up to date.
@@ -40,8 +40,9 @@ impl<'a> Events<'a> {
         }
     }
 
-    /// The next revisions; none if they take longer than `wait`. The caller must ask for
-    /// [`Self::newest`] now and then, because only that notices a member or a watch that hangs.
+    /// The next revisions; none if they take longer than `wait`. The caller must call
+    /// [`Self::newest`] now and then, because only that call detects a member or a watch that
+    /// hangs.
     pub(super) async fn next(&mut self, wait: Duration) -> Result<Vec<Version>, Halt> {
         let received = match &mut self.responses {
             None => self.open().await?,
@@ -84,10 +85,11 @@ impl<'a> Events<'a> {
         self.heard = Instant::now();
     }
 
-    /// Returns an empty response if the watch was sent.
+    /// Opens the watch. Returns an empty response once the request is sent.
     async fn open(&mut self) -> Result<Result<Option<WatchResponse>, Refused>, Halt> {
-        // etcd lets a watch start at a compaction, but older versions have dropped its removals. This
-        // read also waits for a member that has a leader, and renews the login.
+        // etcd lets a watch start at the compacted revision, but older versions have dropped that
+        // revision's removals. This read also waits for a member with a leader, and renews the
+        // login.
         if self.source.has_compacted(self.revision).await? {
             return Err(Halt::Compacted);
         }
@@ -121,7 +123,7 @@ impl<'a> Events<'a> {
         let is_whole = |change: &Version| !response.fragment || change.mod_revision < last;
         let whole: Vec<_> = self.partial.drain(..self.partial.partition_point(is_whole)).collect();
         for change in &whole {
-            // Every revision changes a key, so a compaction has overtaken the watch.
+            // Every revision changes a key, so a missing revision means that it was compacted.
             if change.mod_revision > self.revision + 1 {
                 return Err(Halt::Compacted);
             }

@@ -1,4 +1,5 @@
-//! `migrate --finish`: compares the copy with an etcd that stands still, and opens it for writes.
+//! `migrate --finish`: compares the copy with etcd while etcd takes no writes, and then opens the
+//! copy for writes.
 
 use std::time::Duration;
 
@@ -14,14 +15,15 @@ use crate::cli::shared::access::LOGINS_APPLY;
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::cli::shared::signals;
 
-/// Without `--freeze`, etcd's revision must stand still for this long before the comparison starts.
+/// Without `--freeze`, etcd's revision must stay the same for this long before the comparison
+/// starts.
 const QUIET: Duration = Duration::from_secs(2);
 /// How long either side may be unreachable. etcd may be frozen meanwhile.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// A `migrate` that still runs may change the leases at the last moment.
+/// How many times to try the switch. A `migrate` that still runs may change the leases just before.
 const ATTEMPTS: usize = 3;
 
-/// What the switch has found before it pauses etcd.
+/// The results of the comparison that is made before etcd is paused.
 struct Compared<'a> {
     members: Members,
     hash: KeysHash<'a>,
@@ -73,7 +75,7 @@ impl Migration<'_> {
         let mut compared = Compared { members, hash, users };
         // Catch up first, so that recent writes do not make etcd's pause longer.
         self.catch_up(&mut compared.hash).await?;
-        // etcd may have found damage meanwhile.
+        // Called only for its error: etcd may have found damage meanwhile.
         self.source.is_frozen().await?;
         let switch = self.switch(&mut compared, still);
         let copy = if freezes { self.frozen(switch).await } else { switch.await }?;
@@ -89,7 +91,8 @@ impl Migration<'_> {
         require_still(revision, self.source.revision().await?).map(|()| revision)
     }
 
-    /// A new snapshot, which the copy equals at its revision. Only a snapshot has the passwords.
+    /// Takes a new snapshot, and checks that the copy equals it at that revision. Only a snapshot
+    /// has the passwords.
     async fn compared(&self) -> Result<Snapshot, Failed> {
         let file = self.source.snapshot(self.common).await?;
         let (snapshot, _) = Snapshot::of(self.common, file, 0).map_err(unreadable)?;
@@ -102,7 +105,7 @@ impl Migration<'_> {
         Ok(snapshot)
     }
 
-    /// Brings the copy and the hash up to etcd's revision, and returns that.
+    /// Brings the copy and the hash up to etcd's revision, and returns that revision.
     async fn catch_up(&self, hash: &mut KeysHash<'_>) -> Result<u64, Failed> {
         let revision = self.source.revision().await?;
         self.advance(Some(revision)).await?;
@@ -110,7 +113,7 @@ impl Migration<'_> {
         Ok(revision)
     }
 
-    /// Opens the copy. etcd must be frozen, or `still` at this revision.
+    /// Opens the copy for writes. etcd must be frozen, or must have stayed at the revision `still`.
     async fn switch(
         &self,
         compared: &mut Compared<'_>,
@@ -124,7 +127,8 @@ impl Migration<'_> {
             let step = CopyStep::Finish { revision, leases, users: compared.users.clone() };
             self.freeze.is_opening.set(true);
             let sent = self.target.step(attempt, step).await;
-            // After a lost answer, the new users may have refused the retry.
+            // Check the report: if the answer was lost, the step may have turned on logins, and its
+            // retry may have been refused.
             match (self.report().await.map(|(_, copy)| copy), sent) {
                 (Ok(Some(copy)), _) if copy.stage == Stage::Done => return Ok(copy),
                 (Err(failed), _) | (_, Err(Halt::Failed(failed))) => return Err(failed),

@@ -37,7 +37,7 @@ impl Migration<'_> {
             if until.is_none() && Instant::now() >= leases_due {
                 let started = Instant::now();
                 self.follow_leases(attempt).await?;
-                // With very many leases, the changes still get most of the time.
+                // Listing very many leases is slow, so leave most of the time for the changes.
                 leases_due = Instant::now() + INTERVAL.max(started.elapsed() * 4);
             }
             if !std::mem::replace(&mut is_announced, true) {
@@ -62,7 +62,8 @@ impl Migration<'_> {
         self.reported.get().is_none_or(|at| at.elapsed() >= INTERVAL)
     }
 
-    /// Lets the nodes show the lag, and that this command runs.
+    /// Reports etcd's revision, so that the nodes can show the lag and that this command is
+    /// running.
     pub(super) async fn report_progress(&self, attempt: u64, revision: u64) -> Result<(), Halt> {
         let at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         self.target.step(attempt, CopyStep::Seen { revision, at }).await?;

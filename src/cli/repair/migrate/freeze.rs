@@ -1,4 +1,5 @@
-//! However `migrate --finish` ends, it opens Quorate, unfreezes etcd, or says that etcd is frozen.
+//! No matter how `migrate --finish` ends, it opens Quorate, unfreezes etcd, or says that etcd is
+//! frozen.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use crate::cli::shared::output::{Failed, exit};
 
 /// How long etcd may be frozen for the last changes.
 const SWITCH: Duration = Duration::from_secs(60);
-/// The same for the whole comparison, if an earlier run has left etcd frozen.
+/// The time limit for the whole comparison, if an earlier run has left etcd frozen.
 const COMPARISON: Duration = Duration::from_secs(1_800);
 
 const THAW: &str = "unfreeze it with `etcdctl alarm disarm`";
@@ -16,7 +17,8 @@ const THAW: &str = "unfreeze it with `etcdctl alarm disarm`";
 /// What a failure has to undo.
 #[derive(Default)]
 pub(super) struct Freeze {
-    /// An earlier run has frozen etcd. Its last step may still arrive, so this run does not thaw it.
+    /// An earlier run has frozen etcd. That run's step to open Quorate may still arrive, so this
+    /// run does not unfreeze etcd.
     pub(super) is_earlier: Cell<bool>,
     is_own: Cell<bool>,
     /// This run has seen that Quorate is not open.

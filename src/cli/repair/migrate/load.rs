@@ -12,7 +12,8 @@ use crate::cli::repair::backup::etcd::{Input, Longest, Snapshot, bytes_bar};
 use crate::cli::shared::output::{Failed, exit, warn};
 
 impl Migration<'_> {
-    /// Makes a new attempt, which `replaces` another, and whose history starts at `earliest` or later.
+    /// Starts a new attempt at the copy, in place of the attempt `replaces`. Its history starts at
+    /// revision `earliest` or later.
     pub(super) async fn load(&self, replaces: u64, earliest: u64) -> Result<(), Halt> {
         let file = self.source.snapshot(self.common).await?;
         let (snapshot, outline) = Snapshot::of(self.common, file, 0).map_err(unreadable)?;

@@ -15,9 +15,9 @@ use crate::cli::shared::grpc::Remote;
 use crate::cli::shared::output::{Failed, escape, exit, warn};
 
 const ANSWER: Duration = Duration::from_secs(5);
-/// A member reads its whole database for a hash.
+/// The time limit for a hash, for which a member reads its whole database.
 const HASHING: Duration = Duration::from_secs(600);
-/// Hashes also differ while only some members have applied a compaction.
+/// How many times to compare. Hashes also differ while only some members have applied a compaction.
 const ROUNDS: usize = 3;
 
 /// The voting members that answer. It is empty if etcd has only one.
@@ -128,7 +128,7 @@ impl Members {
 }
 
 impl Reached {
-    /// The hash, and the compaction at which it begins.
+    /// The member's hash, and the compacted revision from which it is computed.
     async fn hash(&self, revision: i64) -> Result<(u32, i64), String> {
         // This read makes the member catch up.
         header(&self.remote).await;
@@ -137,7 +137,8 @@ impl Reached {
             self.remote.attempt::<HashKvResponse>(path, &request, HASHING).await
         };
         let found = match ask(revision).await {
-            // If the newest revision is the compaction's, etcd gives its hash only as the current one.
+            // If the newest revision is compacted, etcd gives its hash only as "the current
+            // revision" (0).
             Err(refused) if refused.message.contains("has been compacted") => ask(0).await,
             found => found,
         };

@@ -75,7 +75,8 @@ struct Migration<'a> {
 /// Runs `quorate migrate`.
 ///
 /// # Errors
-/// If either side refuses, the data does not fit, or `--finish` finds that etcd is written or differs.
+/// If either side refuses, the data does not fit, or `--finish` finds that etcd still receives
+/// writes or differs from the copy.
 pub async fn migrate(common: &Common, args: &MigrateArgs) -> Result<(), Failed> {
     let migration = Migration {
         common,
@@ -98,7 +99,7 @@ pub async fn migrate(common: &Common, args: &MigrateArgs) -> Result<(), Failed> 
     }
     let copy = tokio::select! {
         advanced = migration.advance(None) => advanced?.1,
-        // etcd is stopped right after the switch, and the copying would wait for it.
+        // etcd is stopped right after the switch, and `advance` would wait for it forever.
         copy = Target::new(common)?.finished() => copy,
     };
     let revision = copy.source_revision;
@@ -155,7 +156,7 @@ impl Migration<'_> {
         self.load(replaces, earliest).await
     }
 
-    /// The target's report, if it can take this source.
+    /// The target's report. Fails if the target cannot take a copy of this etcd.
     async fn report(&self) -> Result<(CopyReport, Option<CopyState>), Failed> {
         let (report, copy) = self.target.report().await?;
         let why = match copy {
@@ -195,7 +196,7 @@ impl Migration<'_> {
         Err(Failed::new(exit::NO, "source_written", text))
     }
 
-    /// Once both sides have answered, a command that only follows outlasts any outage.
+    /// Once both sides have answered, a command that only follows etcd waits through any outage.
     fn wait_for_ever(&self, until: Option<u64>) {
         if until.is_none() {
             self.set_patience(Duration::MAX);

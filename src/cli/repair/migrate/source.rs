@@ -77,7 +77,7 @@ impl Source {
         Ok(header)
     }
 
-    /// The revision with every write that etcd has acknowledged.
+    /// etcd's current revision, which includes every write that it has acknowledged.
     pub(super) async fn revision(&self) -> Result<u64, Failed> {
         Ok(self.header().await?.revision.cast_unsigned())
     }
@@ -96,7 +96,8 @@ impl Source {
         }
     }
 
-    /// A member lists its leases without asking the leader, so it must have caught up just before.
+    /// Lists etcd's leases. A member answers this without asking the leader, so a read first makes
+    /// that member catch up.
     async fn lease_ids(&self) -> Result<impl Iterator<Item = i64> + use<>, Failed> {
         let mut caught_up = BTreeSet::new();
         for reads in 1..=LISTINGS {
@@ -138,7 +139,8 @@ impl Source {
         Ok((found.granted_ttl > 0).then(|| ttl_ms(found.granted_ttl)))
     }
 
-    /// Whether this command has frozen etcd. Fails if etcd has found damage. A full etcd may be copied.
+    /// Whether a run of this command has frozen etcd. Fails if etcd has found damage. The alarm for
+    /// a full database is ignored, because such an etcd can be copied.
     pub(super) async fn is_frozen(&self) -> Result<bool, Failed> {
         let raised: AlarmResponse = self.call(ALARM, &AlarmRequest::default()).await?;
         let alarms = raised.alarms.iter().filter(|it| it.alarm != AlarmType::NoSpace as i32);

@@ -97,7 +97,8 @@ impl Target {
         self.send(&CopyOp::Step(attempt, step)).await
     }
 
-    /// Gives the copy exactly the `wanted` leases. Those in `sent` have their right time already.
+    /// Gives the copy exactly the `wanted` leases. `sent` has the times to live that were already
+    /// sent.
     pub(super) async fn set_leases(
         &self,
         attempt: u64,

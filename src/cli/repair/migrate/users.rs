@@ -17,7 +17,7 @@ impl Source {
             Ok(AuthStatusResponse { enabled, auth_revision, .. }) => {
                 Ok(enabled == users.is_enabled && auth_revision.max(1) == users.changes + 1)
             }
-            // etcd 3.4 has no such call, and nothing there shows a new password.
+            // etcd 3.4 has no such call, so compare the lists. They do not show a changed password.
             Err(refused) if refused.is(Code::Unimplemented) => {
                 Ok(self.lists_users(users).await? && self.lists_roles(users).await?)
             }

@@ -105,7 +105,7 @@ fn answers(common: &Common) -> Vec<Answer> {
     })
 }
 
-/// A node does not report the term of its last entry, so its current term stands in.
+/// A node does not report the term of its last entry, so its current term is used instead.
 fn of_node(answer: &Answer, data: &DataDir, own: Position) -> Option<String> {
     let Answer { address, status, runs, .. } = answer;
     match status {

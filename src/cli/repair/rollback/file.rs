@@ -16,13 +16,13 @@ use crate::cli::shared::output::{Failed, exit};
 
 const FORMAT: &str = "quorate rollback plan 1";
 
-/// What a plan is about.
+/// The head of a plan, which says what the plan is for.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Head {
     /// The ids of the cluster and of its store.
     pub(super) store: (u64, u64),
     pub(super) wanted: Wanted,
-    /// What it goes back to, in words.
+    /// Describes the earlier state that the plan goes back to.
     pub(super) source: String,
 }
 

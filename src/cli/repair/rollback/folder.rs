@@ -63,8 +63,8 @@ impl Folder {
         save().map_err(|error: io::Error| not_saved(&self.name(), &error))
     }
 
-    /// Renames a plan that has ended at this revision, and returns its path. One that the user keeps
-    /// elsewhere stays.
+    /// Renames a plan that finished at this revision, and returns its path. A plan that the user
+    /// keeps outside this folder is not renamed.
     pub(super) fn finish(&self, plan: &Path, revision: u64) -> PathBuf {
         let done = plan.with_extension(format!("{revision}.done"));
         let is_ours =

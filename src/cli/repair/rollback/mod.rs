@@ -135,7 +135,7 @@ impl Rollback<'_> {
         })
     }
 
-    /// Copies the earlier entries to a file without a name.
+    /// Copies the entries of the earlier state to a temporary file without a name.
     fn save_earlier(&self, wanted: Wanted) -> Result<File, Failed> {
         let Self { common, args, .. } = *self;
         let (revision, source) = match (&args.from, &args.to) {
@@ -191,7 +191,8 @@ impl Rollback<'_> {
         }
     }
 
-    /// If a prefix or a pattern had no keys, the time or the backup is probably wrong.
+    /// Refuses to remove all keys of a prefix or pattern that had none in the earlier state: the
+    /// time or the backup is probably wrong.
     fn refuse_to_empty(&self, without_keys: &Wanted) -> Result<(), Failed> {
         let RollbackArgs { force, dry_run, missing_only, .. } = *self.args;
         if force || dry_run || missing_only || without_keys.covering().is_empty() {
@@ -213,7 +214,7 @@ impl Rollback<'_> {
         })
     }
 
-    /// Shows a plan, and returns whether it is to be written.
+    /// Shows a plan, and returns whether to apply it.
     fn ask(&self, plan: &File, name: &str) -> Result<bool, Failed> {
         let Self { common, args, .. } = *self;
         let (head, changes) = self.read(plan, name)?;
@@ -245,7 +246,7 @@ impl Rollback<'_> {
         let name = path.to_string_lossy();
         let (head, changes) = self.read(plan, &name)?;
         self.record(&head, "begins");
-        // A new connection, because the question may have waited for longer than a session lasts.
+        // Use a new connection: the user may have taken longer to confirm than a session lasts.
         let written = run(async {
             let patience = PATIENCE.max(Duration::from_millis(self.common.timeout_ms));
             let client = builder(self.common)?.deadline(patience).connect().await?;

@@ -31,7 +31,7 @@ impl Action {
         matches!(self, Self::Restore | Self::Overwrite | Self::Remove)
     }
 
-    /// Whether the key stays wrong, as far as the rollback can tell.
+    /// Whether the key is left alone because somebody else has written it.
     pub(super) fn is_conflict(self) -> bool {
         matches!(self, Self::KeepRewritten | Self::KeepChanged | Self::KeepTaken)
     }
@@ -80,14 +80,14 @@ pub(super) struct Change {
     pub(super) key: Bytes,
     pub(super) action: Action,
     pub(super) earlier: Option<Version>,
-    /// What it held when it was compared.
+    /// What the key held when it was compared.
     pub(super) now: Option<Version>,
-    /// Its `mod_revision` then; 0 if it did not exist.
+    /// The key's `mod_revision` when it was compared; 0 if it did not exist.
     pub(super) seen: u64,
 }
 
 impl Change {
-    /// An earlier entry that is not compared yet.
+    /// A change that restores an earlier entry. It has not been compared with the current one yet.
     pub(super) fn back_to(entry: KeyValue) -> Self {
         let key = entry.key.clone();
         Self { key, action: Action::Restore, earlier: Some(Version::of(entry)), now: None, seen: 0 }
@@ -115,7 +115,8 @@ pub(super) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// Compares the current entries with the `earlier` ones. For `--undo`, those are another plan.
+    /// Compares the current entries with the `earlier` ones. For `--undo`, the earlier entries come
+    /// from the plan that is undone.
     pub(super) async fn compare(
         mut self,
         earlier: Reader<'_>,

@@ -1,4 +1,4 @@
-//! Shows a plan, and what has become of it.
+//! Shows a plan, and the result of applying it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,7 +20,8 @@ pub(super) const SHOWN: usize = 10;
 pub(super) struct Summary(BTreeMap<Action, (usize, Vec<Bytes>)>);
 
 impl Summary {
-    /// Keeps the names of `most` keys of each kind. What was `written` overrules the plan.
+    /// Keeps the names of up to `most` keys of each kind, and of all `KeepChanged` keys. A key that
+    /// `written` lists as left alone counts as that, and not as planned.
     pub(super) fn of(plan: Reader<'_>, written: &Written, most: usize) -> Result<Self, Failed> {
         let mut groups: BTreeMap<_, (usize, Vec<Bytes>)> = BTreeMap::new();
         for change in plan {

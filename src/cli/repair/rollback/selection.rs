@@ -36,7 +36,7 @@ impl Wanted {
             || self.patterns.iter().any(|pattern| matches(pattern, key))
     }
 
-    /// Removes the prefixes and patterns that have this key.
+    /// Removes the prefixes and patterns that match this key.
     pub(super) fn strike(&mut self, key: &[u8]) {
         self.prefixes.retain(|prefix| !key.starts_with(prefix));
         self.patterns.retain(|pattern| !matches(pattern, key));

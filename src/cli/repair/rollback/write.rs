@@ -18,7 +18,7 @@ const BATCH_BYTES: u64 = 1 << 20;
 /// The size of a comparison and a write, apart from their key and value.
 const OVERHEAD_BYTES: usize = 160;
 
-/// Groups the changes that write into transactions. Fails if the cluster would refuse a key.
+/// Groups the changes that need a write into transactions. Fails if the cluster would refuse a key.
 pub(super) fn batches(
     changes: impl Iterator<Item = Result<Change, Failed>>,
     limits: Limits,
@@ -36,7 +36,7 @@ fn next_batch(
     limits: &Limits,
 ) -> Result<Vec<Change>, Failed> {
     let length = |version: &Option<Version>| version.as_ref().map_or(0, |it| it.value.len());
-    // The replaced values are in memory too.
+    // Count the longer of the two values, because the replaced one is in memory too.
     let size = |it: &Change| {
         (2 * it.key.len() + length(&it.earlier).max(length(&it.now)) + OVERHEAD_BYTES) as u64
     };
@@ -60,7 +60,7 @@ fn next_batch(
     Ok(batch)
 }
 
-/// What has become of a plan.
+/// The result of applying a plan.
 #[derive(Default)]
 pub(super) struct Written {
     /// All its writes are at this revision or before.
@@ -85,7 +85,8 @@ pub(super) async fn write(
     writes.buffer_unordered(IN_FLIGHT).try_fold(Written::default(), add).await
 }
 
-/// If a transaction fails, its keys are read. An earlier run may have written them, or another client.
+/// If a transaction's conditions fail, reads its keys: an earlier run or another client may have
+/// written them.
 async fn write_batch(client: &Client, mut batch: Vec<Change>) -> Result<Written, Error> {
     let mut written = Written::default();
     while !batch.is_empty() {

@@ -23,7 +23,7 @@ pub(crate) struct ClusterFilter {
     json: bool,
 }
 
-/// Whether a node may be used, or else why not.
+/// `Ok` if a node may be used, or else the reason why not.
 pub(crate) type Admitted = Result<(), String>;
 
 impl ClusterFilter {
@@ -43,7 +43,7 @@ impl ClusterFilter {
         self.home.hear(address, &naming(cluster));
     }
 
-    /// Decides on a node. Fails if no cluster is named and the endpoints disagree.
+    /// Decides whether a node may be used. Fails if no cluster is named and the endpoints disagree.
     pub(crate) fn admit(&mut self, address: &str, cluster: &str) -> Result<Admitted, Failed> {
         let verdict = self.home.conclude(address, &naming(cluster), &[]);
         self.follow(verdict)
@@ -54,9 +54,9 @@ impl ClusterFilter {
         self.home.hear(address, &introduced(status));
     }
 
-    /// Decides on a member's address that was not listed. A report without a store passes, because
-    /// an operator needs to see a member that has none yet. So does that of a node in conflict with
-    /// its peers, which is the evidence of a split.
+    /// Decides whether to use a member whose address is not among the endpoints. A report without a
+    /// store is accepted, because an operator needs to see a member that has none yet. The report
+    /// of a node in conflict with its peers is accepted too, because it is the evidence of a split.
     pub(crate) fn admit_store(
         &mut self,
         address: &str,

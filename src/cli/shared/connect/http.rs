@@ -76,7 +76,8 @@ impl Nodes {
                     format!("{endpoint}: {error}")
                 }
                 Err(error) => {
-                    // A node that refuses does not name its cluster, so the others are asked too.
+                    // A node that refuses does not name its cluster and may belong to another, so
+                    // ask the rest.
                     refusal = refusal.or_else(|| refused(&error)).or_else(|| wrong_request(&error));
                     let lacks_path = Refusal::of(&error).is_some_and(|it| it.status == 404);
                     is_too_old &= lacks_path;
@@ -110,7 +111,7 @@ impl Nodes {
                 if hop == 0 || is_relayed {
                     return Ok(Err(ureq::Error::Other(objection.unwrap_or(reason).into())));
                 }
-                // The leader's address is of no use from here, but the first node can reach it.
+                // The leader cannot be used from here, so ask the first node to relay the request.
                 objection = Some(format!("the leader at {address}: {reason}"));
                 is_relayed = true;
                 url.clone_from(&first);
@@ -141,7 +142,7 @@ impl Nodes {
     }
 }
 
-/// An answer that every node would give.
+/// Converts HTTP 400 and 501 to a failure. Every other node would give the same answer.
 fn wrong_request(error: &ureq::Error) -> Option<Failed> {
     let refusal = Refusal::of(error).filter(|refusal| matches!(refusal.status, 400 | 501))?;
     let code = if refusal.status == 400 { "bad_request" } else { "unsupported" };

@@ -50,7 +50,8 @@ pub(crate) fn target(common: &Common) -> Result<(Vec<String>, Option<String>), F
     }
     let config = load(common)?;
     let endpoints: Vec<_> = config.nodes.iter().map(|node| node.client_advertise.clone()).collect();
-    // The default config.toml counts as no file, so that commands next to it reach the playground too.
+    // Do not require the name in the unchanged default config.toml, so that commands in its
+    // directory also reach the playground.
     let is_shipped = endpoints == DEFAULT_ENDPOINTS && config.cluster.name == DEFAULT_NAME;
     Ok((endpoints, named.or((!is_shipped).then_some(config.cluster.name))))
 }
@@ -169,7 +170,7 @@ pub fn http_agent() -> Agent {
     agent_with(access::http_tls(), only_tls)
 }
 
-/// The same, with other certificates.
+/// Like `http_agent`, with other certificates.
 pub(crate) fn agent_with(tls: ureq::tls::TlsConfig, only_tls: bool) -> Agent {
     Agent::config_builder()
         .https_only(only_tls)

@@ -17,7 +17,7 @@ pub(crate) async fn sessionless(common: &Common) -> Result<Client, Failed> {
     Ok(builder(common)?.sessionless(true).short_lived(true).connect().await?)
 }
 
-/// A client for reads. Stale reads do not wait for the way to the leader.
+/// A client for reads. For stale reads, it does not wait for a connection to the leader.
 pub(crate) async fn reader(common: &Common, consistency: Consistency) -> Result<Client, Failed> {
     if consistency == Consistency::Stale {
         return Ok(builder(common)?.sessionless(true).start()?);

@@ -35,13 +35,13 @@ pub(crate) enum Login {
 
 /// A cluster that speaks etcd's API.
 pub(crate) struct Remote {
-    /// What messages call it.
+    /// The cluster's name in messages.
     name: &'static str,
     endpoints: Vec<String>,
     security: Security,
     login: Login,
     json: bool,
-    /// How long a call is repeated.
+    /// How long a failing call is retried.
     pub(crate) patience: Cell<Duration>,
     turn: Cell<usize>,
     connection: RefCell<Option<Connection>>,
@@ -97,7 +97,7 @@ impl Remote {
         &self.endpoints
     }
 
-    /// How its URLs begin.
+    /// The scheme of its URLs.
     pub(crate) fn scheme(&self) -> &'static str {
         if matches!(self.security, Security::Clear) { "http" } else { "https" }
     }
@@ -144,7 +144,8 @@ impl Remote {
         }
     }
 
-    /// Starts a call at the current endpoint. Unless the request `is_last`, its side stays open.
+    /// Starts a call at the current endpoint. Unless `is_last` is set, the request stream stays
+    /// open.
     pub(crate) async fn open(
         &self,
         path: &str,
@@ -247,7 +248,7 @@ impl Connection {
     }
 }
 
-/// The refusal that stands for an endpoint that does not answer.
+/// The error for an endpoint that does not answer.
 pub(crate) fn silent() -> Refused {
     Refused::broken("no answer")
 }

@@ -36,7 +36,8 @@ impl Refused {
         has_old_login || (passing.into_iter().any(|code| self.is(code)) && !self.is_about_rights())
     }
 
-    /// etcd gives most of these the code of an invalid argument, or none.
+    /// Whether this is about a login or a permission. It goes by the text, because etcd gives most
+    /// of these errors the code of an invalid argument, or no code.
     pub(crate) fn is_about_rights(&self) -> bool {
         let texts =
             ["user name is empty", "authentication failed", "permission denied", "auth token"];
@@ -63,13 +64,13 @@ impl Responses {
         Self { head, body: None, buffer: BytesMut::new(), _sending: sending }
     }
 
-    /// The response of a call that has one.
+    /// Reads the single response of a unary call.
     pub(super) async fn only<T: Message + Default>(mut self) -> Result<T, Refused> {
         let response = self.next().await?.ok_or_else(|| Refused::broken("no response"))?;
         self.next::<T>().await.map(|_| response)
     }
 
-    /// The next response, or `None` once the call has ended well. Nothing is lost if this is canceled.
+    /// The next response, or `None` once the call has ended successfully. Safe to cancel.
     pub(crate) async fn next<T: Message + Default>(&mut self) -> Result<Option<T>, Refused> {
         loop {
             if let Some(message) = self.take_message() {
@@ -108,7 +109,7 @@ fn not_served() -> Refused {
 
 impl From<h2::Error> for Refused {
     fn from(error: h2::Error) -> Self {
-        // The first bytes of an answer in HTTP/1 or TLS read as a huge length.
+        // The first bytes of an answer in HTTP/1 or TLS look like a huge frame length to h2.
         if error.is_library() && error.reason() == Some(h2::Reason::FRAME_SIZE_ERROR) {
             return not_served();
         }

@@ -35,7 +35,7 @@ const NO_RECORD: &str = "an object without \"key\" and \"value\". If its members
 
 type Object = Map<String, Value>;
 
-/// What a key had in the store that it came from, and an import cannot keep.
+/// An attribute that a key had in its original store, and that an import cannot keep.
 pub(super) enum Lost {
     Nothing,
     Lease,

@@ -8,7 +8,7 @@ use quorate_core::wire::client::{ErrorCode, Get, OpResult, Success};
 
 const TTL_MS: u64 = 1_000;
 
-/// A replica and the log that made it.
+/// A state machine, and the log that it has applied.
 #[derive(Default)]
 struct Replica {
     state: StateMachine,
@@ -89,7 +89,8 @@ fn each_client_has_its_own_serial_numbers() {
 
 /// Raft §8: "if the leader crashes after committing the log entry but before responding to the
 /// client, the client will retry the command with a new leader, causing it to be executed a second
-/// time." Not with sessions: the new leader's state machine made the same response from the log.
+/// time." Sessions prevent this: the new leader's state machine has computed the same response from
+/// the log.
 #[test]
 fn a_retry_with_a_new_leader_is_not_executed_a_second_time() {
     let mut old = Replica::default();

@@ -204,8 +204,8 @@ fn a_candidate_recognizes_a_leader_by_its_term() {
     }
 }
 
-/// Raft §5.2: "When this happens, each candidate will time out and start a new election by
-/// incrementing its term and initiating another round of RequestVote RPCs." After a split vote.
+/// Raft §5.2, about a split vote: "When this happens, each candidate will time out and start a new
+/// election by incrementing its term and initiating another round of RequestVote RPCs."
 #[test]
 fn a_split_vote_ends_in_a_new_election() {
     let mut candidates = [1, 2, 3, 4].map(|id| Server::numbered(id, 4, &[], 1, id));

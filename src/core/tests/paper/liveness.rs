@@ -151,9 +151,9 @@ fn a_term_is_raised_only_with_a_majority_of_pre_votes() {
     assert_eq!((server.role(), server.term()), (RoleKind::Candidate, 2));
 }
 
-/// The same sentence, its parenthesis: "(if the candidate's log is sufficiently up-to-date, and
-/// the voters have not received heartbeats from a valid leader for at least a baseline election
-/// timeout)". And the voter itself changes nothing.
+/// The same sentence goes on: "(if the candidate's log is sufficiently up-to-date, and the voters
+/// have not received heartbeats from a valid leader for at least a baseline election timeout)". A
+/// pre-vote also leaves the voter's own state unchanged.
 #[test]
 fn a_pre_vote_needs_an_up_to_date_log_and_the_leaders_silence() {
     let mut server = Server::new(3, &[2], 2);

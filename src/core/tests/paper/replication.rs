@@ -30,7 +30,7 @@ fn an_append_is_retried_until_it_is_stored() {
     let said = leader.hear(2, accepted(2, 2, 3));
     assert_eq!(said.answered, [(Index(3), Ticket(1))]);
     for _ in 0..20 {
-        // Its answers to heartbeats show that the entry never arrives.
+        // Server 3's answers to heartbeats show that it never gets the entry.
         let round = leader.wait(HEARTBEAT).round().expect("a heartbeat is due");
         leader.hear(2, beaten(2, round, 3));
         let said = leader.hear(3, beaten(2, round, 2));
@@ -132,14 +132,14 @@ fn the_followers_of_figure_7_come_to_duplicate_the_leaders_log() {
     }
 }
 
-/// Raft §5.3, of the optimization: "one AppendEntries RPC will be required for each term with
-/// conflicting entries, rather than one RPC per entry." Here: at most; the hint skips terms on
-/// both sides.
+/// Raft §5.3, about the optimization: "one AppendEntries RPC will be required for each term with
+/// conflicting entries, rather than one RPC per entry." Here: at most one for each term, because
+/// the hint skips terms in both logs.
 #[test]
 fn a_round_trip_skips_a_term_of_conflicting_entries() {
     let (mut group, said) = figure_7();
     group.deliver(1, said, &[1, 2, 3, 4, 5, 6, 7]);
-    // (c) and (d) hold all that the leader does; (a) and (b) are only short.
+    // (c) and (d) have all the leader's entries; (a) and (b) lack some, but have no conflicts.
     for (id, most) in [(2, 1), (3, 1), (4, 0), (5, 0), (6, 1), (7, 2)] {
         let refused = group.rejections.iter().filter(|from| **from == id).count();
         assert!(refused <= most, "server {id} refused {refused} times");

@@ -156,9 +156,9 @@ fn a_node_that_lacks_a_committed_entry_cannot_lead() {
     assert_eq!(group.server(2).role(), RoleKind::Leader);
 }
 
-/// Raft §5.6: "safety must not depend on timing: the system must not produce incorrect results
-/// just because some event happens more quickly or slowly than expected." Every message of two
-/// elections and a write arrives as late as it can, when all is over.
+/// Raft §5.6: "safety must not depend on timing: the system must not produce incorrect results just
+/// because some event happens more quickly or slowly than expected." The messages of two elections
+/// and of a write arrive as late as possible, after everything else.
 #[test]
 fn very_late_messages_do_no_harm() {
     let mut group = Group::new(&[&[], &[], &[]]);

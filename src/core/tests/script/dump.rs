@@ -6,7 +6,7 @@ use quorate_core::types::{NodeId, Ticket};
 use super::machine::Machine;
 use super::notation::{self, name, names};
 
-/// Tickets from here on are reads; below, writes.
+/// Tickets from this number on are for reads, and lower ones are for writes.
 pub(crate) const FIRST_READ: u64 = 1_000_000;
 
 /// A ticket's name: `w1` for the first write of a script, `r1` for its first read.

@@ -47,7 +47,8 @@ pub(crate) fn parse_position(text: &str) -> Result<Position, String> {
     Ok(Position { term: Term(parse_number(term)?), index: Index(parse_number(index)?) })
 }
 
-/// An entry from before the script. Two of the same index and term are equal (log matching).
+/// An entry from before the script. Two such entries with the same index and term are equal (log
+/// matching).
 pub(crate) fn old_entry(index: Index, term: Term) -> Entry {
     Entry { term, index, payload: Payload::Command(Bytes::from_static(OLD)) }
 }

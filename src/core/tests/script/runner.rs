@@ -60,7 +60,8 @@ use super::snapshots;
 /// The step in which clocks run, in milliseconds.
 const STEP: u64 = 10;
 
-/// Runs a script's commands; every block's output is replaced by what happens.
+/// Runs a script's commands, and returns its blocks with the actual output in place of the expected
+/// output.
 ///
 /// # Errors
 /// If a command is malformed or impossible in the current state.

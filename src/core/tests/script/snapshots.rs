@@ -83,7 +83,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The disk reads what it was asked for.
+    /// Performs the node's pending disk reads.
     pub(crate) fn read_back(&mut self, id: NodeId) -> Result<(), String> {
         while let Some(fetch) = self.machine(id)?.fetches.pop_front() {
             let found = self.machine(id)?.disk.read(&fetch);

@@ -94,9 +94,9 @@ pub(super) struct Tried {
     /// `None`: the power is gone.
     wal: Option<Wal>,
     pub(super) model: Model,
-    /// The state that was synced last, and each since, record by record.
+    /// The last synced state, followed by the state after each later record.
     possible: Vec<Model>,
-    /// Synced up to here, and not removed since.
+    /// The entries up to this index were synced, and have not been removed since.
     synced: Index,
 }
 
@@ -173,7 +173,7 @@ impl Tried {
                 wal.save_hard_state(self.model.hard_state).unwrap();
                 self.staged();
             }
-            // Every second sync writes no mark, so the next batch comes first.
+            // Every second sync omits the mark, as happens when the next batch follows at once.
             Step::Sync => {
                 match if wal.syncs() % 2 == 0 { wal.sync() } else { wal.make_durable() } {
                     Ok(()) => {
@@ -220,7 +220,7 @@ impl Tried {
         self.wal.as_mut().expect("the power lasts").vouch().unwrap();
     }
 
-    /// Writes and syncs once more, and finds exactly that after a loss of power.
+    /// Writes and syncs once more, then checks that exactly this state survives a power loss.
     fn goes_on(&mut self) {
         for step in [Step::Term, Step::Append(2, 30), Step::Sync, Step::Crash(Crash::SyncedOnly)] {
             self.step(&step);
@@ -415,7 +415,7 @@ fn what_was_cut_does_not_come_back_after_what_is_written_in_its_place() {
     let third = end.midpoint(used().next_multiple_of(8));
     let kind_and_length = |offset| fs.contents(path).unwrap()[offset..offset + 8].to_vec();
     assert_eq!(kind_and_length(third), kind_and_length(end));
-    // Nothing vouches for the last batch, and its first record is torn.
+    // No later record shows that the last batch was durable. Tear its first record.
     assert!(fs.flip(path, end + 60, 1));
     let (mut wal, found) = open(&fs, 1 << 20).unwrap();
     assert_eq!(found.entries, [entry(1, 1, 64)]);

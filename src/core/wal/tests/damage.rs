@@ -139,7 +139,8 @@ fn a_missing_or_exchanged_segment_is_named() {
     for (place, path) in paths.iter().enumerate() {
         let copy = log.disk.copy();
         copy.remove(path).unwrap();
-        // Without the last one the log ends with a seal, as if the next had not been made.
+        // A missing last segment is not detected: the log then ends with a seal, as if the next
+        // segment had not been created.
         if place + 1 < paths.len() {
             assert!(found(&copy).is_err_and(|error| is_named(&error)), "{path} is missing");
         }

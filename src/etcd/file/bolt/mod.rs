@@ -7,10 +7,10 @@
 //!   leaf     is a bucket 4 │ position 4 │ key length 4 │ value length 4
 //! ```
 //!
-//! Pages 0 and 1 are metas, and the one with the later transaction counts. A position counts from its
-//! element. Each bucket is a B+ tree, and the root tree lists the buckets. A bucket's value is its root
-//! page and 8 more bytes; with a root of 0, its only leaf follows. Numbers are in the machine's byte
-//! order, and only little-endian files are read.
+//! Pages 0 and 1 are meta pages, and the one with the later transaction is current. A position is
+//! an offset from the start of its element. Each bucket is a B+ tree, and the root tree lists the
+//! buckets. A bucket's value is its root page and 8 more bytes; if the root is 0, the bucket's only
+//! leaf follows. Numbers are in the machine's byte order, and only little-endian files are read.
 
 mod read;
 mod write;

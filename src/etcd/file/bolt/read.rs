@@ -75,7 +75,8 @@ enum Node {
 
 impl<R: ReadAt> Bolt<R> {
     pub(in crate::file) fn open(from: R) -> Result<Self, String> {
-        // bbolt would fall back to the other meta, and so to older data, without a word.
+        // Both meta pages must be valid. bbolt would silently fall back to the other one, and so to
+        // older data.
         let first = Meta::read(&from, 0)?;
         let second = Meta::read(&from, first.page_bytes)?;
         let meta = if second.transaction > first.transaction { second } else { first };

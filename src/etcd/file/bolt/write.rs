@@ -1,5 +1,5 @@
-//! Writes a bbolt file from its first byte to its last. The first pages name the last ones, so all
-//! nodes are planned from the sizes of the rows before a value is read.
+//! Writes a bbolt file sequentially, from its first byte to its last. The first pages refer to the
+//! last ones, so all tree nodes are planned from the sizes of the rows before any value is read.
 
 use std::ops::Range;
 
@@ -8,8 +8,8 @@ use bytes::{BufMut, Bytes};
 use super::{BRANCH, ELEMENT_BYTES, FREE_LIST, HEADER_BYTES, LEAF, MAGIC, META, VERSION, checksum};
 
 const PAGE_BYTES: usize = 4_096;
-/// A node is padded to whole pages, which costs less if it has several. bbolt splits it when it
-/// changes.
+/// The target size of a leaf. Leaves are padded to whole pages, so a leaf of several pages wastes
+/// less. bbolt splits such a leaf when it changes.
 const LEAF_BYTES: usize = 16 * PAGE_BYTES;
 const CHILDREN: usize = 100;
 const FREE_LIST_PAGE: u64 = 2;
@@ -97,7 +97,7 @@ impl Tree {
         }
         level.push(add(first, Node::Leaf(first..rows.count()), bytes));
         while level.len() > 1 {
-            // bbolt asserts that a branch has two children, so they are shared out evenly.
+            // bbolt asserts that a branch has at least two children, so spread the children evenly.
             let branches = level.len().div_ceil(CHILDREN);
             let start = |branch: usize| branch * level.len() / branches;
             let branch = |branch| {

@@ -7,7 +7,7 @@ fn near(config: &mut Config) {
 }
 
 impl Rig {
-    /// Lets `address` win the race, and returns the wish in the client's hello.
+    /// Lets `address` win the race, and returns the relay option in the client's `hello`.
     fn open(&mut self, address: &str) -> Option<Relay> {
         self.session.connected_to(self.now, address);
         self.run();

@@ -185,7 +185,7 @@ fn refused_writes_go_again_together_in_their_order_and_before_new_ones() {
     assert_eq!((rig.ids(), rig.messages), (vec![1, 2, 3, 4], 1));
 }
 
-/// Twelve writes of a megabyte, and room for four: the others are not sent again all at once.
+/// The node has room for four of twelve 1 MiB writes. The other eight are not all resent at once.
 #[test]
 fn no_more_is_sent_again_than_a_node_has_room_for() {
     let mut rig = Rig::greeted(|_| {});

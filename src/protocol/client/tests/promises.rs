@@ -30,7 +30,7 @@ struct Cluster {
     sessions: u64,
     /// The live sessions, each with its highest forgotten id and the executed ids above that.
     living: BTreeMap<u64, (u64, BTreeSet<u64>)>,
-    /// How often each value was written.
+    /// How many times each value was written.
     executed: BTreeMap<Bytes, u32>,
 }
 

@@ -23,9 +23,9 @@ struct Rig {
     asked: BTreeMap<u64, u64>,
     told: Vec<u64>,
     ended: Vec<Failure>,
-    /// What nodes answer to `watch`.
+    /// Whether nodes answer `watch` with `compacted`.
     compacted: bool,
-    /// The exception: a node that knows no leader and still has all events.
+    /// The address of a node that knows no leader and still has all events, even with `compacted`.
     cut_off: &'static str,
     /// The store's number, if nodes report it, and its newest revision.
     store: (u64, u64),
@@ -273,7 +273,7 @@ fn a_paused_watch_redelivers_its_events() {
 #[test]
 fn a_node_that_is_silent_or_knows_no_leader_is_left() {
     let mut rig = Rig::new();
-    // Its status names no leader.
+    // The node's status names no leader.
     for _ in 0..4 {
         rig.pass(Duration::from_secs(2));
     }
@@ -288,7 +288,7 @@ fn a_watch_ends_by_name_where_the_nodes_have_another_store() {
         rig.store = before;
         rig.pass(Duration::from_secs(1));
         rig.tell(11..14);
-        // Another node that has the store, and one that lags.
+        // The watch resumes on another node of the same store, although that node lags.
         rig.watcher.disconnected(rig.now);
         rig.pass(Duration::from_secs(1));
         assert_eq!((rig.asked_from(), rig.ended.len()), (vec![14], 0), "{before:?}");

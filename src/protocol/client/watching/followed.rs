@@ -36,7 +36,7 @@ pub(super) struct Followed {
 pub(super) struct Refusals {
     pub(super) by: BTreeSet<String>,
     /// Refusals from before the current node accepted the watch. They count again if the client
-    /// gives that node up; otherwise it would return to it forever.
+    /// gives up on that node; otherwise the client would return to that node forever.
     pub(super) before: BTreeSet<String>,
     /// The reason for the latest temporary refusal, such as a limit.
     pub(super) reason: Option<String>,

@@ -117,7 +117,7 @@ pub struct Watcher {
     /// Since when the node has been out of touch: it knows no leader, or its disk has stalled.
     blind: Option<Moment>,
     /// Whether this node has refused a watch that another may serve. The client leaves once all its
-    /// watches are answered, so that they go round the nodes together and not one after the other.
+    /// watches are answered, so that the watches try each node together, not one watch at a time.
     is_leaving: bool,
     store: stores::Store,
     actions: VecDeque<WatcherAction>,

@@ -100,7 +100,7 @@ impl Token {
 
     /// The longest name, in bytes.
     pub const NAME_BYTES: usize = 64;
-    /// The most prefixes of a token.
+    /// The most prefixes that a token may have.
     pub const PREFIXES: usize = 16;
     /// The longest prefix, in bytes.
     pub const PREFIX_BYTES: usize = 256;

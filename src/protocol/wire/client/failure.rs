@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{Leader, Success};
 
-/// Starts the message of a refusal for lack of space. It is part of the protocol.
+/// The prefix of the message of a refusal for lack of space. It is part of the protocol.
 const OUT_OF_SPACE: &str = "out of space: ";
 
 /// Why an operation failed: the `error` map of a reply.
@@ -32,8 +32,8 @@ impl Failure {
         Self::new(ErrorCode::Overloaded, format!("{OUT_OF_SPACE}{why}"))
     }
 
-    /// Whether a write was refused for lack of space. Unlike other overload, that lasts until
-    /// somebody makes room, so clients do not resend the write.
+    /// Whether a write was refused for lack of space. Unlike other overload, a lack of space lasts
+    /// until somebody makes room, so clients do not resend the write.
     #[must_use]
     pub fn is_out_of_space(&self) -> bool {
         matches!(self.code, ErrorCode::Overloaded | ErrorCode::TooLarge)

@@ -24,8 +24,8 @@ pub enum LeaseOp {
     /// `leases`: lists the leases with numbers greater than this one.
     List(u64),
     /// `lease_end_when_empty`: ends the lease now if it has no keys, or else when its last key is
-    /// overwritten or deleted. The delete of a range leaves it to expire, so that a rollback can
-    /// bring the keys back.
+    /// overwritten or deleted. After `delete_range` the lease stays until it expires, so that a
+    /// rollback can bring the keys back.
     EndWhenEmpty(u64),
 }
 

@@ -21,7 +21,7 @@ pub fn is_line_key(key: &[u8]) -> bool {
     item.is_some_and(|item| ends_in_number(item, ITEM_DIGITS, u8::is_ascii_digit))
 }
 
-/// Whether the text ends in a slash and exactly that many digits.
+/// Whether the text ends in a slash followed by exactly `digits` digits.
 fn ends_in_number(text: &[u8], digits: usize, is_digit: fn(&u8) -> bool) -> bool {
     let end = text.len().checked_sub(digits + 1).and_then(|start| text.get(start..));
     matches!(end, Some([b'/', number @ ..]) if number.iter().all(is_digit))

@@ -187,7 +187,7 @@ pub struct Hello {
 /// When a client wants a follower to pass its requests on to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Relay {
-    /// If that is faster than a connection to the leader.
+    /// Relay if that is faster than a direct connection to the leader.
     Near,
     /// Like `Near`, and also if the leader is the given node, which the client cannot reach.
     Unreachable(NodeId),
@@ -198,7 +198,7 @@ pub enum Relay {
     Never,
 }
 
-/// Leaves out the token.
+/// Formats the arguments without the token.
 impl std::fmt::Debug for Hello {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.debug_struct("Hello")

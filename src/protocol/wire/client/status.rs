@@ -49,7 +49,7 @@ pub const VALUES_DAMAGED: &str = "values_damaged";
 /// Alarm: the node's data directory is gone, incomplete or read-only. It counts in no quorum.
 pub const DIRECTORY_LOST: &str = "directory_lost";
 
-/// Alarm: with its present configuration and certificates, the node would not come back.
+/// Alarm: the node could not restart with its present configuration and certificates.
 pub const CANNOT_RESTART: &str = "cannot_restart";
 
 /// Alarm: a connection to a peer is open, but a new one fails.
@@ -152,14 +152,15 @@ pub struct Status {
     pub not_ready: Option<String>,
     /// The feature level that the node knows or assumes for each member.
     pub levels: Vec<MemberLevel>,
-    /// The level that a version needs to run on this node's data.
+    /// The lowest level that a version of Quorate must have to run on this node's data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_level: Option<u64>,
     /// The round trips to the peers that answer.
     pub round_trips: Vec<RoundTrip>,
     /// The node's `node.priority`.
     pub priority: u16,
-    /// On the leader, the voter of higher priority, or with less trouble, that takes over next.
+    /// On the leader: the voter that takes over next, because it has a higher priority or less
+    /// trouble.
     pub successor: Option<Successor>,
     /// The size of the data, as it counts towards the quota.
     pub size_bytes: u64,
@@ -181,10 +182,10 @@ pub struct Status {
     pub alarms_since: BTreeMap<String, String>,
     /// The voters that have never connected to the node.
     pub never_met: Vec<NodeId>,
-    /// The copy of an etcd, while one is under way.
+    /// The progress of `quorate migrate`, while it copies data from etcd.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copy: Option<CopyStatus>,
-    /// The archives whose followers have reported to the node.
+    /// The archives whose `quorate backup follow` commands have reported to the node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub archives: Vec<ArchiveStatus>,
 }
@@ -215,7 +216,8 @@ pub struct CopyStatus {
     pub silent_seconds: Option<u64>,
 }
 
-/// A voter that is ready to take over because of its priority, or the leader's trouble.
+/// A voter that is ready to take over, because it has a higher priority or the leader is in
+/// trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Successor {
     /// The voter.
@@ -233,7 +235,7 @@ pub struct MemberLevel {
     pub level: u64,
 }
 
-/// The time that a message needs to a peer and back.
+/// The time that a message takes to reach a peer and return.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RoundTrip {
     /// The peer.

@@ -131,7 +131,8 @@ pub(in crate::etcd) async fn revoke_permission(
     execute(call, UserOp::Role(request.role, RoleChange::Revoke(keys))).await
 }
 
-/// Refuses other callers before their request is examined or hashed. All changes need one right.
+/// Refuses a caller that may not change users or roles, before its request is examined or its
+/// password is hashed. All such changes need the same right.
 async fn permit(call: &Call, what: &str) -> Result<(), Error> {
     let any_change = WriteOp::Users(Box::new(UserOp::Enable));
     let allowed = call.client.permit(|caller| caller.may_write(&any_change)).await;

@@ -75,7 +75,8 @@ fn error(refusal: Refusal) -> Error {
     Error::new(code, format!("{source}: {}", refusal.message()))
 }
 
-/// Tokens are listed as users and roles, so "not found" would suggest that the token is gone.
+/// The error for a change that names a token instead of a user or role. Tokens are listed as users
+/// and roles, so "not found" would suggest that the token is gone.
 fn about_token(call: &Call, op: &UserOp, refusal: Refusal) -> Option<Error> {
     let ((UserOp::User(name, _), Refusal::NoUser) | (UserOp::Role(name, _), Refusal::NoRole)) =
         (op, refusal)

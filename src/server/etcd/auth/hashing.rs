@@ -1,8 +1,9 @@
 //! Runs password hashes on other threads, and limits their number and rate.
 //!
 //! Each pair of name and address runs one hash at a time, and waits after a wrong password, so
-//! guessing is slow. Behind a proxy, many clients have one address: other names are not delayed, a
-//! password that is known to be wrong takes no turn, and neither does a caller that has left.
+//! guessing is slow. Behind a proxy, many clients share one address, so they must not block each
+//! other. Other names are not delayed, and no turn is spent on a password that is known to be wrong
+//! or on a caller that has left.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, Hash, RandomState};
@@ -18,9 +19,10 @@ use tokio::time::sleep;
 
 use super::{Call, passwords};
 
-/// Two hashes run at once, or one with less memory than this. Each takes a core and 19 MiB.
+/// Two hashes run at once, or only one if the node has less memory than this. Each takes a core and
+/// 19 MiB.
 const MEMORY_FOR_TWO: u64 = 512 << 20;
-/// How many logins may be under way, and how many more may wait for that.
+/// How many logins may be under way, and how many more may wait to begin.
 const LOGINS: usize = 512;
 const WAITING: usize = 8 * LOGINS;
 /// How long a call waits for its turn.
@@ -29,7 +31,8 @@ const LONGEST_WAIT: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(200);
 /// How many wrong passwords are remembered.
 const REMEMBERED: usize = 1_024;
-/// No setting changes these limits, so a refusal names their subject.
+/// The name of these limits in a refusal. Other limits are named by their setting, but these have
+/// none.
 const SUBJECT: &str = "logins";
 
 /// The queues for password hashes.
@@ -40,7 +43,8 @@ pub(in crate::etcd) struct Hashing {
     queues: Mutex<HashMap<(Option<IpAddr>, u64), Budget>>,
     /// The fingerprints of recent wrong passwords.
     wrong: Mutex<VecDeque<u64>>,
-    /// Its key is random, so a fingerprint helps nobody to guess.
+    /// Computes the fingerprints. Its key is random, so a fingerprint does not help to guess a
+    /// password.
     hasher: RandomState,
 }
 
@@ -107,7 +111,7 @@ impl Hashing {
         Ok(call.client.waiting(thread).await?)
     }
 
-    /// Nobody has a token yet, so addresses take turns, and then their connections.
+    /// Logins have no token yet, so the queues give turns by address, and then by connection.
     fn owner(&self, call: &Call) -> Owner {
         Owner { token: self.fingerprint(call.client.from), ..call.client.owner() }
     }

@@ -16,8 +16,8 @@ pub(in crate::etcd) async fn authenticate(
 ) -> Result<AuthenticateResponse, Error> {
     let view = &call.gateway().view;
     let strangers = &call.gateway().strangers;
-    // `Hashing` limits the logins of users. They must work right after many refused tokens,
-    // because that is what a password change causes.
+    // Logins of users are not slowed down here, because `Hashing` limits them. A password change
+    // causes many refused tokens, and logins must work right after that.
     let has_users = view.access.get().is_some_and(|(access, _)| access.users().is_enabled);
     if !has_users && !is_named_token(call, &request) {
         strangers.slow_down(call.client.from, view.clock.now()).await;
@@ -48,7 +48,8 @@ fn is_named_token(call: &Call, request: &AuthenticateRequest) -> bool {
         && caller.name() == request.name
 }
 
-/// If the password changes during the hash, the token is that of the old one and has already ended.
+/// If the password changes during the hash, the returned token belongs to the old password and is
+/// already invalid.
 async fn log_in(
     call: &Call,
     users: &Users,

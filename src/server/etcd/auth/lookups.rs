@@ -16,7 +16,7 @@ use quorate_etcd::messages::{
 
 use super::{Call, newest};
 
-/// As the start or the end of a range, this key means that there is none.
+/// As the start or the end of a range, this key means that the range has no bound on that side.
 const UNBOUNDED: Bytes = Bytes::from_static(b"\0");
 
 pub(in crate::etcd) async fn status(

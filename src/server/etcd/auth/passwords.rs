@@ -14,8 +14,9 @@ pub(super) const MAX_BYTES: usize = 1_024;
 /// mallopt(3)). The part of it that a hash does not touch takes no memory.
 const UNPOOLED_BYTES: usize = 33 << 20;
 
-/// Has the cost of new passwords, and matches none. A login of an unknown user is checked against
-/// it, so that the time of the answer does not reveal which users exist.
+/// A stored password that no password matches, with the same hashing cost as new passwords. A login
+/// of an unknown user is checked against it, so that the time of the answer does not reveal which
+/// users exist.
 pub(super) const NO_MATCH: Password = Password {
     memory_kib: Params::DEFAULT_M_COST,
     passes: Params::DEFAULT_T_COST,
@@ -35,12 +36,14 @@ pub(super) fn stored_form(password: &str, key: Option<(u64, u64)>) -> Option<Pas
     Some(with_token(stored.salt, &derive_token(password, &stored)?))
 }
 
-/// The stored form of the password from which `token` was derived, at the cost of new passwords.
+/// The stored form of the password from which `token` was derived, with the hashing cost of new
+/// passwords.
 pub(super) fn with_token(salt: [u8; 16], token: &str) -> Password {
     Password { salt, token_hash: Sha256::digest(token).into(), ..NO_MATCH }
 }
 
-/// The login token, if the password is right. That of a bcrypt hash is not valid until it is stored.
+/// The login token, if the password is right. For a user with only a bcrypt hash, the token is not
+/// valid until `rehash.rs` has stored it.
 pub(super) fn verify(password: &str, stored: &Password) -> Option<String> {
     if let Some(hash) = stored.bcrypt.as_ref().filter(|_| stored.has_only_bcrypt()) {
         let is_right = bcrypt::verify(password, hash).unwrap_or(false);

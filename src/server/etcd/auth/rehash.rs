@@ -1,5 +1,5 @@
-//! Gives a user that has come from etcd a login token, at its first login. Its bcrypt hash stays, for
-//! the way back to etcd.
+//! Gives a user that was copied from etcd a login token, at its first login. Its bcrypt hash is
+//! kept, so that the user can be moved back to etcd.
 
 use quorate_actors::access::caller::Caller;
 use quorate_actors::gateway::{Client, WriteId};
@@ -11,7 +11,8 @@ use quorate_etcd::Error;
 
 use super::{Call, newest, passwords};
 
-/// Stores `token`, which the user's verified password has given. Returns whether it is valid now.
+/// Stores `token`, which was derived from the user's verified password. Returns whether the token
+/// is valid afterwards.
 pub(super) async fn rehash(
     call: &Call,
     name: &str,

@@ -1,9 +1,10 @@
 //! Lets gRPC calls with an invalid `:authority` through `h2`, which would reset their streams.
 //!
-//! etcd's Go client 3.4 sends a URL there for some calls, 3.5.0 sends `#initially=[..]`, and gRPC's C
-//! library sends its list of addresses. No call needs the authority, so an invalid one is replaced by
-//! letters. These have the same length, so that both sides' tables of headers keep the same size. A
-//! connection is inspected beyond its first request only if that one needed the change.
+//! etcd's Go client 3.4 sends a URL there for some calls, 3.5.0 sends `#initially=[..]`, and gRPC's
+//! C library sends its list of addresses. No call needs the authority, so an invalid one is
+//! replaced by letters. The replacement has the same length, so that both sides' header tables keep
+//! the same size. Later requests of a connection are inspected only if its first request needed the
+//! change.
 
 use std::io::{IoSlice, Result};
 use std::ops::Range;
@@ -33,7 +34,7 @@ pub(crate) struct AnyAuthority<S> {
     held: BytesMut,
     /// How many more bytes need no inspection.
     cleared: usize,
-    /// Whether the first request had an invalid authority, once it has arrived.
+    /// Whether the first request had an invalid authority; `None` until that request has arrived.
     is_needed: Option<bool>,
 }
 
@@ -176,10 +177,10 @@ fn take_string(rest: &mut &[u8]) -> Option<Vec<u8>> {
     httlib_huffman::decode(bytes, &mut text, DecoderSpeed::FourBits).ok().map(|()| text)
 }
 
-/// Writes the length of a string that is not coded.
+/// Writes the length of a string that is not Huffman-coded.
 fn put_length(out: &mut Vec<u8>, length: usize) {
     out.push(length.min(0x7f).to_le_bytes()[0]);
-    // What exceeds the first byte is written like a number of protocol buffers.
+    // The part that does not fit into the first byte is written like a protobuf varint.
     if let Some(rest) = length.checked_sub(0x7f) {
         prost::encoding::encode_varint(rest as u64, out);
     }
@@ -214,7 +215,7 @@ mod tests {
         for _ in 0..20_000 {
             let length = u8::try_from(random.below(12)).unwrap();
             let mut frame = vec![0, 0, length + 2, HEADERS, 0, 0, 0, 0, 1, 0x41, 0x80 | length];
-            // Long codes and the padding consist of ones.
+            // Prefer `0xff`, because long Huffman codes and the padding consist mostly of 1 bits.
             frame.extend((0..length).map(|_| u8::try_from(random.below(400)).unwrap_or(0xff)));
             let Some(valid) = repaired(&frame, 0) else { continue };
             let length_in = |frame| find_authority(frame, FRAME_HEAD_BYTES).unwrap().1.len();

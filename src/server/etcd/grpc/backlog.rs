@@ -58,7 +58,8 @@ impl Backlog {
             && self.api.shared.grpc.backlog.load(Ordering::Relaxed) as u64 > queues.arriving_bytes
     }
 
-    /// One long message must not block the connection's other calls.
+    /// Counts a response, but only up to the size limit of a request: one long message must not
+    /// block the connection's other calls.
     pub(super) fn add(self: &Rc<Self>, bytes: usize) -> Queued {
         let bytes = bytes.min(self.api.request_bytes());
         self.bytes.update(|sum| sum + bytes);

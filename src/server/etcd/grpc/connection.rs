@@ -41,7 +41,8 @@ const HEADER_BYTES: u32 = 16 << 10;
 const STREAM_BUFFER_BYTES: usize = 64 << 10;
 /// The most calls that start before the node's other tasks get a turn.
 const CALLS_PER_TURN: usize = 256;
-/// Streams beyond the node's limits, so that a client gets an error instead of waiting for one.
+/// How many streams are allowed beyond the node's limits, so that a client gets an error instead of
+/// waiting for a free stream.
 const SPARE_STREAMS: usize = 16;
 
 /// How long an idle client gets to answer `GOAWAY`. Some read their connection only during a call.
@@ -58,7 +59,8 @@ pub(crate) async fn serve(
 ) {
     let _begun = api.shared.unfinished.begin();
     let data: Extensions = socket.data.take();
-    // Without a handshake, the client sends no call here, and waits before it tries again.
+    // Otherwise close before the HTTP/2 handshake. The client then sends no call here, and waits
+    // before it tries again.
     if !api.gateway.view.departure.is_leaving() && !data.get().is_some_and(Counted::is_reserved) {
         open(Rc::clone(&api), Web { server, from, data }, socket).await;
     }
@@ -143,7 +145,8 @@ async fn run(
         advance(&mut calls, &slices, context);
         is_overdue |= unanswered.poll_unpin(context).is_ready();
         if is_overdue && calls.is_empty() && client.backlog.is_empty() {
-            // This names the last call that was accepted, so the client sends later ones elsewhere.
+            // The `GOAWAY` names the last call that was accepted, so the client sends later ones
+            // elsewhere.
             connection.abrupt_shutdown(Reason::NO_ERROR);
             is_overdue = false;
         }
@@ -179,8 +182,8 @@ async fn run(
     ended
 }
 
-/// Runs the calls that can make progress. Tokio's budget would split a batch of responses, and
-/// [`Slices`] bounds the work already.
+/// Runs the calls that can make progress. Tokio's task budget is turned off: it would split a batch
+/// of responses, and [`Slices`] bounds the work already.
 fn advance(
     calls: &mut FuturesUnordered<impl Future<Output = ()>>,
     slices: &Slices,

@@ -1,9 +1,10 @@
 //! Makes etcd's Go client repeat a refused call at the next of its addresses.
 //!
-//! That client takes its nodes in turn, whatever their health. It repeats a write only after an error
-//! with one of two texts (`isSafeRetryMutableRPC` in etcd's package `clientv3`), and it gives a watch
-//! up after `no leader`. Closing the connection would move it too, but would also lock out `status`
-//! and serializable reads, which are needed most at a node in trouble.
+//! That client uses its nodes in turn, whatever their health. It repeats a write only after an
+//! error with one of two texts (`isSafeRetryMutableRPC` in etcd's package `clientv3`), and it gives
+//! a watch up after `no leader`. Closing the connection would also send the client to another node.
+//! But that would block `status` and serializable reads, which are needed most at a node in
+//! trouble.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -20,7 +21,7 @@ const TRY_ANOTHER: Error =
 /// address survives an outage of 7 s, which is how long etcd holds a call.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A client that opens streams here for this long has no better node.
+/// If a client keeps opening streams here for this long, it has no better node to use.
 const INSISTS: Duration = Duration::from_secs(1);
 /// A longer gap between two refusals shows that the client was served elsewhere.
 const GAP: Duration = Duration::from_millis(750);
@@ -28,7 +29,8 @@ const GAP: Duration = Duration::from_millis(750);
 /// The refusals on one connection.
 #[derive(Default)]
 pub(super) struct Elsewhere {
-    /// The first and the latest refusal of a stream that requires a leader, without a gap between.
+    /// When the current series of refusals began, and when the latest one was. Only refusals of
+    /// streams that require a leader count.
     run: Cell<Option<(Instant, Instant)>>,
 }
 
@@ -44,8 +46,8 @@ impl Elsewhere {
             let raft = view.lock();
             (raft.inability.is_some(), raft.leader.is_some())
         };
-        // A single call fails when its attempts run out. A stream is opened again for ever, so its
-        // program would never learn that it has no leader.
+        // A unary call fails when its attempts run out. But the client reopens a stream for ever,
+        // so its program would never learn that there is no leader.
         let is_sent_on = if requires_leader && !has_leader {
             view.others_may_serve() && !(is_stream && self.insists(Instant::now()))
         } else {

@@ -47,7 +47,8 @@ impl Client {
         method.authenticate(&self.api, credentials).await
     }
 
-    /// Runs a call's steps before it gets a slot. No budget counts such calls, so this limits them.
+    /// Runs the steps that precede a call's slot. No budget counts calls without a slot, so this
+    /// limits how many of them may wait.
     async fn among_few(
         &self,
         mut work: Pin<&mut impl Future<Output = Result<Call, Error>>>,
@@ -85,7 +86,7 @@ pub(super) async fn exchange(
 ) {
     let responses = Responses::new(respond, &client.backlog);
     if !is_grpc(&request) {
-        // Boxed, so that the calls do not pay for its size.
+        // Boxed, so that this large future does not enlarge the future of every gRPC call.
         return Box::pin(web::serve(client, request, responses)).await;
     }
     let metadata = Metadata::of(&request, &client.credentials);
@@ -151,7 +152,8 @@ impl Exchange<'_> {
         let handler = match method.handler {
             Handler::Unary(handler) => handler,
             Handler::Stream(handler) => {
-                // Boxed, so that the far more frequent unary calls do not pay for its size.
+                // Boxed, so that this large future does not enlarge that of the far more frequent
+                // unary calls.
                 return Box::pin(self.stream(call, handler, requests)).await;
             }
         };
@@ -192,7 +194,8 @@ impl Exchange<'_> {
         self.responses.start()?;
         self.stop_timer(None);
         while let Some(message) = self.responses.unless_canceled(messages.try_next()).await? {
-            // A stream may pause for ever, but not while it holds what others wait for.
+            // A client may stop reading for ever, but not while the message holds a turn that other
+            // calls wait for.
             let patience =
                 message.has_turn().then_some(self.client.api.settings.queues.client_patience);
             self.responses.send(message, patience).await?;

@@ -89,7 +89,8 @@ pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, mut requests: Messa
     stream::once(changes).try_flatten().boxed_local()
 }
 
-/// Clients avoid a node that is not serving. A full disk does not count, or nobody could delete.
+/// Clients avoid a node that is not serving. A node with a full disk still counts as serving, or
+/// nobody could delete keys.
 async fn status(api: &Api) -> i32 {
     let check = Check { ignores_space: true, ..Check::default() };
     if check.run(api).await.is_ok() { SERVING } else { NOT_SERVING }

@@ -13,7 +13,7 @@ pub(super) const FIRST_PATIENCE: Duration = Duration::from_secs(5);
 pub(super) struct Liveness {
     pings: PingPong,
     timer: Pin<Box<Sleep>>,
-    /// The time between pings. Without it, the connection ends after [`FIRST_PATIENCE`].
+    /// The time between pings. With `None`, the connection ends after [`FIRST_PATIENCE`].
     patience: Option<Duration>,
     was_heard: bool,
 }

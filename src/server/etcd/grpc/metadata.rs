@@ -44,7 +44,7 @@ impl Metadata {
             Some(_) => return Err(Error::COMPRESSED),
         };
         let credentials = credentials(headers, known)?;
-        // A program may put its own name first.
+        // A program may put its own name before `grpc-go/` in the user agent.
         let names = headers.get(USER_AGENT).map(HeaderValue::as_bytes).unwrap_or_default();
         let is_from_go = names.split(|byte| *byte == b' ').any(|it| it.starts_with(b"grpc-go/"));
         Ok(Self { method, credentials, deadline: deadline(headers)?, takes_gzip, is_from_go })

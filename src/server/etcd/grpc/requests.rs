@@ -1,5 +1,5 @@
-//! Reads a call's messages, with limits on their size, their time and the memory of all of them.
-//! Each message follows a compression flag and four bytes of length.
+//! Reads a call's messages, with limits on their size, on the time they take to arrive, and on
+//! their total memory. Each message follows a compression flag and four bytes of length.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -19,11 +19,11 @@ use crate::etcd::encoding::Messages;
 use crate::etcd::method::{Handler, Method};
 use crate::etcd::{Api, Call};
 
-/// How long a call waits for its request while nothing of any request arrives.
+/// How long a call waits for its request while no request on the connection makes progress.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The longest request of a call that needs no token.
 const OPEN_BYTES: usize = SMALL_REQUEST_BYTES;
-/// How many of those a connection may be sending at a time.
+/// How many requests without a token a connection may be sending at a time.
 const OPEN_REQUESTS: usize = 16;
 /// The most unread request bytes of a stream, and of a connection's running calls.
 pub(super) const STREAM_WINDOW: u32 = 256 << 10;
@@ -33,14 +33,14 @@ const CONNECTION_WINDOW: u32 = 2 << 20;
 pub(super) struct Intake {
     api: Rc<Api>,
     progress: Progress,
-    /// How many are [`Unread`].
+    /// How many requests are [`Unread`].
     unread: Cell<u32>,
     /// Bounds the partly read requests that have no slot.
     open_requests: Semaphore,
 }
 
-/// A request that waits before it is read. What has arrived of it must not take up the window that
-/// the running calls need, so the window is larger meanwhile.
+/// A request that must wait before it is read. Its bytes must not use up the flow-control window
+/// that the running calls need, so the connection's window is larger meanwhile.
 pub(super) struct Unread<'a>(&'a Intake);
 
 pub(super) struct Requests {
@@ -76,7 +76,8 @@ impl Intake {
         self.unread.get().saturating_mul(STREAM_WINDOW).saturating_add(CONNECTION_WINDOW).min(most)
     }
 
-    /// Fails if this connection has more unread requests than the node has room left for.
+    /// Counts a request as unread. Fails if this connection has more unread requests than the node
+    /// has room left for.
     pub(super) fn leave_unread(&self) -> Result<Unread<'_>, Error> {
         let queues = &self.api.settings.queues;
         let most = (2 * queues.arriving_bytes / u64::from(STREAM_WINDOW)).max(1_024);
@@ -108,7 +109,7 @@ impl Requests {
         let limit = match method.handler {
             _ if method.is_open => OPEN_BYTES,
             Handler::Unary(_) => api.request_bytes(),
-            // No request of a stream has a value, so this is two keys and some room.
+            // A stream's requests carry no values, so the limit is two keys and some extra room.
             Handler::Stream(_) => {
                 usize::try_from(2 * api.gateway.limits.key_bytes + (16 << 10)).unwrap_or(usize::MAX)
             }
@@ -117,8 +118,8 @@ impl Requests {
         Self { body, unread: Bytes::new(), limit, takes_gzip, is_packed: false, intake }
     }
 
-    /// Reads the request of a call that needs no token, and then waits for its slot. Anybody can send
-    /// such a request late, so it holds no slot meanwhile.
+    /// Reads the request of a call that needs no token, and then waits for its slot. Anybody could
+    /// send such a request slowly, so the call holds no slot while it is read.
     pub(super) async fn only_open(&mut self, call: &Call) -> Result<Bytes, Error> {
         let intake = Rc::clone(&self.intake);
         let reading = intake.open_requests.acquire().await;
@@ -132,8 +133,8 @@ impl Requests {
         self.unpacked(request)
     }
 
-    /// Waits for the slot of a call that has exactly one request, and reads that. A large request is
-    /// read only once it has a turn too.
+    /// Waits for the slot of a call that has exactly one request, and reads the request. A large
+    /// request must also wait for a turn in the budget for large requests.
     pub(super) async fn only(&mut self, call: &Call) -> Result<Bytes, Error> {
         let intake = Rc::clone(&self.intake);
         let slot = async { Ok::<_, Error>(call.client.take_slot().await?) };

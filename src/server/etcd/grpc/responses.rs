@@ -70,7 +70,8 @@ impl<'a> Responses<'a> {
         let mut length = Some(u32::try_from(message.length()).map_err(too_long)?);
         let backlog = self.backlog;
         backlog.count_sent(message.length());
-        // A response with a turn counts towards that budget, until only its last piece is left.
+        // A response that holds a turn is counted by the budget for responses instead, until only
+        // its last piece is left.
         let queued = (!message.has_turn()).then(|| backlog.add(message.length()));
         let mut piece = message.piece().await.unwrap_or_default();
         self.is_mid_message = true;
@@ -121,7 +122,7 @@ impl<'a> Responses<'a> {
     /// Ends the call with its status. Sending fails only if the client is gone.
     pub(super) fn finish(mut self, result: Result<(), Error>) {
         match &mut self.stream {
-            // etcd's clients resume a watch after this reason, and give up after `CANCEL`.
+            // etcd's clients resume a watch after `INTERNAL_ERROR`, but give it up after `CANCEL`.
             Some(stream) if self.is_mid_message => stream.send_reset(Reason::INTERNAL_ERROR),
             Some(stream) => drop(stream.send_trailers(status(result))),
             None => {
@@ -222,7 +223,7 @@ pub(super) struct Piece {
 }
 
 impl Piece {
-    /// The first piece of a message has the length of the whole.
+    /// The first piece of a message gets a prefix with the `length` of the whole message.
     fn new(length: Option<u32>, bytes: Bytes, queued: Option<Queued>) -> Self {
         let mut prefix = Cursor::new([0; PREFIX_BYTES]);
         match length {

@@ -1,5 +1,5 @@
-//! Cuts the work of a connection's task by time. It runs thousands of calls, and the thread's other
-//! connections wait meanwhile.
+//! Divides the work of a connection's task into time slices. The task runs thousands of calls, and
+//! the thread's other connections wait meanwhile.
 
 use std::cell::Cell;
 use std::pin::{Pin, pin};
@@ -31,9 +31,9 @@ impl Slices {
         Self { slice: Cell::new(Slice::start()), was_cut: Cell::new(false) }
     }
 
-    /// Starts a slice; call it first in each poll. After one that was cut, the task lets the thread
-    /// look at its sockets first. tokio would do that only after 61 polls of tasks that wake
-    /// themselves (`Builder::event_interval`), but at once if they yield.
+    /// Starts a slice; call it first in each poll. If the last slice left work undone, the task
+    /// yields first, so that the thread checks its sockets. If the task only woke itself, tokio
+    /// would check them only after 61 polls (`Builder::event_interval`).
     pub(super) fn poll_start(&self, context: &mut Context<'_>) -> Poll<()> {
         if self.was_cut.take() {
             return pin!(yield_now()).poll(context);

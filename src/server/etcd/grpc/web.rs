@@ -1,5 +1,6 @@
-//! Hands a request by HTTP/2 that is not gRPC to the web server's routes. A proxy sends probes and
-//! JSON over the same connection as gRPC, and actix serves HTTP/2 only on a connection of its own.
+//! Hands an HTTP/2 request that is not gRPC to the web server's routes. A proxy sends probes and
+//! JSON over the same connection as gRPC, and actix can serve HTTP/2 only if it owns the whole
+//! connection.
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -40,7 +41,8 @@ pub(super) struct Web {
 }
 
 pub(super) async fn serve(client: &Client, request: Request<RecvStream>, mut out: Responses<'_>) {
-    // This bounds the requests that wait, and gives their bodies room.
+    // This limits the number of waiting requests, and enlarges the connection's window for their
+    // bodies.
     let Ok(waiting) = client.intake.leave_unread() else {
         return out.refuse_plain(StatusCode::SERVICE_UNAVAILABLE);
     };
@@ -102,7 +104,7 @@ fn payload(body: RecvStream) -> Payload {
         });
         Some((piece.map_err(|_| PayloadError::Incomplete(None)), body))
     });
-    // Handlers may ask again after the end.
+    // Fused, because handlers may poll the body again after its end.
     Payload::Stream { payload: Box::pin(futures_util::StreamExt::fuse(pieces)) }
 }
 

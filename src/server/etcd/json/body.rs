@@ -23,8 +23,8 @@ impl Api {
     }
 }
 
-/// Reads a whole body of at most `limit` bytes. Once it turns out to be large, it waits for a turn
-/// for its `announced` length.
+/// Reads a whole body of at most `limit` bytes. Once the body turns out to be large, the call waits
+/// for room for the `announced` length in the budget for large requests.
 pub(super) async fn read(
     call: &Call,
     mut payload: Payload,

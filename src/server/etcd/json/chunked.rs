@@ -17,7 +17,7 @@ const JSON: &str = "application/json";
 const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
 /// Leaves room for the middleware's headers, because a map that grows changes its order.
 const HEADERS: usize = 16;
-/// How many maps are tried. About every second one has the wanted order.
+/// How many new header maps are tried. About half of them have the wanted order.
 const ATTEMPTS: usize = 64;
 
 /// A response with one chunk for each line. No line may be empty.

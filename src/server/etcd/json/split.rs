@@ -8,7 +8,8 @@ use quorate_etcd::{Code, Error};
 use crate::etcd::Api;
 use crate::etcd::encoding::Messages;
 
-/// The requests in `pieces`. None has a value, so the limit is two keys in base64 and some room.
+/// The requests in `pieces`. They carry no values, so the size limit is two keys in base64 and some
+/// extra room.
 pub(super) fn requests(api: &Api, pieces: Messages) -> Messages {
     let limit =
         usize::try_from(3 * api.gateway.limits.key_bytes + (16 << 10)).unwrap_or(usize::MAX);

@@ -14,7 +14,8 @@ use crate::etcd::method::{Method, Streaming};
 use crate::etcd::outgoing::Outgoing;
 use crate::etcd::{Api, Encoding};
 
-/// The HTTP status is sent only with the first response: clients then assume that their watch runs.
+/// The HTTP status is held back until the first response, because clients take the status as proof
+/// that their watch runs.
 pub(super) async fn serve(
     api: Rc<Api>,
     method: &Method,

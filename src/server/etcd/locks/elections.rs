@@ -29,7 +29,8 @@ pub(in crate::etcd) async fn proclaim(
     request: ProclaimRequest,
 ) -> Result<ProclaimResponse, Error> {
     let place = required(request.leader)?;
-    // Without these, the put could create a key, or detach one from its lease for ever.
+    // Without a revision the put could create a key. Without a lease it could detach the key from
+    // its lease for ever.
     if place.rev == 0 || place.lease == 0 {
         return Err(Error::ELECTION_NOT_LEADER);
     }

@@ -25,10 +25,10 @@ pub(super) async fn lock(call: &Call, request: LockRequest) -> Result<LockRespon
     Ok(LockResponse { header: first.header, key: first.leader.unwrap_or_default().key })
 }
 
-/// Removes the key that exists now. An unlock that was held up on its way must not remove the key
-/// of a later lock: it is dropped during the read if its client has left, and its delete names the
-/// revision that created the key. With an `Idempotency-Key` the session prevents this instead, so
-/// every attempt must make the same write.
+/// Deletes the lock's current key. A delayed unlock must not delete the key of a later lock. So the
+/// call is dropped during its read if its client has left, and its delete checks the revision that
+/// created the key. With an `Idempotency-Key`, the session gives this protection instead, so every
+/// attempt must make the same write.
 pub(super) async fn unlock(call: &Call, request: UnlockRequest) -> Result<UnlockResponse, Error> {
     requests::permit_write(call, &request.key).await?;
     let mut found = kv::range(call, requests::get(&request.key)).await?;

@@ -1,7 +1,8 @@
 //! Lets a lock or a campaign with an `Idempotency-Key` take a place in its queue at most once.
 //!
-//! The key covers the write that creates the contender's key. Any other attempt may only join that
-//! key while it exists. So an attempt that arrives after the unlock does not take the lock again.
+//! The `Idempotency-Key` covers the write that creates the contender's key. Any other attempt may
+//! only join the contender's key while it exists. So an attempt that arrives after the unlock does
+//! not take the lock again.
 
 use bytes::Bytes;
 use quorate_core::kv::drawn;
@@ -15,7 +16,7 @@ use crate::etcd::call::Call;
 use crate::etcd::{kv, leases};
 use crate::http::idempotency::bytes_for;
 
-/// The lease for a request without one. All attempts under `key` get the same.
+/// Grants the lease for a request that names none. All attempts under `key` get the same lease.
 pub(super) async fn lease(call: &Call, key: (u64, u64), ttl: i64) -> Result<i64, Error> {
     let bits = bytes_for(key).first_chunk().copied().map_or(0, u64::from_le_bytes);
     let id = drawn(bits).cast_signed();
@@ -33,8 +34,9 @@ pub(super) async fn take_place(
 ) -> Result<Option<i64>, Error> {
     let put = requests::put(place, value.cloned().unwrap_or_default());
     let mut create = requests::if_created(place, put);
-    // This is always true, and makes each attempt unique. Otherwise all would get the first one's
-    // reply and think that they created the key, so the key would count too few calls.
+    // This comparison is always true, and makes each attempt unique. Otherwise every attempt would
+    // get the first one's reply and think that it had created the key, so the key would count too
+    // few calls.
     create.compare.push(Compare {
         key: place.key.clone(),
         target: CompareTarget::Version as i32,
@@ -49,7 +51,7 @@ pub(super) async fn take_place(
     }
 }
 
-/// The error for an attempt that may not create the key, and has found none.
+/// The error for an attempt that finds no contender's key, and may not create one.
 pub(super) async fn place_is_gone(call: &Call, lease: i64) -> Error {
     let text = "quorate: this `Idempotency-Key` has no place in the queue any more: call again with \
                 a new one [place_gone]";

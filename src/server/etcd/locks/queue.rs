@@ -22,12 +22,12 @@ use crate::etcd::call::Call;
 use crate::etcd::streams::OpenStream;
 use crate::etcd::{kv, leases};
 
-/// The lifetime of the lease that a request without one gets, as in etcd.
+/// The lifetime of the lease that is granted if the request names none, as in etcd.
 const LEASE_SECONDS: i64 = 60;
 
 type Reply = oneshot::Sender<Result<CampaignResponse, Error>>;
 
-/// Joins the queue, and waits to be its first. A candidate has a `value`.
+/// Joins the queue, and waits to be first in it. Only an election's candidate has a `value`.
 pub(super) async fn wait(
     call: &Call,
     name: Bytes,
@@ -161,7 +161,8 @@ impl Waiter {
         }
     }
 
-    /// Gives the key a candidate's value, unless it has it. Returns a header from after that.
+    /// Writes a candidate's value to the key, unless the key already has that value. Returns the
+    /// header of a read that has seen the value.
     async fn publish(&self, value: Option<&Bytes>) -> Result<Option<ResponseHeader>, Error> {
         let Some(value) = value else { return Ok(None) };
         loop {
@@ -176,8 +177,9 @@ impl Waiter {
         }
     }
 
-    /// Reads the key, and fails if the caller has left. A call that was held up on its way notices
-    /// here that it was given up. If it is held up later, its write needs the key as it was read.
+    /// Reads the key, and fails if the caller has left. So a delayed call notices here that its
+    /// client has given up. If the call is delayed after this read, its write succeeds only if the
+    /// key is unchanged.
     async fn read_for_write(&self) -> Result<(Option<ResponseHeader>, Option<KeyValue>), Error> {
         let mut response = kv::range(&self.call, requests::get(&self.place.key)).await?;
         if self.reply.as_ref().is_none_or(Reply::is_closed) {

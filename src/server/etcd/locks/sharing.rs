@@ -1,9 +1,10 @@
 //! Counts the calls that wait with one contender's key.
 //!
-//! The count is the key's version modulo [`CYCLE`]. Its value belongs to the candidate, and etcd's
-//! client libraries would take a second key for another contender. A new key has version 1, which
-//! counts its creator. A call joins with one write, and leaves with `CYCLE - 1` writes. These
-//! writes are one transaction, so watches see one event. Each runs only if the key is unchanged.
+//! The count is the key's version modulo [`CYCLE`]. It cannot be stored elsewhere: the key's value
+//! belongs to the candidate, and etcd's client libraries would mistake a second key for another
+//! contender. A new key has version 1, which counts its creator. A call joins with one write, and
+//! leaves with `CYCLE - 1` writes. These writes are one transaction, so watches see one event. Each
+//! transaction runs only if the key is unchanged.
 
 use bytes::Bytes;
 use quorate_core::kv::{Step, Transaction, WriteOp};
@@ -26,7 +27,7 @@ pub(super) fn join(entry: &KeyValue) -> WriteOp {
     if_unchanged(entry, vec![rewrite(entry, None)])
 }
 
-/// Takes a call away, and the key with the last one.
+/// Removes one call from the count. The last call deletes the key.
 pub(super) fn leave(entry: &KeyValue) -> WriteOp {
     let writes = match count(entry) {
         1 => vec![WriteOp::Delete { key: entry.key.clone(), return_previous: false }],
@@ -35,7 +36,7 @@ pub(super) fn leave(entry: &KeyValue) -> WriteOp {
     if_unchanged(entry, writes)
 }
 
-/// Sets the value. The count stays as it is, if it still `counts`.
+/// Sets the value. If `counts` is set, extra writes keep the count unchanged.
 pub(super) fn set_value(entry: &KeyValue, value: Bytes, counts: bool) -> WriteOp {
     let mut writes = vec![rewrite(entry, None); if counts { CYCLE - 1 } else { 0 }];
     writes.push(rewrite(entry, Some(value)));

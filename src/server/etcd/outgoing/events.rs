@@ -1,6 +1,6 @@
 //! Encodes watch responses. Events that several streams send are encoded once, while the node has
-//! memory for that, and only the header and the watch's id are encoded for each. Other events are
-//! encoded one at a time, as the client reads them.
+//! memory for that. Only the header and the watch's id are then encoded for each stream. Other
+//! events are encoded one at a time, as the client reads them.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -19,7 +19,7 @@ use crate::etcd::{Call, Encoding};
 const EVENTS_FIELD: u32 = 11;
 /// The size of a piece. Thousands of streams may each hold one, so it is small.
 const PIECE_BYTES: usize = 16 << 10;
-/// Events of more bytes than this are encoded for all streams on another thread.
+/// Shared events of more bytes than this are encoded on another thread.
 const MANY_BYTES: usize = 4 << 20;
 
 /// What is left to encode of a response.
@@ -69,7 +69,8 @@ impl Outgoing {
         Ok(Self { turn: Some(turn), ..outgoing })
     }
 
-    /// Also returns the memory that the response holds for itself at most.
+    /// Builds a watch's response. Also returns the most memory that it holds, not counting shared
+    /// events.
     pub(super) fn of_events(
         encoding: Encoding,
         Message { response, shared }: Message,

@@ -48,10 +48,12 @@ pub(super) struct Outgoing {
 
 /// The rest of a response, which is encoded when it is needed.
 trait Parts: Send {
-    /// Appends the next part to `piece`, or returns it if it exists already. Some part must be left.
+    /// Appends the next part to `piece`, or returns the part if its bytes exist already. Call it
+    /// only while a part is left.
     fn next_part(&mut self, piece: &mut BytesMut) -> Result<Option<Bytes>, Lost>;
 
-    /// The values for which the parts that begin within the next `bytes` would wait for the disk.
+    /// The large values that must be read from disk for the parts that begin within the next
+    /// `bytes`.
     fn values_on_disk(&self, bytes: usize) -> Option<LargeValues>;
 }
 
@@ -116,7 +118,8 @@ impl Outgoing {
         if size <= PIECE_BYTES {
             return Ok(Self::of(encoding.encode(&response), None));
         }
-        // Never refuse after a write: that would mean "nothing was done". A write's result is limited.
+        // Never refuse after a write: that would mean "nothing was done". A write's result has a
+        // limited size, so it needs no turn.
         let turn = if call.has_written.get() { None } else { Some(take_turn(call, size).await?) };
         elsewhere(move || Self::of(encoding.encode(&response), turn)).await
     }
@@ -168,7 +171,7 @@ impl Outgoing {
         self.read_whole()
     }
 
-    /// The values for which the next `bytes` would wait for the disk.
+    /// The large values that must be read from disk for the next `bytes`.
     fn values_on_disk(&self, bytes: usize) -> Option<LargeValues> {
         let lacking = bytes.min(self.length).saturating_sub(self.encoded.len());
         self.parts.as_ref().filter(|_| lacking > 0)?.values_on_disk(lacking)
@@ -186,8 +189,8 @@ impl Outgoing {
         whole.freeze()
     }
 
-    /// Adds parts to what is encoded, until that is a piece. A long part that exists already is not
-    /// copied: it replaces `encoded`, and the piece before it is returned.
+    /// Adds parts to `encoded` until it has the size of a piece. A long part that exists already is
+    /// not copied: it replaces `encoded`, and the bytes before it are returned.
     fn fill(&mut self) -> Option<Bytes> {
         let parts = self.parts.as_mut()?;
         let mut piece = BytesMut::with_capacity(self.length.min(self.piece_bytes + (8 << 10)));
@@ -218,7 +221,8 @@ impl Outgoing {
             self.length -= piece.len();
             return Some(piece);
         }
-        // The last part of a piece may overshoot by a little, which is not worth a piece.
+        // The last part may make a piece a little too long. That excess is not worth a separate
+        // piece.
         let is_last = self.encoded.len() < 2 * self.piece_bytes;
         let piece =
             self.encoded.split_to(if is_last { self.encoded.len() } else { self.piece_bytes });
@@ -235,7 +239,7 @@ async fn take_turn(call: &Call, bytes: usize) -> Result<Turn, Error> {
     Ok(call.client.take(&call.gateway().budgets.responses, bytes).await?)
 }
 
-/// Runs work that would hold up the thread's other clients.
+/// Runs work on another thread, because it would hold up this thread's other clients.
 async fn elsewhere<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {

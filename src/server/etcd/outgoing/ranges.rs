@@ -64,7 +64,7 @@ impl Outgoing {
         Ok(Self { turn: Some(take_turn(call, held).await?), ..outgoing })
     }
 
-    /// Also returns the memory that the response holds.
+    /// Builds a range's response. Also returns the memory that the response holds.
     pub(super) fn of_range(encoding: Encoding, Listed { range, values }: Listed) -> (usize, Self) {
         let RangeResponse { header, kvs, more, count } = range;
         let head = encoding.encode(&RangeResponse { header, ..RangeResponse::default() });
@@ -84,7 +84,7 @@ impl Outgoing {
         }
         assert!(later.next().is_none(), "a value of a range has no entry");
         let keys: usize = kvs.iter().map(|entry| size_of::<KeyValue>() + entry.key.len()).sum();
-        // These stay in memory even if they are overwritten.
+        // The response keeps these values in memory even if their keys are overwritten.
         let present: usize = kvs.iter().map(|entry| entry.value.len()).sum();
         let held = keys + present + size_of_val(&values[..]) + longest + 2 * PIECE_BYTES;
         let entries = kvs.into_iter();
@@ -127,8 +127,9 @@ impl Parts for Entries {
     }
 }
 
-/// The JSON before and after the entries, from an object with the fields before and one with those
-/// after. A range that has entries has a header and a count, so neither is empty.
+/// The JSON before and after the entries. `head` is an object with the fields that precede them,
+/// and `tail` one with the fields that follow. A range that has entries has a header and a count,
+/// so neither object is empty.
 fn around_list(head: &[u8], tail: &[u8]) -> (Bytes, Bytes) {
     let head = [&head[..head.len() - 1], br#","kvs":["#].concat();
     (head.into(), [b"],", &tail[1..]].concat().into())

@@ -16,7 +16,8 @@ pub(super) fn entry(encoding: Encoding, entry: &KeyValue, value: usize) -> usize
     }
 }
 
-/// The same for an event, whose new and previous entry lack values of these sizes.
+/// The size of `event` as an element of a list, once its new and previous entry have values of
+/// these sizes.
 pub(super) fn event(encoding: Encoding, event: &Event, values: [usize; 2]) -> usize {
     if encoding == Encoding::Json {
         return json::encode(event).len() + values.map(json_value).iter().sum::<usize>();

@@ -19,7 +19,7 @@ pub(super) struct Conditions {
     pub(super) is_stopping: bool,
     /// No write has reached this node for a long time.
     pub(super) lacks_leader: bool,
-    /// The cause is this node's disk, and other nodes are known to go on.
+    /// The cause of `lacks_leader` is this node's disk, and other nodes are known to make progress.
     pub(super) is_left_behind: bool,
     token_changes: u64,
 }
@@ -36,7 +36,8 @@ pub(super) fn subscribe(api: &Rc<Api>) -> Receiver<Conditions> {
         monitor.sender.send_replace(Conditions::default());
         tasks::spawn(run(Rc::clone(api)));
     }
-    // Streams see only changes, so clear the conditions: one that still holds is then sent again.
+    // Streams notice only changes, so clear the conditions. Any condition that still holds is then
+    // sent again.
     monitor.sender.send_if_modified(|conditions| {
         conditions.is_stopping = false;
         conditions.lacks_leader = false;

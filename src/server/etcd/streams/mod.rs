@@ -62,7 +62,8 @@ impl OpenStream {
         if must_end { Err(self.cannot_serve()) } else { Ok(()) }
     }
 
-    /// Clients give a watch up after `no leader`, so they get that only if no node could serve it.
+    /// Clients give a watch up after `no leader`, so that error is returned only if no other node
+    /// could serve the watch.
     fn cannot_serve(&self) -> Error {
         let view = &self.call.gateway().view;
         let text = match view.leader() {
@@ -116,7 +117,7 @@ where
 pub(super) enum Source {
     /// This node's state.
     State,
-    /// The leader, even if this node's disk hangs.
+    /// The leader. Such a stream works even if this node's disk hangs.
     Leader,
 }
 

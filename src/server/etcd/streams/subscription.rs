@@ -18,7 +18,7 @@ pub(crate) struct Subscription {
     /// The number and size of the events that `next` has returned last.
     events: usize,
     bytes: usize,
-    /// Whether the node has asked for a report among them.
+    /// Whether the notices that `next` returned last included a request for a report.
     is_asked: bool,
 }
 

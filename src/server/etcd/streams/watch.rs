@@ -64,7 +64,8 @@ struct Watching {
     /// How many watches have lost their right, and are still to be ended at the node.
     denied: usize,
     opened: Instant,
-    /// Whether a response lacked a value. The client resumes on a new stream, and is refused there.
+    /// Whether a response was spoiled by a lost value. The client resumes on a new stream, and is
+    /// refused there.
     is_spoiled: Arc<AtomicBool>,
 }
 
@@ -127,7 +128,8 @@ impl Watching {
         }
         let access = &call.gateway().view.access;
         if let Err(error) = call.authenticate() {
-            // A user's client logs in again if its stream breaks, but takes other errors as final.
+            // A client that logged in as a user logs in again if its stream breaks, but treats
+            // other errors as final.
             let has_users = access.get().is_some_and(|(access, _)| access.users().is_enabled);
             return Err(if has_users { LOGIN_ENDED } else { error });
         }

@@ -31,8 +31,8 @@ fn content_policy(request: &HttpRequest) -> String {
     )
 }
 
-/// Browsers apply `Strict-Transport-Security` to all ports of a host. From a port of its own, a
-/// node would lock users out of the host's other, unencrypted services.
+/// Browsers apply `Strict-Transport-Security` to all ports of a host. If a node on another port
+/// than the default sent it, users would be locked out of the host's other, unencrypted services.
 fn is_default_port(request: &HttpRequest) -> bool {
     let host =
         request.headers().get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());

@@ -40,7 +40,7 @@ export class Actions {
     const { node, link = "" } = target.dataset;
     if (node) this.showNode(`n${node}`);
     else this.showLink(link.split(" "));
-    // Not the first button: a second press of the same key would kill the node.
+    // Focus the row, not its first button, or a second press of the same key would kill the node.
     this.row.focus();
   }
 

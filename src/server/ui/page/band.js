@@ -14,7 +14,7 @@ const STATES = new Map([
   ["away", "away"],
   ["unknown", "not known"],
 ]);
-/** The lengths of a band, in seconds. The shortest that holds all that is known is used. */
+/** The possible lengths of a band, in seconds. The shortest that fits all known data is used. */
 const SPANS = [30, 60, 120, 300];
 /** The least width of a period, in percent. An election takes only milliseconds. */
 const THINNEST = 0.6;
@@ -36,7 +36,7 @@ function drawBand(id, marks, start, now) {
   const periods = periodsOf(marks, start, now);
   const label = `n${id}: ${periods.slice(-4).map(describe).join("; ") || "not known"}`;
   const isAlarming = (/** @type {Period} */ { state }) => state === "asks" || state === "away";
-  // These are drawn last, so that their neighbours do not cover the short ones.
+  // Alarming periods are drawn last, so that their neighbours do not cover the short ones.
   periods.sort((a, b) => Number(isAlarming(a)) - Number(isAlarming(b)));
   const parts = periods.map((period) => {
     const left = Math.min(100 - THINNEST, percent(period.from));

@@ -64,7 +64,7 @@ export class Clients {
   constructor(nodes, view, put) {
     this.nodes = nodes;
     this.put = put;
-    // On the view, because a redraw keeps the old elements with their old listeners.
+    // Listen on the view, because a redraw keeps the old elements with their old listeners.
     view.addEventListener("pointerdown", (event) => (this.#aimedAt = dataOf(event).close ?? ""));
     view.addEventListener("click", (event) => this.#click(event));
   }
@@ -152,7 +152,7 @@ function caveats({ nodes, is_limited: isLimited }) {
   return isLimited ? [...lines, element("p", { class: "soft" }, limited)] : lines;
 }
 
-/** A program that stands out only in the sum of its connections. @param {Client} sum */
+/** Draws a program that stands out only when its connections are added up. @param {Client} sum */
 function drawProgram(sum) {
   const connections = counted(sum.connections + sum.closed_connections);
   return element(

@@ -146,7 +146,7 @@ export class Editor {
     say(`${cause}. Write again to overwrite the current value.`);
     const box = valueBox(current, "text", marked(theirs, yours));
     const own = marked(yours, theirs);
-    // What the two have in common would give a Secret away.
+    // Highlighting what the two values have in common would reveal a Secret.
     const isHidden = [current.value, asBytes(yours)].some((value) => isSecret(current.key, value));
     this.#problem.append(
       element(

@@ -1,4 +1,4 @@
-// Draws the header: the verdict, how long writes have stopped, the alarms, and ways out.
+// Draws the header: the verdict, how long writes have stopped, the alarms, and other nodes' links.
 
 import { element, morph } from "./draw.js";
 import { verdictOf } from "./verdict.js";
@@ -74,10 +74,16 @@ function link({ id, client }) {
   return element("a", { href: `${location.protocol}//${client}/ui/${location.hash}` }, `n${id}`);
 }
 
-/** Members soon refuse the page of a removed node. @param {Nodes} nodes */
+/**
+ * Whether the node that served this page was removed. Members soon refuse such a page.
+ * @param {Nodes} nodes
+ */
 const hasLeft = ({ home, members }) => home !== undefined && !members.some(({ id }) => id === home);
 
-/** A link works where the page's own requests are forbidden. @param {Nodes} nodes */
+/**
+ * Links to other members' pages, which work even if this page's requests are forbidden.
+ * @param {Nodes} nodes
+ */
 function links(nodes) {
   const { members, home } = nodes;
   const others = members.filter(({ id }) => id !== home).map(link);

@@ -40,7 +40,7 @@ export const folderOf = (key) => key.slice(0, key.lastIndexOf(SLASH) + 1);
 
 /** @param {Place} place */
 export function addressOf({ folder, find, isFlat, key, form, pane }) {
-  // A final slash means a folder, so a key's own is encoded.
+  // A final slash means a folder, so a slash at the end of a key is encoded.
   const path = key ? encoded(key).replace(/\/$/, "%2F") : encoded(folderOf(folder));
   const options = [
     !sameBytes(folder, folderOf(key ?? folder)) && `in=${encoded(folder)}`,

@@ -1,4 +1,5 @@
-// The list of keys. Beside writes, it reads the names around the visible ones again.
+// The list of keys. While the store changes, it rereads the names around the visible ones. A watch
+// would send every written value, so its cost would grow with the cluster's load.
 //
 // A watch would send every written value, so its cost would grow with the cluster's load.
 

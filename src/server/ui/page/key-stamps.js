@@ -10,7 +10,7 @@ import { valueText } from "./values.js";
  *   lease?: string}} Stamp
  */
 
-/** How long a pane waits, so that its lines do not move. Later answers are filled in. */
+/** How long a pane waits for these, so that its lines do not jump. Later answers are filled in. */
 const PATIENCE_MS = 300;
 /** Stands for the revision of the deletion that is the key's last change. */
 export const LAST = 0;

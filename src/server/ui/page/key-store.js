@@ -131,7 +131,7 @@ function isAsSeen(entry, seen) {
 }
 
 /**
- * A compare-and-swap that keeps a deleted key's lease, and can give it back to the key.
+ * A compare-and-swap that keeps a deleted key's lease alive, so that an undo can reattach it.
  * @param {Store} writer
  * @param {Uint8Array} key
  * @param {Entry | null} before
@@ -142,7 +142,7 @@ async function swap(writer, key, before, wanted) {
   if ((before && wanted) || !(before ?? wanted)?.lease) {
     return writer.call("compare_and_swap", { key, expect, value: wanted?.value ?? null });
   }
-  // Only the delete of a range leaves a lease that would end with its key.
+  // A lease may end with its last key. Only `delete_range` removes the key and keeps the lease.
   const write = wanted
     ? { put: { key, value: wanted.value, lease: wanted.lease } }
     : { delete_range: { start: key, end: Uint8Array.from([...key, 0]) } };
@@ -161,7 +161,8 @@ async function swap(writer, key, before, wanted) {
 }
 
 /**
- * Watches the past, because no read finds a deleted key without knowing its revision.
+ * Finds a key's deletions by watching past revisions. A read cannot find a deleted key without
+ * knowing its revision.
  * @param {import("./client/socket.js").Socket} socket
  * @param {Uint8Array} key
  * @param {number} from
@@ -187,7 +188,7 @@ async function readDeletions(socket, key, from, until) {
       if (!error) continue;
       const failure = errorFrom(error);
       if (!(failure instanceof Compacted)) throw failure;
-      // Beside writes, the start of the history moves. Each attempt aims further ahead of it.
+      // New writes move the start of the history, so each attempt starts further ahead of it.
       watchFrom(failure.revision + 4 ** (id - 1) - 1);
     }
   }

@@ -16,7 +16,7 @@ const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 export class Usage {
   /** The words beside each folder, by its encoded name. @type {Map<string, string>} */
   sizes = new Map();
-  /** Undefined while no request is known for the list. @type {{revision: number} | undefined} */
+  /** Undefined until sizes are requested for this list. @type {{revision: number} | undefined} */
   #asked;
   #dueAt = 0;
   #isPending = false;

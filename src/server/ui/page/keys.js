@@ -129,7 +129,7 @@ export class Keys {
     else this.#setPane(this.#newPane());
   }
 
-  /** Goes to a place that the browser's Back returns from. @param {Partial<Place>} changes */
+  /** Goes to a place, and adds it to the browser's history. @param {Partial<Place>} changes */
   go(changes) {
     this.place = { ...this.place, ...changes };
     const address = addressOf(this.place);

@@ -10,7 +10,10 @@ import { asText } from "./values.js";
 /** @param {Uint8Array} bytes */
 const beginning = (bytes) => String.fromCharCode(...bytes.subarray(0, 200));
 
-/** Undefined for other values, and for a damaged envelope. @param {Uint8Array} value */
+/**
+ * Describes a Kubernetes value. Undefined if it is damaged or not from Kubernetes.
+ * @param {Uint8Array} value
+ */
 export function factsOf(value) {
   const head = beginning(value);
   const [, provider, key] = /^k8s:enc:(\w+):v\d+:([!-9;-~]+):/.exec(head) ?? [];
@@ -23,7 +26,7 @@ export function factsOf(value) {
 }
 
 /**
- * The key and the first bytes count too, so that a damaged Secret is not shown.
+ * Whether a value is a Secret. Also checks the key and the first bytes, to hide a damaged Secret.
  * @param {Uint8Array} key
  * @param {Uint8Array} value
  */

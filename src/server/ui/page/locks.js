@@ -27,7 +27,7 @@ const UNITS = [
 ];
 
 export class Locks {
-  /** Draws the last answer. Older nodes have none. */
+  /** Draws the last answer. Older nodes do not report locks. */
   draw = () => element("section");
   #dueAt = 0;
 
@@ -92,7 +92,7 @@ function who({ value_base64: value, by }) {
 /** @param {Contender} contender */
 function duration({ for_ms: ms, is_exact: isExact }) {
   if (ms === null) return undefined;
-  // From two of a unit on, rounding to it says enough.
+  // Use the largest unit that fits at least twice, so that rounding loses little.
   const [unit, size] = UNITS.find(([, length]) => ms >= 2 * length) ?? ["s", 1000];
   return `${isExact ? "" : "about "}${counted(Math.round(ms / size))}\u00a0${unit}`;
 }

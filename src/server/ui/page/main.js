@@ -77,7 +77,7 @@ const play = new Play(part("play"), scene, nodes, draw);
 const locks = new Locks(nodes);
 const timeline = new Timeline(nodes);
 
-/** Drops all that the previous node has reported, because a first update deletes nothing. */
+/** Drops the previous node's state, because the next node's first update deletes no fields. */
 function forgetNode() {
   const { newest, rates } = scene;
   for (const name of Object.keys(scene)) Reflect.deleteProperty(scene, name);

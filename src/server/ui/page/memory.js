@@ -6,7 +6,7 @@
 /** The most failovers, and the most marks of a band, that are kept. */
 const FAILOVERS = 60;
 const MARKS = 600;
-/** Two accounts of a term that are further apart, in milliseconds, are of different clusters. */
+/** Two reports of one term that are more milliseconds apart come from different clusters. */
 const SAME_TIME = 60_000;
 
 /** @type {Required<Story>} */
@@ -27,7 +27,7 @@ function fillGaps(marks, earlier) {
   return filled.filter(([, state], place) => state !== (filled[place - 1]?.[1] ?? "unknown"));
 }
 
-/** Of two accounts of a failover, the one with more witnesses stays. @param {Story} story */
+/** Of two reports of a failover, keeps the one with more witnesses. @param {Story} story */
 function keepFailovers(story) {
   const entries = structuredClone(story.entries ?? {});
   const failovers = Object.entries(known.entries).filter(([, entry]) => entry.term);

@@ -25,7 +25,7 @@ export function isRoutine(changes) {
 /** @param {number} step */
 function moveDots(step) {
   if (document.hidden || reducedMotion.matches || document.body.classList.contains("old")) return;
-  // The styles turn the step into a shift. It is kept on the body, where a redraw leaves it alone.
+  // CSS turns the step into an offset. The step is stored on `body`, which redraws do not touch.
   if (document.querySelector(".flow")) document.body.dataset.step = String(step);
 }
 

@@ -19,7 +19,7 @@ const TURNS = new Map([
 /** @type {Record<string, number>} */
 const ARROWS = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1 };
 
-/** The explanation of each turning point, by its place. @param {Film} film */
+/** The explanation of each turning point, by the index of its step. @param {Film} film */
 function turningPoints(film) {
   const placeOf = (/** @type {string} */ kind) =>
     film.steps.findIndex(({ what, nodes }) => what === kind && nodes.includes(film.new));
@@ -97,7 +97,7 @@ export class Player {
     ];
   }
 
-  /** The slider shows true distances, and snaps to the nearest step. */
+  /** The slider is proportional to time, and snaps to the nearest step. */
   onSlide() {
     const distances = this.film.steps.map(({ at }) => Math.abs(at - Number(this.slider.value)));
     this.goTo(distances.lastIndexOf(Math.min(...distances)));

@@ -3,7 +3,7 @@
 import { notify } from "./notice.js";
 
 const VIEWS = ["cluster", "keys", "clients", "members", "held", "metrics", "events", "film"];
-/** The words on the page that differ from a view's name, which people type, too. */
+/** Other names for views: people also type the labels that they see on the page. */
 const ALIASES = new Map([
   ["", "cluster"],
   ["sessions", "held"],

@@ -15,7 +15,7 @@ const ROWS = 200;
 const date = (ms) => new Date(ms).toLocaleString("sv");
 
 export class Timeline {
-  /** Draws the last answer. Older nodes have none. */
+  /** Draws the last answer. Older nodes do not report a timeline. */
   draw = () => element("div");
   #dueAt = 0;
 
@@ -63,7 +63,7 @@ export function drawFacts(scene) {
   const { size = 0, quota = 0 } = nodes.find((node) => node.quota && !node.away) ?? {};
   const backup = Math.max(0, ...nodes.map((node) => node.backup ?? 0));
   const end = Math.min(...nodes.map((node) => node.certificate ?? Infinity));
-  // The shortest lag comes last, and so counts: it is from the newest report.
+  // The shortest lag is from the newest report. It is sorted last, so that the map keeps it.
   const archives = nodes.flatMap((node) => (node.away ? [] : (node.archives ?? [])));
   const lags = new Map(archives.sort((one, other) => other[1] - one[1]));
   const facts = [

@@ -5,7 +5,7 @@ import { element } from "./draw.js";
 /** @typedef {import("./nodes.js").Nodes} Nodes */
 /** @typedef {{name: string, role: string, prefixes: number[][]}} Rights */
 
-/** Assumed without a token, or if the node does not say. It checks each request anyway. */
+/** Assumed without a token, or if the node reports no rights. The node still checks requests. */
 const UNLIMITED = { name: "", role: "operator", prefixes: [] };
 
 /** Undefined until a node has accepted the page. @type {Rights | undefined} */

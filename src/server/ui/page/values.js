@@ -84,7 +84,11 @@ function hex(bytes) {
   return rows.join("\n");
 }
 
-/** Kubernetes' envelope can be valid UTF-8. @param {Uint8Array} value @param {string} form */
+/**
+ * Whether to show a hex dump. "auto" also does so for Kubernetes' envelope, even if it is UTF-8.
+ * @param {Uint8Array} value
+ * @param {string} form
+ */
 export function isHex(value, form) {
   const text = asText(value);
   return form === "hex" || text === undefined || (form === "auto" && text.startsWith("k8s\0"));

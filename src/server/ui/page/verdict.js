@@ -44,7 +44,7 @@ function withoutNode(scene, nodes) {
 }
 
 /**
- * A node without a quorum is believed only after the nodes that it misses have been asked.
+ * Trusts a node's report of a lost quorum only after asking the nodes that it cannot reach.
  * @param {Verdict} own
  * @param {Scene} scene
  * @param {Nodes} nodes

@@ -94,7 +94,8 @@ fn seen_by_others(
     marks.chain(closed.map(|it| (it.at, State::Away))).collect()
 }
 
-/// A node leads from its election until the next failover begins, whatever it believes itself.
+/// The marks of the times in which `node` led. It leads from its election until the next failover
+/// begins, even if it still believes that it leads.
 fn reigns(
     timeline: &Timeline,
     failovers: &[Failover],

@@ -192,7 +192,8 @@ fn reason(why: &str) -> Option<Cause> {
     causes.into_iter().find(|(reason, _)| reason.to_string() == why).map(|(_, cause)| cause)
 }
 
-/// When the hand-over to `new` began, if that is how it won. A successor asks for no pre-votes.
+/// When the hand-over to `new` began, if `new` won by a hand-over. Such a successor asks for no
+/// pre-votes.
 fn hand_over(before: &[Record], new: u64) -> Option<u64> {
     let has_failed = |it: &Record| match it.event.what {
         Kind::KeepsLeading => true,

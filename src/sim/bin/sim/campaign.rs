@@ -86,7 +86,8 @@ pub(crate) fn campaign(args: &Args) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Runs only the workload with gateways, on one core. For a single seed, it prints the story's end.
+/// Runs only the workload with gateways, on one core. For a single seed, it also prints the last
+/// events of the run.
 pub(crate) fn gateways(seeds: Range<u64>, last: usize) -> ExitCode {
     let mut coverage = Coverage::default();
     let mut failures = 0;

@@ -51,7 +51,7 @@ struct Hunt<'a> {
     commit: &'a str,
 }
 
-/// Hunts the chosen bugs, and with `is_kept` records those that were found.
+/// Hunts the chosen bugs. If `is_kept` is set, it records those that were found.
 pub(crate) fn hunt(options: &Options, is_kept: bool) -> ExitCode {
     let records = ledger::read().mutants;
     let hunts = options.mutants.iter().map(|wish| {
@@ -127,7 +127,8 @@ impl Hunt<'_> {
         let plan = Plan::of_seed(seed, Wish::default());
         mutant::arm(Some(self.bug));
         let mut found = world::run(&plan, false).watch.violation?.invariant;
-        // A run ends at its first violation, so another claim may have hidden this one.
+        // A run ends at its first violation, so another claim may have failed before the expected
+        // one.
         if let Some(claim) = claim.filter(|claim| *claim != found) {
             found = world::run_with_one_claim(&plan, claim).watch.violation?.invariant;
         }

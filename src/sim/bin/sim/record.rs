@@ -1,4 +1,4 @@
-//! Chooses planted bugs, has them hunted in a copy of the sources, and keeps the records.
+//! Chooses planted bugs, runs the hunt for them in a copy of the sources, and records the results.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use crate::ledger::{self, Ledger};
 use crate::page;
 use crate::plant::{self, all_bugs};
 
-/// How many bugs of a sample change with the commit.
+/// How many bugs a sample adds that depend on the commit, so that each commit tests different ones.
 const ROTATING: usize = 20;
 
 /// The kind and the name of what has found a bug.
@@ -37,7 +37,7 @@ pub(crate) fn finder_of(by: &str) -> Finder<'_> {
     named("script `").map(Finder::Script).or(named("test `").map(Finder::Test)).unwrap_or(claim)
 }
 
-/// Hunts the bugs that `choice` names, and with `is_kept` writes the ledger and the pages.
+/// Hunts the bugs that `choice` names. If `is_kept` is set, it writes the ledger and the pages.
 pub(crate) fn hunt(choice: &str, is_kept: bool) -> ExitCode {
     let commit = ledger::commit();
     let hunted = chosen(choice, &ledger::read(), &commit).and_then(|bugs| {

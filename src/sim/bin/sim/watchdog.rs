@@ -1,5 +1,5 @@
-//! Ends the program if a run never ends, and names the run. A loop in the code under test would
-//! otherwise hold up a campaign or a hunt without a word.
+//! Ends the program if a run never ends, and names the run. An endless loop in the code under test
+//! would otherwise block a campaign or a hunt without any message.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 /// A run takes at most seconds, so this leaves room for a very busy machine.
 const LONGEST_RUN: Duration = Duration::from_secs(600);
 
-/// Does the work of the run that is described by `run`.
+/// Runs `work`, and exits if it takes too long. `run` names the run in the message.
 pub(crate) fn watched<T>(run: String, work: impl FnOnce() -> T) -> T {
     within(LONGEST_RUN, work, move || {
         eprintln!("sim: {run} has not ended after {} minutes", LONGEST_RUN.as_secs() / 60);

@@ -135,8 +135,8 @@ impl Run {
         wgl::check(&self.history, BUDGET)
     }
 
-    /// Asserts that all checks pass. Returns how many unknown writes took effect: exactly according
-    /// to the log, and at least according to the answers.
+    /// Asserts that all checks pass. Returns how many unknown writes took effect: the exact number
+    /// from the log, and the lower bound from the answers.
     #[track_caller]
     fn passes(&self) -> (u64, u64) {
         let exact = witness::check_with_log(&self.history, &self.log).unwrap();
@@ -153,8 +153,8 @@ impl Run {
         (found, exact, matches!(self.wgl(), Verdict::Violation(_)))
     }
 
-    /// Asserts that all checks fail: the witness check with `found`, the check with the log with
-    /// `exact`.
+    /// Asserts that all checks fail. The witness check must report the rule `found` without the
+    /// log, and the rule `exact` with it.
     #[track_caller]
     fn fails(&self, found: Rule, exact: Rule) {
         assert_eq!(self.broken(), (Some(found), Some(exact), true));

@@ -91,7 +91,7 @@ fn without_budget_the_order_of_the_indexes_counts_only_if_it_explains_all() {
     let unknown = Verdict::Unknown { key: bytes("k"), steps: 1 };
     assert_eq!(wgl::check_or_guess(&run.history, 1), unknown, "an answer is not explained");
     run.history = good;
-    // The second put ends before the first is called: its index is a lie.
+    // The second put ends before the first is called, so their indexes contradict real time.
     run.history[0].invoked = 35;
     run.history[0].ended = Some(38);
     assert_eq!(wgl::check_or_guess(&run.history, 1), unknown, "real time is not kept");

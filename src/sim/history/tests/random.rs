@@ -16,7 +16,7 @@ enum Ending {
     Refused,
 }
 
-/// One operation. It takes effect at the time of ten times its position in the list.
+/// One operation. It takes effect at the time `10 * n`, where `n` is its position in the list.
 #[derive(Clone, Debug)]
 struct Step {
     op: Op,

@@ -31,7 +31,8 @@ struct Feed {
 }
 
 impl Feed {
-    /// The claim of that id, on three nodes that have just started with the same first entry.
+    /// Checks the claim with this id, on three nodes that have just started with the same first
+    /// entry.
     fn of(id: &str) -> Self {
         let claim = all().into_iter().find(|claim| claim.id() == id).unwrap();
         let mut feed = Self { known: Known::default(), claim };

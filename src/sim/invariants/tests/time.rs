@@ -27,7 +27,7 @@ impl Feed {
         self.tell(&Fact::Applied { node: NODE, entry: &entry, waiter: None, result: None, hash: 0 })
     }
 
-    /// The claim of that id, with a session of 3,500 ms that was opened at 1,000 ms.
+    /// Checks the claim with this id, with a session of 3,500 ms that was opened at 1,000 ms.
     fn with_session(id: &str) -> Self {
         let mut feed = Self::of(id);
         let entry = &first()[0];

@@ -1,4 +1,5 @@
-//! The client's side of connections, with the rival attempts of a race and with probes.
+//! The client's side of connections, including probes and the attempts that race each other to
+//! connect.
 
 use std::time::Duration;
 
@@ -47,7 +48,8 @@ fn node_of(address: &str) -> NodeId {
 pub(crate) struct Races {
     /// The attempts that compete with the main connection while that is being opened.
     rivals: Vec<u64>,
-    /// The probe's attempts, the preferred one first. Later only the winner.
+    /// The probe's connection attempts, the preferred one first. Once an attempt wins, only it
+    /// remains.
     probe: Vec<u64>,
 }
 
@@ -224,8 +226,9 @@ impl Clients {
     }
 
     pub(crate) fn hand_to_client(&mut self, cluster: &mut Cluster, conn: u64, frame: &Bytes) {
-        // If commits take longer than the keep-alive interval, each answer triggers another
-        // keep-alive, and the log would never stop growing.
+        // Drop answers once the cluster is silent. If commits take longer than the keep-alive
+        // interval, each answer would trigger another keep-alive, and the log would never stop
+        // growing.
         if cluster.silent {
             return;
         }

@@ -42,7 +42,7 @@ pub(crate) struct Clients {
     pub(crate) doubts: Vec<(u64, u64)>,
 }
 
-/// What the wall clock shows when a run begins, in microseconds.
+/// The wall-clock time at which a run begins, in microseconds.
 const SINCE_1970: u64 = 1 << 50;
 
 /// One client.

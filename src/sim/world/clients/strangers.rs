@@ -1,6 +1,6 @@
 //! Addresses that lead to a node of another cluster, for one connection at a time. That node
-//! welcomes or refuses any client, and the client must act on neither (I24). A *twin* has the name
-//! of the client's cluster, and answers at an address that the program did not give.
+//! welcomes or refuses any client, and the client must not act on either answer (I24). A *twin* is
+//! a cluster with the same name as the client's, at an address that the program did not give.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,8 @@ const OTHER_STORE: StoreId = StoreId(u64::MAX);
 const GIVEN: &str = "given";
 const LEARNED: &str = "learned";
 
-/// What a client knows of its cluster, and which of its connections have really reached another.
+/// What a client knows of its cluster, and which of its connections have in fact reached another
+/// cluster.
 pub(crate) struct Strangers {
     home: Home,
     conns: BTreeSet<u64>,
@@ -45,7 +46,8 @@ impl Clients {
         }
     }
 
-    /// Lets another cluster take a frame, if the connection leads there. Returns whether it does.
+    /// Passes a frame to another cluster, if the connection leads there. Returns whether it leads
+    /// there.
     fn reaches_stranger(&mut self, cluster: &mut Cluster, conn: u64, frame: &Bytes) -> bool {
         let percent = cluster.plan.workload.stranger_percent;
         let Some(known) = cluster.conns.get(&conn).filter(|_| percent > 0) else { return false };

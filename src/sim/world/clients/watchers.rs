@@ -72,7 +72,7 @@ impl Clients {
         }
     }
 
-    /// Has the first watcher start another watch at an old revision, unless it has many.
+    /// Makes the first watcher start another watch at an old revision, unless it already has many.
     pub(crate) fn watch_the_past(&mut self, cluster: &mut Cluster, chance: &mut Chance) {
         let leader = cluster.leader().and_then(|id| cluster.machine(id).process.as_ref());
         let Some(oldest) = leader.map(|process| process.state.history().oldest()) else { return };
@@ -99,8 +99,8 @@ impl Clients {
         cluster.observer.tell(now, &Fact::Watched { client: id, token, watch: &watch });
     }
 
-    /// Registers with the new store's invariants the watches that have not begun, or began in an
-    /// empty store. They must receive all events of the new store.
+    /// Finds the watches that have not begun, or began in an empty store, and registers them with
+    /// the new store's invariants. They must receive all events of the new store.
     pub(crate) fn tell_what_fits_any_store(&mut self, cluster: &mut Cluster) {
         for (client, watching) in &self.watchers {
             for (token, Followed { watch, told, .. }) in &watching.watches {

@@ -107,7 +107,8 @@ impl Clients {
         }
     }
 
-    /// Now and then sets, changes or removes the quota of some large values, at any node.
+    /// Now and then asks a random node to set, change or remove the quota of a prefix that has
+    /// large values.
     fn set_prefix_quota(&mut self, cluster: &mut Cluster) {
         let least = cluster.plan.storage.map_or(0, |storage| storage.prefix_quota_bytes);
         let mut chance = Chance::stream(cluster.plan.seed, "prefix quota", cluster.now, 0);
@@ -125,7 +126,7 @@ impl Clients {
         cluster.propose_encoded(node, command.encode(), None, None);
     }
 
-    /// Often turns a new watch into one of keys that seldom change.
+    /// Often changes a new watch so that it covers keys that seldom change.
     pub(crate) fn prefer_quiet_keys(&self, cluster: &Cluster, watch: &mut Watch, token: u64) {
         let mut chance = Chance::stream(cluster.plan.seed, "quiet keys", token, cluster.now);
         if cluster.plan.storage.is_none() || chance.percent(30) {

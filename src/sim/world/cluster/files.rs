@@ -1,5 +1,5 @@
 //! A node's files of large values. Retired files disappear once a full checkpoint has replaced the
-//! one that named them.
+//! checkpoint that referred to them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,7 +14,7 @@ pub(crate) struct Files {
     files: MemoryFiles,
     /// How many files were written.
     count: AtomicU64,
-    /// A checkpoint cannot find the files with a lower number.
+    /// The lowest file number that a checkpoint can still find.
     first: AtomicU64,
     spilled: AtomicU64,
     received: AtomicU64,

@@ -1,7 +1,8 @@
 //! What nodes learn when they connect: each other's disk and version.
 //!
-//! The real handshake identifies a disk by a random number that it gets at its first start. An old
-//! node runs the same core, but accepts only commands that [`crate::old_reader`] can decode.
+//! The real handshake identifies a disk by a random number that the disk gets at the node's first
+//! start. An old node runs the same core, but accepts only commands that [`crate::old_reader`] can
+//! decode.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -212,7 +213,7 @@ impl Cluster {
         }
     }
 
-    /// Operators add only nodes of the new version, so one that is removed comes back upgraded.
+    /// Marks removed nodes as upgraded, because operators add only nodes of the new version.
     pub(crate) fn upgrade_removed(&mut self, members: &Membership) {
         members.removed.iter().for_each(|node| self.install_new_version(*node));
     }
@@ -225,8 +226,8 @@ impl Cluster {
         }
     }
 
-    /// A process that starts knows only what its disk remembers. In a run without an upgrade, that
-    /// is the newest level.
+    /// Gives a starting process the levels that its disk has stored. In a run without an upgrade,
+    /// the stored level is always the newest.
     pub(crate) fn start_levels(&mut self, node: NodeId) {
         let machine = self.machine(node);
         let Some(process) = &machine.process else { return };
@@ -253,7 +254,7 @@ impl Cluster {
         machine.common_level = process.shared.levels(|levels| levels.common());
     }
 
-    /// Why a node refuses a request because of its own version.
+    /// The failure for a request that this node's own version does not support, if any.
     pub(crate) fn lacks_feature(&self, node: NodeId, op: &Op, is_etcd: bool) -> Option<Failure> {
         let is_lacking = if is_etcd {
             self.level(node) < V0_3

@@ -24,7 +24,7 @@ use crate::host::{EPOCH_US, Seen};
 use crate::old_reader;
 use crate::world::queue::Event;
 
-/// How far the wall clocks of neighbouring nodes are apart.
+/// The difference between the wall clocks of nodes with consecutive ids.
 const SKEW_US: u64 = 700_000;
 
 impl Cluster {
@@ -34,14 +34,15 @@ impl Cluster {
         self.schedule_drain(id);
     }
 
-    /// The same for what a peer or a disk reports.
+    /// Like `step`, for an input from a peer or a disk.
     pub(crate) fn feed(&mut self, id: NodeId, input: raft::Input) {
         self.step(id, Input::Raft(input));
     }
 
-    /// A running node's process with its clocks set, and the time that the replica gets.
+    /// Sets the clocks of a running node's process. Returns the process, and the time to give its
+    /// replica.
     pub(crate) fn wind(&mut self, id: NodeId) -> Option<(&mut Process, Moment)> {
-        // Restored stores rely on correct clocks for their revisions.
+        // Add no skew in a restored store, because it takes its revision from the clock.
         let unix_us = EPOCH_US + self.now + if self.is_restored { 0 } else { id.0 * SKEW_US };
         let now = self.now;
         let machine = self.machine_mut(id);
@@ -104,8 +105,8 @@ impl Cluster {
         }
     }
 
-    /// Shows the node its disk. At some ticks it also changes the distances, and starts a read that
-    /// only the invariants look at.
+    /// Updates what the node knows about its disk. At some ticks, also changes which members are
+    /// distant, and starts a read that only the invariants check.
     fn change_conditions(&mut self, id: NodeId) {
         self.change_surroundings(id);
         let (now, ids) = (self.now, self.ids());
@@ -122,8 +123,8 @@ impl Cluster {
         }
     }
 
-    /// Reports the tick of a leader that can advance the clock. Now and then it also gets a write
-    /// from a program that uses an id twice, which the simulated clients never do.
+    /// Reports the tick of a leader that can advance the clock. Now and then also sends that leader
+    /// a write with an id that was already used, which the simulated clients never do.
     fn tick_as_leader(&mut self, id: NodeId) {
         let process = self.machine(id).process.as_ref();
         let Some(term) = process.and_then(|it| it.replica.node().serving_term()) else { return };
@@ -191,7 +192,8 @@ impl Cluster {
             process.held_up.insert(conn);
             self.observer.sometimes(Sometimes::HeldUp);
         } else if old_reader::read(V0_2, command).is_ok() {
-            // Only a leader that has not caught up may postpone this, or clients would retry for ever.
+            // Only a leader that has not caught up may postpone a request. Otherwise clients would
+            // retry for ever.
             let checked = process.shared.with_upgrade(|it| check_proposal(command, None, it));
             assert!(
                 checked.as_ref() != Err(failure)
@@ -218,8 +220,8 @@ impl Cluster {
         self.step(node, Input::Propose(vec![Proposal { command, reply, place }]));
     }
 
-    /// At some ticks, changes a node's round trips and troubles. Some nodes claim to be stopping until
-    /// healed.
+    /// At some ticks, changes the round-trip times and the trouble that a node reports. Some nodes
+    /// claim to be stopping until the cluster is healed.
     pub(crate) fn change_surroundings(&mut self, node: NodeId) {
         if !self.plan.knobs.priorities || self.calm || !self.machine_mut(node).chance.percent(10) {
             return;

@@ -256,7 +256,7 @@ impl Cluster {
         process.map(|process| process.floor).unwrap_or_default()
     }
 
-    /// Call it when a node's state or its version has changed.
+    /// Updates a node's mark. Call this when its state or its version has changed.
     pub(crate) fn set_mark(&self, node: NodeId) {
         if let Some(process) = &self.machine(node).process {
             process.shared.set_mark(Mark::of(&process.state, self.floor(node)));
@@ -288,7 +288,7 @@ impl Cluster {
         self.feed(node, input);
     }
 
-    /// Applies a crash to the file. Now and then it is damaged altogether.
+    /// Applies a crash to the file `applied`. Now and then the whole file is lost.
     pub(crate) fn crash_floor(&mut self, node: NodeId, power: Power) {
         let mut chance = Chance::stream(self.plan.seed, "floor", node.0, self.now);
         if power == Power::Process {

@@ -158,7 +158,8 @@ impl Machine {
         }
     }
 
-    /// Gives the node's processes a mailbox and a clock that shows the true time, and checks T1.
+    /// Prepares the node for a gateway: its processes get a mailbox and an exact clock, and are
+    /// checked for T1.
     pub(crate) fn serve_gateway(&mut self, deadlines: Deadlines) {
         self.deadlines = Some(deadlines);
         self.clock.offset = 0;

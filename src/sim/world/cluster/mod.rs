@@ -41,7 +41,7 @@ mod snapshots;
 mod storage;
 pub(crate) mod timers;
 
-/// The nodes and all that lies between them.
+/// The nodes, and the links between them.
 pub(crate) struct Cluster {
     pub(crate) plan: Plan,
     /// True time, in microseconds.
@@ -62,7 +62,7 @@ pub(crate) struct Cluster {
     pub(crate) unreported: BTreeMap<u64, (usize, usize)>,
     /// When each entry was first applied, from index 1.
     pub(crate) executed_at: Vec<u64>,
-    /// The entries that were applied for the first time, if a workload takes them.
+    /// The entries that were applied for the first time. `None` unless a workload collects them.
     pub(crate) first_applied: Option<Vec<Entry>>,
     /// Whether new calls and faults have stopped.
     pub(crate) calm: bool,
@@ -114,7 +114,7 @@ impl Cluster {
         cluster
     }
 
-    /// Advances the time to the next event and returns that, if it is due by `end`.
+    /// Advances the time to the next event and returns that event, if it is due by `end`.
     pub(crate) fn next_event(&mut self, end: u64) -> Option<Event> {
         let Some((at, event)) = self.queue.pop_by(end) else {
             self.now = if self.queue.is_empty() { self.now } else { end };
@@ -137,7 +137,8 @@ impl Cluster {
         self.machines.get(&id).expect("only nodes that are there are named")
     }
 
-    /// In a quarter of the runs with gateways, snapshots and the events of watches come late.
+    /// Whether snapshots and watch events are delayed. This is so in a quarter of the runs with
+    /// gateways.
     pub(crate) fn is_late(&self, id: NodeId) -> bool {
         self.machine(id).process.as_ref().is_some_and(|process| process.mailbox.is_some())
             && Chance::stream(self.plan.seed, "late snapshots", 0, 0).percent(25)
@@ -209,7 +210,7 @@ impl Cluster {
     }
 
     /// Whether a quorum of voters, not counting `without`, still have their disks and checkpoints.
-    /// This must hold even if a learner that has just lost them is promoted.
+    /// This must hold even if a learner that has just lost its disk or checkpoint is promoted.
     pub(crate) fn can_go_on(&self, membership: &Membership, without: Option<NodeId>) -> bool {
         let there = |id| {
             let machine = self.machine(id);

@@ -1,4 +1,5 @@
-//! The links between nodes, one for each ordered pair, with their cuts, delays, losses and width.
+//! The links between nodes, one for each ordered pair, with their cuts, delays, losses and
+//! bandwidth.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,8 @@ pub(crate) struct Link {
     pub(crate) cuts: u64,
     /// How many active faults clog the link.
     pub(crate) clogs: u64,
-    /// Until when the link loses appends, as if it dropped large packets. The receiver lags.
+    /// Until this time the link loses appends, as if it dropped large packets. This makes the
+    /// receiver lag.
     loses_appends_until: u64,
     /// Whether the sender is connected.
     pub(crate) connected: bool,
@@ -336,8 +338,8 @@ impl Cluster {
         }
     }
 
-    /// Delays an append, and all that follows it, by the time that its bytes take. They begin to
-    /// arrive at `start`. Links are wide again when the faults end.
+    /// Delays an append, and all later messages, by the time that its bytes take to transmit. The
+    /// first bytes arrive at `start`. The bandwidth limit ends when the faults end.
     pub(crate) fn squeeze(&mut self, packet: &Packet, start: u64) -> u64 {
         let Packet { from, to, ref message, .. } = *packet;
         let Message::AppendEntries { entries, .. } = message else { return start };
@@ -366,7 +368,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a fast heartbeat on the receiver's connection, past the sender's other messages.
+    /// Sends a fast heartbeat on the receiver's connection, so that it overtakes the sender's other
+    /// messages.
     pub(crate) fn overtake(&mut self, from: NodeId, to: NodeId, message: Message) {
         let is_open = self.network.link(to, from).is_some_and(|link| link.connected);
         if !is_open || self.network.is_cut(from, to) || self.level(to) < V0_3 {

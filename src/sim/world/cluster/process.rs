@@ -36,7 +36,7 @@ pub(crate) struct Process {
     pub(crate) has_quota: bool,
     /// Whether watches are catching up from the history, one part at a time.
     pub(crate) catches_up: bool,
-    /// Whether the data directory was lost at the last tick.
+    /// Whether the data directory was missing at the last tick.
     pub(crate) is_secluded: bool,
     /// The sequence number of the last `Persist` that was reported to the checkers.
     pub(crate) staged: u64,
@@ -73,7 +73,7 @@ pub(crate) struct Process {
     /// The connections with a write that was refused because of an earlier one.
     pub(crate) held_up: BTreeSet<u64>,
     pub(crate) relays: Relays,
-    /// Only a process with a gateway has one.
+    /// `None` unless the process has a gateway.
     pub(crate) mailbox: Option<Mailbox>,
     /// Reads that arrived since the last drain and may use the read lease.
     pub(crate) leased: Vec<Ticket>,
@@ -81,7 +81,7 @@ pub(crate) struct Process {
     pub(crate) rests_until: Option<Moment>,
 }
 
-/// The number that stands for a process's gateway among its connections.
+/// The connection number that represents a process's gateway.
 pub(crate) const GATEWAY: u64 = u64::MAX;
 
 /// The results that wait until the process's gateway takes them.
@@ -166,10 +166,10 @@ pub(crate) struct Storing {
     pub(crate) changes: Option<Changes>,
 }
 
-/// Who waits for the answer to a command.
+/// The caller that waits for the answer to a command.
 #[derive(Clone, Debug)]
 pub(crate) enum Reply {
-    /// A request of the connection with this number and window. See
+    /// A client's request. `conn` is the connection's number and window. See
     /// [`Fact::Weighed`](crate::facts::Fact::Weighed) for `reached`.
     Client {
         conn: (u64, u64),

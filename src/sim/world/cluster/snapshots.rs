@@ -178,7 +178,8 @@ impl Cluster {
             return None;
         }
         let status = process.replica.node().status();
-        // The log may also overtake a snapshot after this check. Runs with gateways let that happen.
+        // The log may also overtake a snapshot after this check. To test that, runs with gateways
+        // sometimes skip the check.
         let is_checked = process.mailbox.is_none() || machine.chance.percent(50);
         if position.index < status.snapshot_floor && is_checked {
             let holds = !status.lacks_state;

@@ -144,7 +144,8 @@ impl Cluster {
         }
     }
 
-    /// Writes a checkpoint. Now and then it first retires all files of values, and is a full one.
+    /// Writes a checkpoint. Now and then it first retires all value files, and then writes a full
+    /// checkpoint.
     fn save(&mut self, id: NodeId, state: &StateMachine, changes: Option<Changes>) {
         let percent = self.plan.storage.map_or(0, |storage| storage.retire_percent);
         let is_due = Chance::stream(self.plan.seed, "retire", id.0, self.now).percent(percent);
@@ -282,7 +283,7 @@ impl Cluster {
         self.ids().into_iter().for_each(|node| self.start_capacities(node));
     }
 
-    /// Repeats a node's report to all that it can reach. Call this at each tick.
+    /// Repeats a node's capacity report to all nodes that it can reach. Call this at each tick.
     pub(crate) fn repeat_capacity(&mut self, from: NodeId) {
         if self.plan.storage.is_none() || self.now % REPORT_US >= self.plan.knobs.tick_ms * 1_000 {
             return;
@@ -304,7 +305,7 @@ impl Cluster {
         self.observer.tell(self.now, &Fact::QuotaHeard { node: to, from, quota_bytes });
     }
 
-    /// Reports a leader's proposal, if the quota concerns it.
+    /// Reports a leader's proposal, if the quota applies to it.
     pub(crate) fn weigh_proposed(&mut self, node: NodeId, command: &Bytes, is_admitted: bool) {
         let Some(process) = self.machine(node).process.as_ref().filter(|it| it.has_quota) else {
             return;
@@ -350,7 +351,7 @@ impl Cluster {
         self.observer.tell(self.now, &fact);
     }
 
-    /// Reports the history of the first node that has applied an entry.
+    /// Reports a node's history. Call this for the first node that applies an entry.
     pub(crate) fn tell_history(&mut self, node: NodeId) {
         let process = self.machines.get(&node).and_then(|it| it.process.as_ref());
         let Some(process) = process.filter(|_| self.plan.storage.is_some()) else { return };
@@ -367,7 +368,7 @@ impl Cluster {
     }
 }
 
-/// The key of a write of one key.
+/// The key, if the command writes a single key.
 fn written_key(command: &Bytes) -> Option<Bytes> {
     let command = Command::decode(command).ok()?;
     let command = if let Command::By { command, .. } = command { *command } else { command };

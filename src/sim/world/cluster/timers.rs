@@ -76,7 +76,7 @@ struct Leading {
     /// Set while the other nodes have committed the whole log. Holds this node's durable index, its
     /// last index, and the time by which it must step down.
     outrun: Option<([Index; 2], Moment)>,
-    /// Since when this leader has had each learner.
+    /// The time at which this leader first saw each learner.
     learners: BTreeMap<NodeId, Moment>,
 }
 
@@ -323,8 +323,8 @@ impl Leading {
     }
 }
 
-/// Whether a reply reports an empty log. From a voter that means a lost disk, so a leader must not
-/// count it, even if it is only a late reply from the time when that voter joined.
+/// Whether a reply reports an empty log. For a voter, an empty log means a lost disk. So a leader
+/// must not count such a reply, even if it is only a late one from when that voter joined.
 fn is_blank(reply: &Message) -> bool {
     match reply {
         Message::HeartbeatReply { last, .. } => *last == Index(0),
@@ -335,7 +335,7 @@ fn is_blank(reply: &Message) -> bool {
     }
 }
 
-/// Whether the node and the peers with a recent time in `times` are a quorum.
+/// Whether this node forms a quorum together with the peers whose time in `times` is recent.
 fn hears_quorum(
     times: &BTreeMap<NodeId, Moment>,
     now: Moment,

@@ -83,7 +83,8 @@ impl World {
     }
 
     fn write_after(&mut self, health: &Health) {
-        // Frames were dropped on open connections during the silence, which no real stream does.
+        // Remove the watchers: while clients were silent, their open connections dropped frames,
+        // which no real stream does.
         self.clients.watchers.clear();
         self.cluster.silent = false;
         self.clients.wake(&mut self.cluster, PROBE);

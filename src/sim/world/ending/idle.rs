@@ -7,7 +7,7 @@ use crate::coverage::Sometimes;
 use crate::world::World;
 use crate::world::server::Standing;
 
-/// A client that connects in the end and never calls.
+/// A client that connects at the end of the run and makes no calls.
 const NEWCOMER: u64 = 1_000_001;
 
 /// A client that has no reason to leave its node.

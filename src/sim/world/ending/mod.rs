@@ -70,7 +70,7 @@ impl World {
             (disks.sync_us + 4 * disks.jitter_us) * if disks.slow_millionths > 0 { 20 } else { 1 };
         let step = 2 * trip + 2 * sync + 2 * knobs.drain_us + knobs.apply_us + 1_000;
         let elections = 40 * knobs.election_timeout_ms * 1_000 * 1_000_000 / slowest;
-        // Tiny batches carry one entry in a round.
+        // With tiny batches, each round carries only one entry.
         let log = self.cluster.observer.known().committed.last().index.0 + 100;
         let entries = if knobs.batch_entries <= 3 || knobs.batch_bytes <= 1_000 { log } else { 64 };
         let applies = if knobs.apply_bytes <= 2_000 { log } else { 64 };
@@ -173,7 +173,8 @@ impl World {
         for (from, out) in &manner {
             for (to, into) in manner.iter().filter(|(to, _)| to != from) {
                 let inside = core.contains(from) && core.contains(to);
-                // 1: can only send, 2: can only receive, 3: both, otherwise neither.
+                // 1: can only send; 2: can only receive; 3: can do both; any other value: can do
+                // neither.
                 let speaks = core.contains(to) && [1, 3].contains(out) && !core.contains(from);
                 let listens = core.contains(from) && [2, 3].contains(into) && !core.contains(to);
                 let cuts = u64::from(!(inside || speaks || listens));
@@ -253,13 +254,15 @@ impl World {
     }
 
     /// Whether a healed member needs a snapshot only because the plan lets the log keep so little.
-    /// Each entry that is written during one transfer, such as a promotion, then costs another.
+    /// Any entry that is written during a transfer, such as a promotion, then forces another
+    /// transfer.
     fn has_member_left_behind(&self, core: &[NodeId]) -> bool {
         self.common_leader(core)
             .is_some_and(|(leader, well)| well.iter().any(|id| self.is_left_behind(leader, *id)))
     }
 
-    /// Checks L1. A member that is left behind earns the time once more.
+    /// Checks L1. If a member is left behind, the cluster gets the same time to settle a second
+    /// time.
     pub(crate) fn settle(&mut self, core: &[NodeId]) {
         let began = self.cluster.now;
         let settled = self.await_settled(core)
@@ -348,8 +351,8 @@ impl World {
     }
 
     /// Makes one call that must succeed. Retries if the session expires, which a slow disk can
-    /// cause. It also retries if a single advance of the clock fills the leader's queue: with slow
-    /// links, one is in flight nearly all the time. No real node can have so low a limit.
+    /// cause. Also retries if a single clock advance fills the leader's queue, because with slow
+    /// links an advance is nearly always in flight. No real node can have such a small queue.
     pub(crate) fn ask(&mut self, op: &Op) {
         let patience = self.patience();
         let mut outcome = None;

@@ -1,4 +1,5 @@
-//! Switches priorities and troubles on, and checks L6: after healing, the highest rank leads.
+//! Switches priorities and troubles on, and checks L6: after healing, the node with the highest
+//! rank leads.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +49,8 @@ impl World {
         }
     }
 
-    /// Whether all nodes can bid, and their bids arrive without gaps of an election timeout.
+    /// Whether all nodes can bid for leadership, and their bids arrive less than an election
+    /// timeout apart.
     fn has_steady_links(&self) -> bool {
         let plan = &self.cluster.plan;
         plan.ending == Ending::All
@@ -58,9 +60,9 @@ impl World {
             && plan.clock_rates.iter().all(|rate| (900_000..=1_100_000).contains(rate))
     }
 
-    /// Whether a follower of this leader needs a snapshot because it lacks more than the
-    /// configuration lets the log keep. If that much is written during each transfer, it never
-    /// catches up, and must not lead.
+    /// Whether a follower of this leader needs a snapshot because it lacks more entries than the
+    /// log may keep. If that many are written during each transfer, the follower never catches up,
+    /// and must not lead.
     pub(super) fn is_left_behind(&self, leader: &Status, id: NodeId) -> bool {
         leader.followers.iter().filter(|it| it.id == id).any(|follower| {
             let lacked = (leader.last_index.0 - follower.match_index.0) * Entry::OVERHEAD as u64;

@@ -66,9 +66,10 @@ impl World {
     }
 
     /// Checks that logs stay bounded. Each holds roughly the entries since the second-to-last
-    /// checkpoint, plus the trailing entries. After a slow checkpoint, the next may wait for five
-    /// times as many. All nodes also keep entries that a member lacks, for example after it lost
-    /// its disk. A removed node keeps what it had, because it gets no further updates.
+    /// checkpoint, plus the trailing entries. After a slow checkpoint, the next checkpoint may wait
+    /// for five times the usual number of entries. All nodes also keep entries that a member lacks,
+    /// for example after it lost its disk. A removed node keeps what it had, because it gets no
+    /// further updates.
     fn check_logs(&mut self, core: &[NodeId]) {
         let upkeep = self.cluster.plan.upkeep.clone();
         let statuses = core.iter().filter_map(|id| self.cluster.machine(*id).status());
@@ -112,9 +113,9 @@ impl World {
         }
     }
 
-    /// The history for the linearizability search, with unknown outcomes filled in from the log.
-    /// Each unknown write would double the search. It is dropped if it was never executed, and
-    /// otherwise ends with its real result at the time it was first applied.
+    /// The history for the linearizability search, with unknown outcomes filled in from the log,
+    /// because each unknown write would double the search. Such a write is dropped if it was never
+    /// executed. Otherwise it ends with its real result, at the time when it was first applied.
     fn with_what_the_log_knows(&self) -> Vec<Operation> {
         let known = self.cluster.observer.known();
         let fresh = known.oracle.executions().iter().filter(|done| done.fresh);

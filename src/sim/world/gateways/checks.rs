@@ -15,9 +15,9 @@ use super::{Checked, Scene, violated};
 use crate::coverage::Sometimes;
 use crate::world::cluster::process::Process;
 
-/// How long a call is tried, as documented.
+/// How long a call is retried, as documented.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How much later than that a call may end.
+/// How long after `TIMEOUT` a call may still end.
 const SLACK: Duration = Duration::from_millis(50);
 /// How long a call may take once its node knows a working leader.
 const PROMPT: Duration = Duration::from_millis(600);
@@ -26,14 +26,15 @@ const MAX_AGE_MS: u64 = 200;
 
 #[derive(Default)]
 pub(super) struct Checks {
-    /// The longest write delay that a node has measured. A call may take four of them longer.
+    /// The longest write delay that a node has measured. A call may exceed its timeout by four
+    /// times this.
     pub(super) write_delay: Duration,
     /// When each index was first seen applied on any node.
     applied: BTreeMap<Index, Moment>,
     calls: u64,
     /// The unanswered calls, each with its node and its start.
     waiting: BTreeMap<u64, (NodeId, Moment)>,
-    /// How often a call was executed, if its answer says so.
+    /// How many times a call was executed, if its answer says so.
     promised: BTreeMap<u64, u64>,
 }
 
@@ -46,8 +47,8 @@ fn executions(state: &StateMachine, call: u64) -> u64 {
     if let Ok(Success::Get { entry: Some(entry), .. }) = read { entry.version } else { 0 }
 }
 
-/// Checks the answer to a call, and notes what it promises. Unless a fault excuses the node,
-/// `spared_since` is when its leader last changed.
+/// Checks the answer to a call, and notes what it promises. `spared_since` is when the node's
+/// leader last changed, or `None` if a fault excuses the node.
 pub(super) fn answered(
     scene: &mut Scene,
     process: &Process,

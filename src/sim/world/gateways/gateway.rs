@@ -34,7 +34,7 @@ pub(super) struct Gateway {
     pub(super) id: NodeId,
     pub(super) forwarder: Forwarder<Waiter>,
     pub(super) etcd: Api,
-    /// Whether no fault excuses a failed or slow call on this node.
+    /// Whether calls on this node must succeed promptly, because no fault excuses them.
     pub(super) is_spared: bool,
     pub(super) overloaded_until: Moment,
     pub(super) full_until: Moment,

@@ -31,7 +31,7 @@ impl Links {
             return self.packets.push((to, Moment(cluster.now), packet));
         }
         let Some(&at) = cluster.arrivals(from, to).0.first() else { return };
-        // Some take longer than a call is tried.
+        // Some packets are delayed for longer than a call's timeout.
         let is_slow = self.chance.millionths(cluster.plan.network.late_millionths);
         let delay = if is_slow && !cluster.network.calm { self.chance.below(7_000) } else { 0 };
         self.packets.push((to, Moment(at) + Duration::from_millis(delay), packet));

@@ -1,8 +1,8 @@
 //! A workload in which every member serves clients: it forwards their writes
 //! ([`quorate_core::forward`]) and speaks etcd's API ([`quorate_etcd`]).
 //!
-//! The forwarder and the translation of etcd's API are real. Clocks are exact, so bounds in time can
-//! be checked closely.
+//! The forwarder and the translation of etcd's API are real. Clocks are exact, so time limits can
+//! be checked precisely.
 //!
 //! | File | Job |
 //! |---|---|
@@ -58,8 +58,8 @@ const OTHER_CLAIMS: [&str; 4] = ["I12", "I26", "I35", "I43"];
 
 const STEP: Duration = Duration::from_millis(10);
 const CALLS_END: Moment = Moment(10_000_000);
-/// By then every call has timed out, and every session has been idle for long enough. Calls take
-/// longer once writes have been slow.
+/// By this time every call has timed out, and every session has been idle for long enough. The run
+/// is extended if writes have been slow, because calls then take longer.
 const END: Moment = Moment(23_000_000);
 
 type Checked = Result<(), Violation>;

@@ -1,4 +1,5 @@
-//! Draws and injects the faults of a run. They depend on what the cluster does, so no plan has them.
+//! Draws and injects the faults of a run. They depend on what the cluster does, so they are not in
+//! the plan.
 
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ impl Faults {
         }
     }
 
-    /// Whether only the node that a fault strikes may be slow, or fail a call.
+    /// Whether slow or failed calls are allowed only on the node that a fault strikes.
     pub(super) fn are_mild(self) -> bool {
         matches!(self, Self::None | Self::Failover | Self::Members)
     }
@@ -59,7 +60,7 @@ impl Faults {
 
 pub(super) struct Saboteur {
     faults_per_mille: u64,
-    /// A leader that was cut off, and from when it is asked to lead again.
+    /// A leader that was cut off, and the time from which it is asked to lead again.
     comeback: Option<(NodeId, Moment)>,
     /// The nodes that are cut off at a later step.
     cuts: Vec<(NodeId, Moment)>,
@@ -180,8 +181,8 @@ impl Saboteur {
         }
     }
 
-    /// A leader reports many entries as stored that reach at most one follower, and is then cut
-    /// off. The next leader's log is shorter than that report for a long time.
+    /// Makes a leader report that it has stored many entries, which reach at most one follower, and
+    /// then cuts it off. For a long time, the next leader's log is shorter than the reported one.
     fn overwrite(&mut self, cluster: &mut Cluster, leader: &mut Gateway, scene: &mut Scene) {
         let end = scene.now + Duration::from_millis(1_600);
         let reached = NodeId(scene.chance.between(1, 2 * cluster.plan.machines()));
@@ -209,7 +210,7 @@ fn access(op: AccessOp) -> Command {
     Command::Write { session: 0, id: 0, acked: 0, value_bytes: 0, op }
 }
 
-/// A node that was removed stays out, because it would need a new disk.
+/// A removed node is never added again, because it would need a new disk.
 fn draw_change(id: NodeId, members: &Membership, chance: &mut Chance) -> Option<Change> {
     match members.member(id).map(|member| member.role) {
         None if !members.removed.contains(&id) => Some(add(id)),

@@ -48,7 +48,7 @@ pub(crate) struct Conn {
     pub(crate) standing: Standing,
     /// The token that the client presented; 0 for none.
     pub(crate) token: u64,
-    /// The ids of renewals for which the keys of the lease are read first.
+    /// The request ids of renewals that are waiting for a read of the lease's keys.
     pub(crate) renewing: Vec<u64>,
     /// When the session was last kept alive through the log.
     pub(crate) kept_alive: u64,
@@ -87,7 +87,8 @@ impl Server<'_> {
                 let number =
                     drawn(Chance::stream(self.cluster.plan.seed, "session", conn, 0).draw());
                 let number = if is_numbered { number } else { 0 };
-                // The other clients may rightly hold all sessions for ever.
+                // The probe gets one extra session, because the other clients may hold all the rest
+                // for ever.
                 let is_probe =
                     self.cluster.conns.get(&conn).is_some_and(|known| known.client == PROBE);
                 let command = Command::OpenSession {
@@ -177,7 +178,7 @@ impl Server<'_> {
         }
     }
 
-    /// Answers each question once its index is applied.
+    /// Answers each read once its index is applied.
     pub(crate) fn ask_state(&mut self, node: NodeId, questions: Vec<(Index, Question)>) {
         let Some((process, now)) = self.cluster.wind(node).filter(|_| !questions.is_empty()) else {
             return;
@@ -187,7 +188,7 @@ impl Server<'_> {
         }
     }
 
-    /// Answers the questions that have waited for the state as it is now.
+    /// Answers the waiting reads whose index has been applied.
     pub(crate) fn answer_reads(&mut self, node: NodeId) {
         let Some((process, now)) = self.cluster.wind(node) else { return };
         for question in process.reads.ready(&process.shared, now) {

@@ -224,7 +224,7 @@ impl Server<'_> {
         let own = self.limited_token(conn).map(|token| Rights::Grant(token.grant.clone()));
         let way = self.way(conn);
         let limits = &self.cluster.limits();
-        // A node does not ask for the level again when it resends a write of etcd's API.
+        // When a node resends a write of etcd's API, it does not check the members' level again.
         let is_resent = translated.is_some() && self.cluster.versions.was_admitted(request);
         let skips_levels = is_resent || self.cluster.is_old(node);
         let rights = own.as_ref().unwrap_or(all);
@@ -236,8 +236,8 @@ impl Server<'_> {
             let admission =
                 Admission { way, name: "client", rights, limits, upgrade, has_space_alarm: false };
             match &write {
-                // A translation may widen a comparison beyond the token's keys. That is left to the
-                // state machine here, so that the oracle sees its check at work.
+                // A translation may widen a comparison beyond the token's keys. Leave that check to
+                // the state machine, so that the oracle can verify it there.
                 Some(write) if is_translated => Admission { upgrade: None, ..admission }
                     .other(op)
                     .and_then(|()| Admission { rights: all, ..admission }.write(write)),
@@ -249,7 +249,7 @@ impl Server<'_> {
         checked.map(|()| write)
     }
 
-    /// How a connection came.
+    /// Whether a connection is direct or comes through a tunnel.
     pub(crate) fn way(&mut self, conn: u64) -> Way {
         if self.is_relayed(conn) { Way::Tunnel } else { Way::Native }
     }
@@ -277,8 +277,8 @@ impl Server<'_> {
         access.tokens().find(|(number, _)| *number == known.token).map(|(_, known)| &known.token)
     }
 
-    /// Renews a lease. If the token is limited to some keys, the lease's keys are checked first.
-    /// A follower makes that read for any token, to learn whether it was revoked.
+    /// Renews a lease. If the token is limited to some keys, the lease's keys are read and checked
+    /// first. A follower does this read for every token, to learn whether the token was revoked.
     pub(crate) fn renew_if_own(&mut self, node: NodeId, conn: u64, id: u64, lease: u64) {
         let is_limited = self.limited_token(conn).is_some_and(|it| !it.grant.is_for_all_keys());
         let has_token = self.cluster.conns.get(&conn).is_some_and(|known| known.token != 0);

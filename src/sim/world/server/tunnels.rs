@@ -128,7 +128,7 @@ impl Server<'_> {
         let Some(wish) = wish.filter(|_| self.cluster.level(node) >= V0_3) else {
             return self.enter(conn, node, session);
         };
-        // Such a client only asks for signs of life.
+        // A client with `Relay::Never` does not wait for a tunnel: it only wants signs of life.
         let waits = (wish != Relay::Never).then_some((Moment(self.cluster.now), session));
         let Some(relays) = self.relays(node) else { return };
         let signs = SignsOfLife::default();
@@ -324,7 +324,8 @@ impl Server<'_> {
         Some(number)
     }
 
-    /// A lost message goes unnoticed until the next one gets through, or the network heals.
+    /// Whether a lane seems open. A lost message goes unnoticed until the next message gets
+    /// through, or the network heals.
     pub(crate) fn is_lane_open(&self, number: u64) -> bool {
         self.cluster.lanes.all.get(&number).is_some_and(|lane| {
             !(lane.is_closed || self.cluster.network.calm && (lane.up.has_gap || lane.down.has_gap))

@@ -86,14 +86,14 @@ pub enum Command {
     /// Sets how much more history every node keeps, and lets large values move to files.
     #[serde(rename = "r")]
     Retain(Retention),
-    /// Gives the following changes a time. It affects no outcome.
+    /// Sets the time that is recorded for the following changes. It affects no outcome.
     #[serde(rename = "d")]
     Time {
         /// The leader's wall clock, in milliseconds since 1970.
         unix_ms: u64,
     },
-    /// Limits the replies that all sessions keep together. Beyond that, the session that keeps the
-    /// most forgets its oldest ones.
+    /// Limits the total size of the replies that all sessions keep. Beyond the limit, the session
+    /// that keeps the most forgets its oldest replies.
     #[serde(rename = "b")]
     LimitReplies {
         /// The limit; 0 for none.
@@ -131,17 +131,18 @@ pub enum Command {
     },
 }
 
-/// The limits of a history whose large values are in files. A history keeps the size of
-/// [`Command::KeepHistory`] whatever its age, as far as `memory_bytes` allows.
+/// The limits of a history whose large values are in files. Up to the size set by
+/// [`Command::KeepHistory`], changes are kept however old they are, if `memory_bytes` allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// Changes are recent for this long, by the cluster clock.
+    /// Changes count as recent for this long, by the cluster clock.
     pub recent_ms: u64,
     /// The history grows to this size while all its changes are recent.
     pub recent_bytes: u64,
     /// While the latest large removal is recent, up to this many of its bytes are not counted.
     pub removal_bytes: u64,
-    /// The most memory for the history. That removal may also use what the quota leaves free.
+    /// The most memory for the history. A recent large removal may also use the unused part of the
+    /// quota.
     pub memory_bytes: u64,
     /// The cluster's quota. The leader enforces it.
     pub quota_bytes: u64,
@@ -289,7 +290,8 @@ impl Command {
     /// Identifies an encoded write of a session, by its first bytes alone.
     #[must_use]
     pub fn write_id(bytes: &[u8]) -> Option<WriteId> {
-        /// The map, name and array that a [`Command::Write`] starts with.
+        /// The first bytes of an encoded [`Command::Write`]: a map header, its name and an array
+        /// header.
         const WRITE: &[u8] = b"\x81\xa1w\x95";
         let body = bytes.strip_prefix(&[FORMAT])?;
         let (token, write) = if body.starts_with(WRITE) { (0, body) } else { by(body)? };

@@ -276,10 +276,10 @@ pub struct Transaction {
     pub success: Vec<Step>,
     /// The operations to run if any condition fails.
     pub failure: Vec<Step>,
-    /// Further conditions, on ranges. If this is present, even if empty, the conditions of all
-    /// nested transactions are judged before the first operation, as in etcd. Otherwise they see
-    /// the effects of earlier operations. On the outermost transaction, it also raises the limit on
-    /// removed keys.
+    /// Further conditions, on ranges. If this field is present, even if empty, the conditions of
+    /// all nested transactions are evaluated before the first operation, as in etcd. Otherwise they
+    /// see the effects of earlier operations. On the outermost transaction, the field also raises
+    /// the limit on removed keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upfront: Option<Vec<RangeCompare>>,
 }
@@ -311,17 +311,17 @@ pub enum Step {
     /// transaction fails if the entries do not fit in the reply.
     #[serde(rename = "a")]
     WholeScan(Scan),
-    /// If its branch runs and nothing else fails, the transaction fails with `compacted` and this
-    /// number as the revision. It has no result.
+    /// If this step's branch runs and nothing else fails, the transaction fails with `compacted`,
+    /// and with this number as the revision. The step has no result.
     #[serde(rename = "x")]
     Abort(u64),
-    /// Stands for a read at this revision, which the node makes outside the log. If the revision
-    /// cannot be read when the transaction begins, it acts as a [`Step::Abort`] with
-    /// [`COMPACTED_REVISION`] or [`FUTURE_REVISION`]. It has no result.
+    /// A placeholder for a read at this revision, which the node makes outside the log. If the
+    /// revision cannot be read when the transaction begins, the step acts as a [`Step::Abort`] with
+    /// [`COMPACTED_REVISION`] or [`FUTURE_REVISION`]. The step has no result.
     #[serde(rename = "r")]
     Require(u64),
-    /// The later steps may remove any number of keys, and attach any number to a lease. It has no
-    /// result.
+    /// Lets the later steps remove any number of keys, and attach any number of keys to a lease.
+    /// The step has no result.
     #[serde(rename = "l")]
     LiftLimits,
 }

@@ -23,10 +23,12 @@ mod version;
 
 pub use version::Version;
 
-/// The highest revision that a copy may have. It leaves room below the end of etcd's signed numbers.
+/// The highest revision that a copy may have. It leaves room below the maximum of etcd's signed
+/// numbers.
 pub const HIGHEST_REVISION: u64 = 1 << 62;
 
-/// Starts the message of a refusal during a copy. Sessions store it, so it must never change.
+/// The prefix of the message of a refusal during a copy. Sessions store it, so it must never
+/// change.
 const COPYING: &str = "this cluster is copying an etcd";
 
 /// A write that takes its revisions from another store.
@@ -38,8 +40,8 @@ pub enum CopyOp {
     /// Continues the attempt with this number.
     #[serde(rename = "s")]
     Step(u64, CopyStep),
-    /// Raises the revision above this one, unless it is there already. All earlier revisions then
-    /// count as compacted.
+    /// Raises the store's revision above this number, unless it is already higher. After a raise,
+    /// all earlier revisions count as compacted.
     #[serde(rename = "r")]
     Raise(u64),
 }
@@ -70,12 +72,12 @@ pub enum CopyStep {
     Changes {
         /// The last revision before these changes.
         after: u64,
-        /// The last revision of which all changes are here.
+        /// The last revision whose changes are all included.
         until: u64,
         /// The changes, in order.
         changes: Vec<Version>,
     },
-    /// A revision that only removes keys, and more of them than a request can name.
+    /// A revision that only removes keys, and removes too many to list in one request.
     #[serde(rename = "r")]
     Removal(Removal),
     /// Adds and removes leases. Their keys are removed by the source's own changes.
@@ -86,7 +88,7 @@ pub enum CopyStep {
         /// The leases that have ended.
         ended: Vec<u64>,
     },
-    /// Records how far the source was at a time, for the status.
+    /// Records the source's revision at a given time, for the status.
     #[serde(rename = "n")]
     Seen {
         /// The source's revision.
@@ -106,8 +108,8 @@ pub enum CopyStep {
     },
 }
 
-/// The arguments of [`CopyStep::Removal`]. The removed keys are all those from `first` to `last`, or
-/// those among them that have the lease of `first`: whichever matches the digest.
+/// The arguments of [`CopyStep::Removal`]. The removed keys are either all keys from `first` to
+/// `last`, or only those among them that have the same lease as `first`. The digest decides which.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removal {
     /// The revision. The store must have the one before it.
@@ -141,7 +143,7 @@ pub enum Stage {
     /// Keys are missing.
     #[serde(rename = "k")]
     Keys,
-    /// The store equals the source at its revision.
+    /// The store equals the source as it was at the store's current revision.
     #[serde(rename = "c")]
     Changes,
     /// The store is open for writes.

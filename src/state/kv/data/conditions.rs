@@ -12,7 +12,8 @@ use crate::wire::client::{Compare, Relation, Target};
 pub(super) struct Verdicts(VecDeque<bool>);
 
 impl Verdicts {
-    /// Whether a transaction takes its success branch. Call it once for each, when it begins.
+    /// Whether a transaction takes its success branch. Call this once for each transaction, when it
+    /// begins.
     pub(super) fn judge(&mut self, transaction: &Transaction, data: &Data) -> bool {
         if self.0.is_empty() && transaction.upfront.is_some() {
             self.judge_path(transaction, data);

@@ -1,5 +1,6 @@
-//! Foresees how long a command takes, so that a node can serve reads from a copy meanwhile, and share
-//! its time among clients. The answer changes no result, so replicas and versions need not agree on it.
+//! Predicts how long a command takes, so that a node can serve reads from a copy meanwhile, and
+//! share its time among clients. The answer changes no result, so replicas and versions need not
+//! agree on it.
 
 use super::Data;
 use crate::kv::allowance::Allowance;
@@ -9,7 +10,7 @@ use crate::kv::copy::{CopyOp, CopyStep};
 use crate::kv::state::StateMachine;
 use crate::wire::client::KeyRange;
 
-/// A command that may visit this many keys takes long: about a millisecond.
+/// A command counts as long if it may visit this many keys, which takes about a millisecond.
 const BRIEF_KEYS: u64 = 1_024;
 
 impl StateMachine {

@@ -1,5 +1,5 @@
-//! Foresees what a write would add, without executing it. A leader asks this on a full store. The
-//! answer is not part of the log, so replicas and versions need not agree on it.
+//! Predicts how many bytes a write would add, without executing it. A leader asks this on a full
+//! store. The answer is not part of the log, so replicas and versions need not agree on it.
 
 use std::collections::BTreeMap;
 
@@ -20,11 +20,12 @@ struct Forecast<'a> {
     data: &'a Data,
     /// `None` for a key that is certainly gone.
     lengths: BTreeMap<&'a [u8], Option<usize>>,
-    /// What it adds apart from keys.
+    /// The bytes that the write adds apart from keys.
     other_bytes: u64,
-    /// Whether it appends, grants a lease or copies.
+    /// Whether the write appends, grants a lease or copies.
     stores_more: bool,
-    /// How many more keys its ranges may visit. Ranges may overlap, and a refusal must be cheap.
+    /// How many more keys the write's ranges may visit. Ranges may overlap, and a refusal must be
+    /// cheap.
     visits: usize,
 }
 
@@ -52,7 +53,7 @@ impl Data {
 }
 
 impl<'a> Forecast<'a> {
-    /// The bytes that are added and not freed, and whether only existing keys are rewritten.
+    /// The bytes added minus the bytes freed, and whether only existing keys are rewritten.
     fn sum(&self) -> (u64, bool) {
         let (mut added, mut freed) = (self.other_bytes, 0);
         let mut is_overwrite = !self.stores_more;
@@ -117,7 +118,8 @@ impl<'a> Forecast<'a> {
         self.stores_more = true;
     }
 
-    /// The length of a number after an increment, unless an earlier step has written it.
+    /// The length of the key's number after an increment. `None` if an earlier step has written the
+    /// key.
     fn incremented(&self, key: &[u8], by: i64) -> Option<usize> {
         let item = self.data.map.get(key).filter(|_| !self.lengths.contains_key(key))?;
         Some(item.value.with(parse_number)?.checked_add(by)?.to_string().len())
@@ -131,7 +133,8 @@ impl<'a> Forecast<'a> {
         }
     }
 
-    /// Conditions are judged only before the first write, since later ones see its effects.
+    /// Evaluates the conditions only if no write came before, because they would see that write's
+    /// effects.
     fn add_transaction(&mut self, transaction: &'a Transaction, is_certain: bool) {
         if !is_certain || !self.lengths.is_empty() || self.data.check_visits(transaction).is_err() {
             return transaction.writes().for_each(|op| self.add(op, false));

@@ -56,7 +56,7 @@ pub(in crate::kv) struct Leases {
     renewed: Vec<u64>,
     /// All attached keys, as (lease number, key). Long keys are shared with the map of keys.
     keys: OrdSet<(u64, SmallBytes)>,
-    /// The leases that end with their keys, and have lost the last one in the current write.
+    /// The leases that end when they are empty, and have lost their last key in the current write.
     emptied: Vec<u64>,
     tally: Tally,
     /// How many leases were granted since the state was loaded.
@@ -187,7 +187,7 @@ impl Leases {
     }
 
     /// Gives every lease its full time to live again. A restore needs this, because it resets the
-    /// clock. No lease ends when empty any more, because 0.3.0 may run the restored store.
+    /// clock. Also clears `ends_when_empty`, because version 0.3.0 may run the restored store.
     pub(in crate::kv) fn restart_all(&mut self) {
         let numbers: Vec<u64> = self.map.keys().copied().collect();
         self.queue.clear();
@@ -284,8 +284,8 @@ impl Leases {
         Some(self.keys_of(number).cloned().collect())
     }
 
-    /// Lets a lease end as soon as a write leaves it without keys. Each write of a key with a time to
-    /// live has a lease of its own, which would otherwise stay for that whole time.
+    /// Makes a lease end as soon as a write leaves it without keys. Each write of a key with a time
+    /// to live creates its own lease, which would otherwise remain until that time is over.
     pub(super) fn end_when_empty(
         &mut self,
         number: u64,
@@ -303,7 +303,7 @@ impl Leases {
         std::mem::take(&mut self.emptied)
     }
 
-    /// Forgets the leases that have become empty, except for these.
+    /// Replaces the list of leases that have become empty.
     pub(super) fn set_emptied(&mut self, emptied: Vec<u64>) {
         self.emptied = emptied;
     }
@@ -317,7 +317,7 @@ impl Leases {
         }
     }
 
-    /// The cluster-clock time until the next lease might expire; 0 if one waits for its deadline.
+    /// The cluster-clock time until the next lease might expire; 0 if a lease has no deadline yet.
     pub(in crate::kv) fn next_end_ms(&self, clock_ms: u64) -> Option<u64> {
         let granted = self.renewed.first().map(|_| 0);
         granted.or_else(|| self.queue.get_min().map(|(at, _)| at.saturating_sub(clock_ms)))
@@ -372,7 +372,7 @@ impl Leases {
     }
 
     /// Whether `grant` covers all keys of a lease. The keys are sorted, so if the first and the
-    /// last have a prefix, all of them do.
+    /// last share a prefix, all of them have it.
     pub(in crate::kv) fn grant_covers_keys(&self, number: u64, grant: &Grant) -> bool {
         let mut keys = self.keys_of(number);
         let first = keys.next();

@@ -84,7 +84,7 @@ impl Data {
         &self.sums.quotas
     }
 
-    /// Sets the quotas of a state that is being loaded, before its keys are.
+    /// Sets the quotas of a state that is being loaded. Call this before loading its keys.
     pub(super) fn set_quotas(&mut self, quotas: Quotas) {
         self.sums.quotas = quotas;
     }
@@ -127,7 +127,7 @@ impl Data {
         self.map.get(key).map(|item| item.encode(Form::Whole))
     }
 
-    /// Adds a key that was copied, without a change in the history.
+    /// Adds a key from another store, without recording a change in the history.
     pub(super) fn insert(&mut self, key: &[u8], item: Item) -> Slot {
         let key = SmallBytes::copied(key);
         self.sums.add(&key, &item);
@@ -135,7 +135,8 @@ impl Data {
         self.map.insert(key, item)
     }
 
-    /// Adds stored keys that are in order, and after all others. This empties `entries`.
+    /// Adds stored keys, which must be sorted and come after all existing keys. This empties
+    /// `entries`.
     pub(super) fn load(&mut self, entries: &mut Vec<(SmallBytes, Item)>) {
         for (key, item) in &*entries {
             self.sums.add(key, item);
@@ -450,7 +451,8 @@ impl Data {
     }
 }
 
-/// A key for a reply. The session keeps the reply, and a slice would keep the whole batch in memory.
+/// Copies a key for a reply. The session keeps the reply, and a slice would keep the whole batch in
+/// memory.
 fn copied(key: &[u8]) -> Bytes {
     Bytes::copy_from_slice(key)
 }

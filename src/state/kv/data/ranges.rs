@@ -183,7 +183,8 @@ impl Data {
     pub(super) fn remove_range(&mut self, keys: &KeyRange, changes: &mut Changes) {
         let end = keys.end();
         let revision = self.revision + 1;
-        // The leases of these keys stay, so that a rollback can undo the delete of a prefix.
+        // Keep these keys' leases even if they become empty, so that `quorate rollback` can undo
+        // the delete of a prefix.
         let emptied = self.leases.take_emptied();
         let found = self.map.from(Bound::Included(keys.start()), |item| item.hash);
         for (key, item) in found.take_while(|(key, _)| is_before(key, end.as_deref())) {
@@ -197,7 +198,7 @@ impl Data {
         self.map.remove_between(keys.start(), end.as_deref());
     }
 
-    /// Counts the keys of a range for removal. Fails if they and `used` others exceed `limit`.
+    /// Counts the keys of a range for removal. Fails if that count plus `used` exceeds `limit`.
     pub(super) fn count_for_removal(
         &self,
         keys: &KeyRange,

@@ -6,9 +6,10 @@
 //! always means that nothing was written.
 //!
 //! The operations use the same code as single writes. The transaction itself saves the old items
-//! for a rollback, so single writes pay nothing for this. A single write saves them only if its
-//! prefix is near its quota, so that it can be undone. A large delete is usually the last step and
-//! the only write. It then runs once nothing can fail, and needs no saved items.
+//! for a rollback, so single writes pay nothing for this. A single write saves its old item only if
+//! its prefix is near its quota, because the write may then have to be undone. A large delete is
+//! usually the last step and the only write. In that case it runs after everything that could fail,
+//! and needs no saved items.
 
 use std::collections::BTreeSet;
 
@@ -55,7 +56,8 @@ struct Run {
     before: Vec<(SmallBytes, Option<Item>)>,
     /// Whether no step follows the current one.
     is_last_step: bool,
-    /// The range that is removed once the transaction has succeeded. Nothing else was written.
+    /// The range to remove after the transaction has succeeded. It is set only if nothing else was
+    /// written.
     removal: Option<KeyRange>,
     verdicts: Verdicts,
     /// The oldest revision that could be read before the transaction.
@@ -65,7 +67,8 @@ struct Run {
 }
 
 impl Run {
-    /// Why a revision could not be read when the transaction began.
+    /// The abort number for a revision that was not readable when the transaction began; `None` if
+    /// it was.
     fn lacks(&self, revision: u64) -> Option<u64> {
         if revision > self.revision {
             return Some(FUTURE_REVISION);
@@ -97,7 +100,7 @@ impl Data {
         })
     }
 
-    /// Executes a single write, and takes it back if a quota has no room for it.
+    /// Executes a single write, and undoes it if it exceeds a quota.
     pub(super) fn try_write(
         &mut self,
         op: WriteOp,
@@ -243,11 +246,11 @@ impl Data {
         Ok(Some(result))
     }
 
-    /// Executes a write of a transaction. Each begins at the revision before the transaction, so
-    /// that all of them write at the next one.
+    /// Executes a write of a transaction. Each write starts from the revision before the
+    /// transaction, so that all writes get the same next revision.
     fn write_within(&mut self, op: WriteOp, run: &mut Run, changes: &mut Changes) -> OpResult {
         if let WriteOp::Update { key, .. } = &op {
-            // Only within a transaction does etcd report a missing key before a missing lease.
+            // etcd reports a missing key before a missing lease, but only within a transaction.
             self.existing(key)?;
         }
         if let WriteOp::DeleteRange { keys, return_previous } = op {
@@ -295,7 +298,7 @@ impl Data {
         self.revision = run.revision;
     }
 
-    /// A key and its present item, for the undo log. An existing key is shared, not copied.
+    /// A key and its current item, for the undo log. An existing key is shared, not copied.
     fn undo_of(&self, key: &[u8]) -> (SmallBytes, Option<Item>) {
         match self.map.get_with_key(key) {
             Some((key, item)) => (key.clone(), Some(item.clone())),
@@ -306,7 +309,7 @@ impl Data {
     /// Adds one event to the history for each key that the transaction changed, in the order in
     /// which the keys were first written.
     fn record_events(&self, before: Vec<(SmallBytes, Option<Item>)>, changes: &mut Changes) {
-        // A large delete has its keys in order, so it need not look for repeated ones.
+        // The keys of a large delete are sorted, so there is no need to search them for duplicates.
         let is_distinct = before.is_sorted_by(|(one, _), (next, _)| one < next);
         let mut seen = BTreeSet::new();
         for (key, before) in draining(before) {

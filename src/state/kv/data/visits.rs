@@ -1,5 +1,6 @@
-//! Bounds the keys that a transaction's comparisons and exact counts visit. Every node applies the
-//! transaction, so hundreds of passes over a large store would hold up the writes of all.
+//! Bounds the number of keys that a transaction's comparisons and exact counts visit. Every node
+//! applies the transaction, so hundreds of passes over a large store would delay writes on all
+//! nodes.
 
 use super::Data;
 use crate::kv::command::write::{Step, Transaction, WriteOp};
@@ -34,7 +35,8 @@ impl Data {
     }
 }
 
-/// Collects the ranges that have no limit of their own. Version 0.2.0 wrote none of these.
+/// Collects the ranges that have no limit of their own. Version 0.2.0 never wrote such ranges to
+/// the log.
 fn collect_ranges<'a>(transaction: &'a Transaction, ranges: &mut Vec<&'a KeyRange>) {
     ranges.extend(transaction.upfront.iter().flatten().map(|compare| &compare.keys));
     for step in transaction.success.iter().chain(&transaction.failure) {

@@ -1,5 +1,5 @@
-//! A summary of the removals that the history has evicted. Existing keys record their last write
-//! themselves, so with this summary a node can tell whether a range of keys has changed.
+//! A summary of the removals that the history has evicted. Each existing key records its own last
+//! write. Together, these let a node determine whether a range of keys has changed.
 //!
 //! The summary lists ranges of keys, each with the newest revision at which a key in it was removed.
 //! When there are too many, the neighbours with the longest common prefixes are merged. It may then
@@ -13,12 +13,12 @@ use serde::{Deserialize, Serialize};
 
 use super::History;
 
-/// The most ranges. They are part of each checkpoint's header.
+/// The most ranges in a summary. The ranges are stored in each checkpoint's header.
 const MOST_RANGES: usize = 2_048;
 /// Longer keys are cut to this length, which keeps their order.
 const KEY_BYTES: usize = 128;
 
-/// The evicted removals. Replicas that were loaded at different times may differ in them.
+/// The evicted removals. They may differ between replicas that were loaded at different times.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Stored", into = "Stored")]
 pub(in crate::kv) struct Forgotten {
@@ -106,7 +106,8 @@ impl History {
         incomplete.fold(self.forgotten.newest(start, end), u64::max)
     }
 
-    /// Recording began after this revision. Earlier ones may belong to the store before a restore.
+    /// The revision after which recording began. Earlier revisions may belong to the store before a
+    /// restore.
     pub(in crate::kv) fn begun_after_revision(&self) -> u64 {
         self.begun_after
     }

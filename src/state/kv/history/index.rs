@@ -1,10 +1,10 @@
 //! Finds the item that a key had at an old revision, without a walk over other keys' changes.
 //!
-//! An item names the revision that wrote it, and the change at that revision holds the item before
-//! it. So the items of a key form a chain, from the newest to the oldest. The index holds entry
-//! points into these chains: every removal, because the chain breaks there, and a sample of the
-//! other changes, so that a key that is written often needs only a few steps. Most of a large
-//! removal is indexed as a [run](super::runs).
+//! An item stores the revision that wrote it, and the change at that revision holds the previous
+//! item. So the items of a key form a chain, from the newest to the oldest. The index holds entry
+//! points into these chains. It has every removal, because the chain breaks there. It also has a
+//! sample of the other changes, so that a look-up of an often written key takes only a few steps.
+//! Most of a large removal is indexed as a [run](super::runs).
 //!
 //! The index is in memory only, and is rebuilt when a history is loaded.
 
@@ -22,7 +22,7 @@ use crate::wire::client::EventKind;
 /// One in this many overwrites is indexed, on average.
 const SAMPLE: u64 = 16;
 
-/// The history's size limit divided by this is the number of removals after which a run begins.
+/// A run begins after a number of removals: the history's size limit divided by this constant.
 const BYTES_PER_RUN_KEY: u64 = 64 << 10;
 
 /// Changes by key and revision.

@@ -1,8 +1,8 @@
 //! Old values that this node cannot read.
 //!
-//! Where the history begins decides the outcome of a transaction, so damage on one node must not move
-//! [`History::oldest`]. The changes stay, with their weights, and are evicted as on all replicas. The
-//! node only refuses its own readers, as if the history had been compacted.
+//! The start of the history can decide the outcome of a transaction, so damage on one node must not
+//! move [`History::oldest`]. The changes stay, with their weights, and are evicted as on all other
+//! replicas. The node only refuses local reads of them, as if the history had been compacted.
 
 use std::sync::atomic::Ordering;
 
@@ -16,8 +16,9 @@ impl History {
         Some(self.lost.load(Ordering::Relaxed)).filter(|revision| *revision > self.oldest())
     }
 
-    /// Whether checkpoints and snapshots have a lost value, which version 0.4.0 refuses. They hold
-    /// whole chunks, so this outlasts [`lost_before`](Self::lost_before).
+    /// Whether checkpoints and snapshots contain a lost value, which version 0.4.0 refuses. They
+    /// hold whole chunks, so this can stay true after [`lost_before`](Self::lost_before) is `None`
+    /// again.
     #[must_use]
     pub fn stores_lost_value(&self) -> bool {
         let first = self.chunks.get(self.evicted).and_then(|chunk| chunk.changes.first());
@@ -25,8 +26,8 @@ impl History {
         self.is_shared && first.is_some_and(|change| change.revision <= lost)
     }
 
-    /// Shortens the history after a value of `revision` could not be read. Returns the newest change
-    /// whose replaced value is lost, or 0.
+    /// Shortens the readable history after a value of `revision` could not be read. Returns the
+    /// revision of the newest change whose replaced value is lost, or 0.
     pub(crate) fn note_loss(&self, revision: u64) -> u64 {
         let known = self.lost.load(Ordering::Relaxed);
         if known >= revision {
@@ -43,7 +44,7 @@ impl History {
     }
 
     /// Reads the values that were replaced from `revision` on, and notes those that are lost.
-    /// Returns the newest change that has one, or 0.
+    /// Returns the revision of the newest change with a lost value, or 0.
     #[must_use]
     pub fn verify_from(&self, revision: u64) -> u64 {
         let lost = self

@@ -20,7 +20,7 @@
 //!
 //! Changes are grouped in chunks, and the oldest chunk is **evicted** when the history exceeds its
 //! limits (`retention.rs`). An evicted chunk stays in memory until its events are published to the
-//! watches. Only a summary of its removals outlasts it (`forgotten.rs`).
+//! watches. After that, only a summary of its removals remains (`forgotten.rs`).
 //!
 //! ```text
 //!   revision 1 ───── begun_after ──── here_after ─────────────────── complete_after ──── now
@@ -169,7 +169,8 @@ impl History {
         self.shorten();
     }
 
-    /// Starts anew after `revision`, to which the store has jumped. Watches from before it end.
+    /// Restarts the history after the store has jumped to `revision`. Watches at earlier revisions
+    /// end.
     pub(super) fn restart_after(&mut self, revision: u64, compacted: u64) {
         self.evict_all(revision);
         self.here_after = self.complete_after;
@@ -200,7 +201,8 @@ impl History {
         self.complete_after = self.complete_after.max(revision.saturating_sub(1));
         self.compacted = self.compacted.max(Some(revision));
         let end = self.complete_after;
-        // Watches from before a compaction must end, so its removals need no summary.
+        // Watches that are behind a compaction must end anyway, so the compacted removals need no
+        // summary.
         if end < revision {
             self.forgotten = Forgotten::after(end);
         }
@@ -212,8 +214,8 @@ impl History {
         Ok(self.oldest())
     }
 
-    /// The highest revision of a compaction. It is stored only with a retention, so replicas may
-    /// differ in it.
+    /// The highest revision that a compaction has requested. It is stored only if a retention is
+    /// set, so it may differ between replicas.
     #[must_use]
     pub fn compacted(&self) -> Option<u64> {
         self.compacted
@@ -283,7 +285,8 @@ impl History {
         self.add_removal(key, revision, Some(before), ended);
     }
 
-    /// Records the removal of a key whose item another store had compacted already.
+    /// Records the removal of a key whose last item is unknown, because the copied store had
+    /// compacted it.
     pub(super) fn removed_unknown(&mut self, key: &[u8], revision: u64) {
         self.add_removal(&SmallBytes::copied(key), revision, None, 0);
     }
@@ -345,14 +348,15 @@ impl History {
         self.shorten();
     }
 
-    /// Without a rule, evicts the oldest chunks until the history fits its size limit.
+    /// Evicts the oldest chunks until the history fits its size limit. Does nothing if a retention
+    /// is set.
     fn shorten(&mut self) {
         while self.rule.is_none() && self.bytes() > self.bound && self.chunks.len() > self.evicted {
             self.evict_oldest();
         }
     }
 
-    /// Returns how many removals the chunk had.
+    /// Evicts the oldest chunk, and returns how many removals it had.
     fn evict_oldest(&mut self) -> u64 {
         let Some(oldest) = self.chunks.get(self.evicted) else { return 0 };
         self.weight -= oldest.weight;
@@ -377,8 +381,8 @@ impl History {
         self.evicted > 0 || self.here_after != self.complete_after
     }
 
-    /// Drops evicted chunks. Call this after their events were published. What a large compaction
-    /// evicted is dropped over several calls, so that none of them takes long.
+    /// Drops evicted chunks. Call this after their events were published. After a large compaction,
+    /// the chunks are dropped over several calls, so that no call takes long.
     pub(crate) fn trim(&mut self) {
         let count = self.evicted.min(DROPPED_AT_ONCE + self.evicted / DROPPED_AT_ONCE);
         for (position, chunk) in (self.dropped..).zip(self.chunks.drain(..count)) {

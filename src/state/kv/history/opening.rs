@@ -53,7 +53,8 @@ impl History {
         self.is_open = false;
     }
 
-    /// For each change of `chunk` since `from`, newest first: its new item, if it lacks that.
+    /// Finds the new item of each change in `chunk` since `from`, newest first. Gives `None` for a
+    /// delete, and for a change that already has its item.
     fn missing_items(
         &self,
         chunk: &Chunk,

@@ -1,10 +1,12 @@
 //! The limits of a history whose large values are in files: size, age and memory.
 //!
-//! They are applied after each entry, by the cluster clock, so all replicas evict alike. That clock
-//! never runs fast and stands still in an idle cluster, so changes are kept longer, never shorter.
+//! The limits are applied after each entry, by the cluster clock, so all replicas evict the same
+//! changes. That clock never runs fast, and stops in an idle cluster. So changes may be kept longer
+//! than configured, but never shorter.
 //!
-//! A large removal would push everything else out. Its values were part of the data a moment ago,
-//! so they are not counted while the removal is recent and the quota has room for them.
+//! A large removal would push all other changes out of the history. Its values were part of the
+//! data a moment ago, so they are not counted while the removal is recent and the quota has room
+//! for them.
 
 use std::ops::{AddAssign, SubAssign};
 
@@ -35,7 +37,7 @@ impl SubAssign for Weight {
     }
 }
 
-/// A retention, and what applying it depends on. It is the same on all replicas.
+/// A retention, and the state that is needed to apply it. It is the same on all replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::kv) struct Rule {
     retention: Retention,
@@ -137,12 +139,13 @@ impl History {
         self.rule = Some(Rule { retention, ..self.rule.unwrap_or(first) });
     }
 
-    /// Ends an entry, and evicts what exceeds the limits. `size` is that of the state.
+    /// Finishes a log entry, and evicts the chunks that exceed the limits. `size` is the size of
+    /// the state.
     pub(in crate::kv) fn settle(&mut self, clock_ms: u64, size: u64) {
         self.second = second_of(clock_ms);
         let removed = std::mem::take(&mut self.removing);
         let Some(mut rule) = self.rule else { return };
-        // A removal that the history has room for must not push out a larger one.
+        // A removal that fits in the history must not replace a larger removal as the exempt one.
         let is_minor = removed.weight.bytes <= self.exempt(&rule).bytes.min(self.bound / 2);
         if let Some((first_revision, last_revision)) = removed.revisions
             && removed.count > 1
@@ -181,7 +184,8 @@ impl History {
         if is_recent { self.large_weight } else { Weight::default() }
     }
 
-    /// Seconds are rounded down, so an age may seem one second greater than it is.
+    /// Whether a change at `second` is recent. Seconds are rounded down, so an age may seem one
+    /// second greater than it is.
     fn is_recent(&self, rule: &Rule, second: u32) -> bool {
         let age = self.second.saturating_sub(second.max(rule.since));
         u64::from(age.saturating_sub(1)) * 1_000 < rule.retention.recent_ms

@@ -9,7 +9,7 @@ use super::{History, KeyChange};
 use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::wire::client::EventKind;
 
-/// A look-up searches every run, so further large removals are indexed key by key.
+/// The most runs. A look-up searches every run, so any further large removal is indexed key by key.
 const MOST_RUNS: usize = 16;
 
 /// Adjacent removals at one revision, with rising keys.
@@ -37,7 +37,7 @@ pub(super) struct Runs {
 }
 
 impl Runs {
-    /// Follows the newest change, and returns whether it is in a run. A run begins after `shortest`
+    /// Records the newest change, and returns whether it is in a run. A run begins after `shortest`
     /// removals.
     pub(super) fn add(&mut self, change: &KeyChange, place: Place, shortest: u64) -> bool {
         let KeyChange { revision, ref key, .. } = *change;
@@ -93,7 +93,7 @@ impl Run {
         })
     }
 
-    /// The first of the run's chunks that reaches `key`, or else its last.
+    /// The run's first chunk that has a key at or after `key`, or else the run's last chunk.
     fn chunk_from(self, history: &History, key: &[u8]) -> usize {
         let mut left: Range<usize> = self.first.chunk.max(history.dropped)..self.last.chunk;
         while !left.is_empty() {

@@ -42,7 +42,7 @@ pub(in crate::kv) struct RetainedHead {
     forgotten: Forgotten,
 }
 
-/// A chunk, and what its record depends on.
+/// A chunk, with the data that is needed to encode its record.
 #[derive(Debug)]
 pub(in crate::kv) struct StoredChunk {
     chunk: Arc<Chunk>,
@@ -51,7 +51,7 @@ pub(in crate::kv) struct StoredChunk {
 }
 
 impl StoredChunk {
-    /// The record borrows keys and values, because sharing either would allocate.
+    /// Encodes the chunk. The record borrows keys and values, because sharing them would allocate.
     pub(in crate::kv) fn encode(&self, form: Form) -> Bytes {
         let mut stamps = self.chunk.stamps.iter().enumerate().peekable();
         let changes = self.chunk.changes.iter().map(|change| {

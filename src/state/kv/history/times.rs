@@ -32,7 +32,8 @@ pub struct Stamp {
     pub by: Arc<str>,
 }
 
-/// The revisions that the store had at a time. They differ if leaders' clocks did.
+/// The store's revision at a given time. The two fields differ only if the leaders' clocks
+/// disagreed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionAt {
     /// All changes up to this revision were made before the requested time.
@@ -46,7 +47,8 @@ pub struct RevisionAt {
 pub(in crate::kv) struct Timeline {
     /// All changes after this time have a stamp.
     since_ms: u64,
-    /// Revisions, each with the last time at which it was the newest. The last mark is the present.
+    /// Pairs of a revision and the last time at which it was the newest. The last pair is for the
+    /// current time.
     marks: Vec<(u64, u64)>,
 }
 
@@ -145,7 +147,8 @@ impl History {
         marks.iter().rev().find(|(marked, _)| *marked < revision).map(|(_, time)| *time)
     }
 
-    /// The revision at a time, if the history still knows it. The store is at `now`.
+    /// The revision at a given time, if the history still knows it. `now` is the store's current
+    /// revision.
     #[must_use]
     pub fn revision_at(&self, unix_ms: u64, now: u64) -> Option<RevisionAt> {
         let timeline = self.timeline.as_ref()?;

@@ -72,7 +72,7 @@ impl KeyOrder {
         }
     }
 
-    /// Adds slots whose keys are in order, and after all others.
+    /// Adds slots whose keys are sorted and come after all existing keys.
     pub(in crate::kv) fn append(&mut self, slots: Range<Slot>, keys: &impl Keys) {
         self.len += slots.len();
         let (bound, last) = self.blocks.get_max().expect("there is a first block");
@@ -230,7 +230,8 @@ impl Block {
         key.get(..self.shared) == bound.get(..self.shared)
     }
 
-    /// Finds a key that is not below `bound`. The error is the position at which it belongs.
+    /// Finds the position of a key, which must not be below `bound`. If the key is missing, the
+    /// error is the position at which it belongs.
     fn search(&self, bound: &[u8], key: &[u8], keys: &impl Keys) -> Result<usize, usize> {
         if !self.shares_prefix(bound, key) {
             return Err(self.len);

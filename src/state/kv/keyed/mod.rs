@@ -37,7 +37,8 @@ const AHEAD: usize = 32;
 /// Prefetching starts at this number of keys. A smaller map fits in the processor's caches anyway.
 pub(super) const PREFETCH_MIN_KEYS: usize = 1 << 15;
 
-/// The same for batches of writes. The log and the history push even a small map out of the caches.
+/// Prefetching for batches of writes starts at this number of keys. It is lower, because the log
+/// and the history push even a small map out of the caches.
 pub(super) const PREFETCH_MIN_KEYS_FOR_WRITES: usize = 1 << 11;
 
 /// An ordered map from byte strings to values.
@@ -80,7 +81,8 @@ impl<V: Clone> Keyed<V> {
         self.get_with_key(key).map(|(_, value)| value)
     }
 
-    /// Like [`get`](Self::get), with the map's own key. Its clones share one allocation.
+    /// Like [`get`](Self::get), but also returns the stored key. Clones of that key share one
+    /// allocation.
     pub(super) fn get_with_key(&self, key: &[u8]) -> Option<(&SmallBytes, &V)> {
         let slot = match &self.index {
             Some(index) => index.find(key, &self.slots)?,
@@ -126,7 +128,7 @@ impl<V: Clone> Keyed<V> {
         slot
     }
 
-    /// Adds keys that are in order, and after all others. It searches for none of them.
+    /// Adds keys that are sorted and come after all existing keys. This needs no searches.
     pub(super) fn append(&mut self, entries: impl Iterator<Item = (SmallBytes, V)>) {
         self.index();
         let first = slot_at(self.slots.len());
@@ -146,11 +148,11 @@ impl<V: Clone> Keyed<V> {
         self.slots.set(place(slot), None)
     }
 
-    /// Removes the keys in `[start, end)`, without a look-up for each in the order.
+    /// Removes the keys in `[start, end)`, without looking up each key in the order.
     pub(super) fn remove_between(&mut self, start: &[u8], end: Option<&[u8]>) {
         let mut removed = self.order.remove_range(start, end, &self.slots);
         removed.sort_unstable();
-        // Indexing the few keys that stay is quicker than removing the many that go.
+        // If most keys are removed, rebuilding the index is quicker than removing them from it.
         if removed.len() > self.order.len().max(self.slots.len() / 16) {
             self.index = None;
         }
@@ -292,7 +294,8 @@ impl HashIndex {
         self.insert_hashed(self.hash(key), slot, slots);
     }
 
-    /// Hashes all keys first, so that the processor can wait for many places in the tables at once.
+    /// Hashes all keys before inserting them, so that the memory accesses to the tables can
+    /// overlap.
     fn insert_all<V: Clone>(&mut self, added: Range<Slot>, slots: &Slots<(SmallBytes, V)>) {
         let hashes: Vec<_> = added.clone().map(|slot| self.hash(slots.key(slot))).collect();
         added.zip(hashes).for_each(|(slot, hash)| self.insert_hashed(hash, slot, slots));

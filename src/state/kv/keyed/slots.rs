@@ -79,7 +79,7 @@ impl<T: Clone> Slots<T> {
         old
     }
 
-    /// Fills new slots at the end, with one check for sharing on each page.
+    /// Fills new slots at the end. Checks only once per page whether a clone shares it.
     pub(in crate::kv) fn extend(&mut self, mut values: impl Iterator<Item = T>) {
         while let Some(first) = values.next() {
             let place = self.len;

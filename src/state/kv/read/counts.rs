@@ -56,7 +56,8 @@ impl Counts {
 }
 
 impl KnownCount {
-    /// Whether `[start, end)` is the first or the last part of this range, at no earlier revision.
+    /// Whether `[start, end)` is the first or the last part of this range, and `revision` is not
+    /// earlier than this count's.
     fn covers(&self, start: &[u8], end: Option<&[u8]>, revision: u64) -> bool {
         let is_last_part = end == self.end.as_deref() && self.contains(start);
         let is_first_part = self.start == start && end.is_some_and(|end| self.contains(end));

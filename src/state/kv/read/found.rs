@@ -7,13 +7,14 @@ use crate::kv::value::files::LargeValues;
 use crate::kv::value::{Lost, Value};
 use crate::wire::client::{KeyValue, Success};
 
-/// A result whose entries may lack their values: those that are in files, and all large ones of a
-/// selection, which may be the whole store. They take memory only once they are read.
+/// A result whose entries may lack their values. Values that are in files are left out. So are all
+/// large values of a selection, because it may cover the whole store. They take memory only once
+/// they are read.
 #[derive(Debug)]
 pub struct Found {
-    /// The result, with empty bytes in the place of those values.
+    /// The result, with empty bytes in place of the omitted values.
     pub result: Success,
-    /// Those values, each with the position of its entry, in order.
+    /// The omitted values in order, each with the position of its entry.
     pub values: Vec<(usize, Value)>,
 }
 
@@ -52,7 +53,7 @@ impl From<Success> for Found {
     }
 }
 
-/// Makes the entries of a result, and keeps their values apart if they are in files.
+/// Builds the entries of a result. Values that are only in files are collected separately.
 #[derive(Default)]
 pub(super) struct Entries {
     count: usize,

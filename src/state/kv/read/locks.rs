@@ -45,8 +45,9 @@ impl LineKind {
 pub struct Contender {
     /// Its key, with the start of its value.
     pub entry: KeyValue,
-    /// The revision since which it holds or waits. If the history no longer shows when the previous
-    /// holder left, this is the revision at which this client joined the line.
+    /// The revision since which this client has been holding or waiting. If the history no longer
+    /// shows when the previous holder left, this is the revision at which this client joined the
+    /// line.
     pub since: u64,
 }
 
@@ -57,7 +58,7 @@ pub struct Line {
     pub kind: LineKind,
     /// Its name.
     pub name: Bytes,
-    /// The first in the line. Only the clients know whether a lock has more slots.
+    /// The first in the line. Only the clients know whether a lock allows several holders.
     pub holder: Contender,
     /// The next in the line.
     pub waiters: Vec<Contender>,
@@ -65,7 +66,7 @@ pub struct Line {
     pub waiting: usize,
 }
 
-/// The places of a line in order, and the revision since which the first one holds.
+/// The places of a line in order, and the revision since which the first place has been the holder.
 #[derive(Default)]
 struct Places<'a> {
     all: Vec<(&'a SmallBytes, &'a Item)>,
@@ -73,8 +74,9 @@ struct Places<'a> {
 }
 
 impl StateMachine {
-    /// Lists the `most` lines that are held longest, and counts the others. Only names that begin
-    /// with `prefix`, and keys that `rights` may read, are considered. It takes linear time.
+    /// Lists up to `most` lines, those that have been held longest, and counts the others. Only
+    /// names that begin with `prefix`, and keys that `rights` may read, are considered. It takes
+    /// linear time.
     #[must_use]
     pub fn lines(&self, prefix: &[u8], most: usize, rights: &Rights) -> (Vec<Line>, usize) {
         let mut lines = self.places(prefix, rights);

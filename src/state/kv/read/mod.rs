@@ -195,7 +195,7 @@ impl StateMachine {
     /// Checks that the state has all keys of its revision.
     ///
     /// # Errors
-    /// At the start of a copy of another store.
+    /// If a copy of another store is still receiving its initial keys.
     pub fn require_keys(&self) -> Result<(), Failure> {
         let lacks = self.data.copy.is_some_and(|copy| copy.stage == Stage::Keys);
         if lacks { Err(lacks_keys()) } else { Ok(()) }
@@ -227,7 +227,8 @@ impl StateMachine {
         Ok(Some(Past::new(&self.data, self.history(), revision)))
     }
 
-    /// The failure for a read at `revision` that has met a lost value; 0 means the current one.
+    /// The failure for a read at `revision` that needed a lost value. A `revision` of 0 means the
+    /// current one.
     #[must_use]
     pub fn unreadable(&self, revision: u64) -> Failure {
         if (1..self.revision()).contains(&revision) {
@@ -256,7 +257,7 @@ impl StateMachine {
         Ok(made.of(Success::Get { revision: self.revision(), index: self.applied.index.0, entry }))
     }
 
-    /// What the sessions and leases need of the cluster clock.
+    /// How soon the next session or lease may expire.
     #[must_use]
     pub fn timed(&self) -> Timed {
         let lease = self.data.leases.next_end_ms(self.sessions.clock_ms());

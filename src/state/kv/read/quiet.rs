@@ -1,5 +1,5 @@
-//! Proves that some keys have not changed, although the history no longer reaches back that far. A
-//! watch of such keys loses no event if it goes on at the oldest retained revision.
+//! Proves that some keys have not changed since a revision that the history no longer has. A watch
+//! of such keys loses no event if it continues at the oldest retained revision.
 
 use super::past::Past;
 use crate::kv::allowance::Allowance;
@@ -14,8 +14,9 @@ impl StateMachine {
         self.quiet_within(start, end, to + 1, to).unwrap_or(to + 1)
     }
 
-    /// Like [`quiet_from`](Self::quiet_from), up to revision `to`, which must be readable or just
-    /// before the oldest. Gives up at the first change from revision `from` on.
+    /// Like [`quiet_from`](Self::quiet_from), but up to revision `to`, which must be readable or
+    /// just before the oldest retained revision. Returns `None` if a key may have changed at or
+    /// after revision `from`.
     pub(crate) fn quiet_within(
         &self,
         start: &[u8],

@@ -13,16 +13,16 @@ use crate::kv::item::Item;
 use crate::kv::value::{Lost, Value};
 use crate::wire::client::{KeyValue, Range};
 
-/// Sorting by value costs one more step for this many bytes of a value.
+/// Sorting by value costs one extra step per this many bytes of a value.
 const STEP_BYTES: u64 = 256;
 
-/// A read of a range that no page size cuts short. The entries are filtered, then sorted, then
-/// limited. The count is that of all keys in the range, whatever the filters and the limit.
+/// A read of a range that is not limited by a page size. The entries are filtered, then sorted,
+/// then limited. The count includes all keys in the range, regardless of the filters and the limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selection {
     /// The keys and options. A `limit` of 0 means all entries, and `reverse` applies to `order`.
     pub range: Range,
-    /// The field to sort by. Entries that are equal in it are in ascending order of their keys.
+    /// The field to sort by. Ties are broken by key, in ascending order.
     pub order: Order,
     /// Only entries that were last written at one of these revisions are returned.
     pub mod_revisions: RangeInclusive<u64>,

@@ -1,5 +1,5 @@
-//! What takes the space: keys and history by prefix, and leases and sessions by owner. It takes linear
-//! time.
+//! Reports how space is used: keys and history by prefix, and leases and sessions by owner. This
+//! takes linear time.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,9 +21,10 @@ pub struct Folder {
     pub keys: u64,
     /// The length of those keys and their values.
     pub bytes: u64,
-    /// What they count towards a quota.
+    /// How many bytes those keys count towards a quota.
     pub size_bytes: u64,
-    /// What their changes count towards the history's size, including those of deleted keys.
+    /// How many bytes their changes count towards the history's size, including changes of deleted
+    /// keys.
     pub history_bytes: u64,
 }
 
@@ -32,13 +33,14 @@ pub struct Folder {
 pub struct Folders {
     /// The sum of all folders.
     pub total: Folder,
-    /// Each key counts in one folder. The largest by size and history together comes first.
+    /// The folders, largest first by their size plus their history. Each key counts in one folder.
     pub rows: Vec<Folder>,
     /// How many smaller folders there are.
     pub omitted: usize,
 }
 
-/// What one owner's leases or sessions count towards the quota, or all tokens and users.
+/// The share of the quota that is used by one owner's leases, by one owner's sessions, or by all
+/// tokens and users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holding {
     /// `leases`, `sessions` with their replies, or `access`.
@@ -53,7 +55,7 @@ pub struct Holding {
     pub largest: Option<u64>,
 }
 
-/// Keys, bytes, size and bytes of history.
+/// The number of keys, their length, their size towards a quota, and their bytes of history.
 type Sums = [u64; 4];
 
 impl StateMachine {
@@ -84,7 +86,7 @@ impl StateMachine {
         }
     }
 
-    /// All that counts towards the quota apart from the keys, the largest first.
+    /// Lists everything except keys that counts towards the quota, the largest first.
     #[must_use]
     pub fn holdings(&self) -> Vec<Holding> {
         let leases =

@@ -171,8 +171,8 @@ pub(super) struct HeaderExtension {
     pub(super) history: HistoryHead,
     #[serde(default)]
     pub(super) access: Access,
-    /// True only between a restore and its first leader. Version 0.3.0 cannot read it, so otherwise
-    /// it is stored only if a later field is.
+    /// True only between a restore and its first leader. Version 0.3.0 cannot read this field, so a
+    /// false value is stored only if a later field is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) awaits_revision: Option<bool>,
     /// `Some(None)` is a placeholder, stored only so that the next field can follow.
@@ -240,7 +240,8 @@ pub(super) struct LeaseRecord {
 }
 
 impl LeaseRecord {
-    /// Older versions refuse a longer array, but skip a field of a map that they do not know.
+    /// Encodes the record, as a map if it uses the newer fields. Older versions refuse a longer
+    /// array, but skip unknown fields of a map.
     pub(super) fn encode(&self) -> Bytes {
         if !self.ends_when_empty && self.owner == 0 {
             return encode(self);

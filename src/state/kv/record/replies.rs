@@ -69,13 +69,14 @@ struct RequestRecord {
     request: u64,
 }
 
-/// Where a reply's fields begin: after a map of one entry, and that entry's name of one letter.
+/// The offset of a reply's fields. They follow the header of a one-entry map and a one-letter name.
 const FIELDS_AT: usize = 3;
 
 /// Encodes a reply with the hash of its request, unless that is 0.
 ///
-/// The fields are then a map instead of an array. Older versions refuse an array with an extra
-/// element, but skip a name that they do not know (serde's default, see its `deny_unknown_fields`).
+/// With a hash, the fields are a map instead of an array. Older versions refuse an array with an
+/// extra element, but skip a name that they do not know (serde's default, see its
+/// `deny_unknown_fields`).
 pub(in crate::kv) fn encode_cached_reply(request: u64, reply: &OpResult) -> Bytes {
     if request == 0 {
         return encode_reply(reply);

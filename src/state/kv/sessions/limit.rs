@@ -21,7 +21,7 @@ impl Sessions {
         self.tally.bytes - self.own_bytes()
     }
 
-    /// Lists each session's id, its token, and what it counts with its replies.
+    /// Lists each session's id, its token, and its size including its replies.
     pub(in crate::kv) fn sizes(&self) -> impl Iterator<Item = [u64; 3]> + '_ {
         self.map.values().map(|session| [session.id, session.token, session.tally().bytes])
     }
@@ -34,7 +34,8 @@ impl Sessions {
         self.reply_limit = bytes;
     }
 
-    /// Frees an eighth of the limit at once, so that the sessions are seldom searched.
+    /// Forgets replies if they exceed the limit. Frees an eighth of the limit at once, so that the
+    /// sessions are seldom searched.
     pub(in crate::kv) fn keep_to_limit(&mut self, changes: &mut Changes) {
         if self.reply_limit == 0 || self.reply_bytes() <= self.reply_limit {
             return;

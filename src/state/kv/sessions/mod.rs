@@ -123,7 +123,7 @@ impl Sessions {
         self.deadlines.get_min().map(|(deadline_ms, _)| deadline_ms.saturating_sub(self.clock_ms))
     }
 
-    /// Whether a write with this id would be new to a session that exists.
+    /// Whether the session exists and would treat a write with this id as new.
     pub(super) fn would_execute(&self, session: u64, id: u64) -> bool {
         self.map.get(&session).is_some_and(|it| id > it.forgotten && it.replies.get(id).is_none())
     }

@@ -81,7 +81,8 @@ impl Replies {
     /// Forgets the reply with the smallest id.
     pub(super) fn pop_first(&mut self) -> Option<Reply> {
         let replies = Arc::make_mut(&mut self.0);
-        // Only the replies count towards the quota, so a queue that was long once must shrink.
+        // Shrink a queue that was once long, because its spare capacity does not count towards the
+        // quota.
         if replies.capacity() > SPARE && replies.len() < replies.capacity() / 4 {
             replies.shrink_to(replies.len() * 2);
         }

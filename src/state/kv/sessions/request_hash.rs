@@ -1,9 +1,9 @@
-//! Tells the repeat of a write from a different write that uses the same id.
+//! Distinguishes the repeat of a write from a different write that uses the same id.
 //!
-//! A session keeps a hash of each write beside its reply. A repeat with another hash is refused.
-//! Neither a repeat nor its refusal changes the data, so replicas stay equal even if some of them
-//! have no hashes: those of an older version, and those that got the reply from one. For the same
-//! reason the hashes are not part of the state hash.
+//! A session keeps a hash of each write beside its reply. A repeat with a different hash is
+//! refused. Some replicas have no hashes: those that run an older version, and those that got the
+//! reply from such a replica. They still stay equal to the others, because neither a repeat nor its
+//! refusal changes the data. For the same reason the hashes are not part of the state hash.
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -11,15 +11,15 @@ use crate::kv::command::write::{Step, Transaction, WriteOp};
 use crate::kv::command::{drawn, is_drawn};
 use crate::wire::client::{ErrorCode, Failure};
 
-/// Ends the message of a refused write. It is part of the peer protocol.
+/// The suffix of the message of a refused write. It is part of the peer protocol.
 const REUSED: &str =
     "was already used for a different request: this one was not executed, and needs a new id";
 
 /// The bits of a [drawn] lease number that do not count in the hash of a put.
 const ATTEMPT_BITS: u64 = 0xfff << 40;
 
-/// A number for the lease that a node grants for one attempt at a put. Puts whose leases have the
-/// same `request` bits count as the same request, whatever their `chance`.
+/// The number for the lease that a node grants for one attempt at a put. Lease numbers that differ
+/// only in `chance` give the put the same request hash.
 #[must_use]
 pub fn lease_of_attempt(request: u64, chance: u64) -> u64 {
     without_attempt(drawn(request)) | (chance & ATTEMPT_BITS)
@@ -34,7 +34,7 @@ fn without_attempt(lease: u64) -> u64 {
 pub(in crate::kv) struct RequestHash(pub(in crate::kv) u64);
 
 impl RequestHash {
-    /// The hash of a reply whose request is not known.
+    /// The value that is stored with a reply whose request is not known.
     pub(in crate::kv) const UNKNOWN: Self = Self(0);
 
     pub(in crate::kv) fn of(op: &WriteOp) -> Self {
@@ -48,7 +48,7 @@ impl RequestHash {
         Self(hash.max(1))
     }
 
-    /// Whether `repeat` may be the request that this hash was taken of.
+    /// Whether `repeat` may be the hash of the same request as this hash.
     pub(in crate::kv) fn admits(self, repeat: Self) -> bool {
         self == Self::UNKNOWN || self == repeat
     }

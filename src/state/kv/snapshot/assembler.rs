@@ -15,7 +15,7 @@ use crate::types::{Index, Position, Term};
 pub struct Assembler(Outline);
 
 impl Assembler {
-    /// Starts a state at `revision`, as if its first entry had made it.
+    /// Starts a state at `revision`, as if the log's first entry had created it.
     #[must_use]
     pub fn new(revision: u64, access: Access) -> Self {
         let mut state = StateMachine::new();

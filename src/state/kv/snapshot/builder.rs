@@ -55,8 +55,8 @@ impl Builder {
         Self { loader: Loader::Checkpoint(files), ..Self::default() }
     }
 
-    /// Creates a builder for a snapshot. If the state has a retention, its large values go to `files`
-    /// as they arrive, because the state that it will replace still needs the memory.
+    /// Creates a builder for a snapshot. If the state has a retention, its large values go to
+    /// `files` as they arrive. This saves memory while the old state still exists.
     #[must_use]
     pub fn of_snapshot(files: Arc<dyn ValueStore>) -> Self {
         Self { loader: Loader::of_snapshot(files), ..Self::default() }

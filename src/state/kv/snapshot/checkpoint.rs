@@ -46,10 +46,10 @@ pub trait CheckpointStore: Send {
         Duration::ZERO
     }
 
-    /// Says how much free disk space the next `save` may use in addition, to reclaim more.
+    /// Sets how much extra free disk space the next `save` may use in order to reclaim more space.
     fn offer_room(&mut self, _bytes: u64) {}
 
-    /// Frees the files of values that neither the checkpoint nor any state has.
+    /// Frees the value files that are not used by the checkpoint or by any state.
     ///
     /// # Errors
     /// If the disk fails.
@@ -103,7 +103,8 @@ pub struct Changed {
     /// Changed keys, not yet encoded. Short values all fit in this one allocation, and long values
     /// are shared with the state.
     keys: Vec<(SmallBytes, Item)>,
-    /// Removed keys. The history shares long ones, so their names are built one at a time.
+    /// Removed keys. Long keys share their memory with the history, so their record names are built
+    /// later, one at a time.
     removed: Vec<SmallBytes>,
     /// Changed replies as (session, id, reply), not yet encoded, so that long values stay shared.
     replies: Vec<(u64, u64, Option<Reply>)>,

@@ -8,10 +8,11 @@ use crate::kv::record::{self, Record, RecordError};
 use crate::kv::state::StateMachine;
 use crate::types::{Membership, Position};
 
-/// Everything of a state except its keys, of which it has only the number, size and hash.
+/// A state without its keys. Only their count, size and hash are kept.
 #[derive(Debug)]
 pub struct Outline {
-    /// Its map of keys is empty, but its tally includes them. It must never apply an entry.
+    /// The state. Its map of keys is empty, but its tally includes the keys. It must never apply an
+    /// entry.
     pub(in crate::kv) state: StateMachine,
     pub(in crate::kv) keys: u64,
 }
@@ -98,7 +99,7 @@ impl Outline {
         crate::kv::Summary { keys: self.keys, size_bytes: account.total(), account, ..summary }
     }
 
-    /// All records of the state in order, given those of its keys.
+    /// All records of the state in order. The caller supplies the records of the keys.
     pub fn records(&self, keys: impl Iterator<Item = Record>) -> impl Iterator<Item = Record> {
         static HEADER: bytes::Bytes = record::header_name();
         let header = std::iter::once(self.state.header_with(self.keys));

@@ -1,12 +1,13 @@
-//! Turns a backup's state into the first state of a new store, whose revisions are above all that
-//! the lost store can have given out.
+//! Turns a backup's state into the first state of a new store, whose revisions are higher than any
+//! that the lost store may have used.
 //!
-//! Nobody knows how far the lost store got, and it may itself have been restored from the same
-//! backup. Only a clock orders the two. So the new store's revision becomes the Unix time in
-//! microseconds, which stays ahead of any store that makes less than a million revisions a second.
+//! The lost store's last revision is unknown, and that store may itself have been restored from the
+//! same backup. Only a clock can order the two stores. So the new store's revision becomes the Unix
+//! time in microseconds, which stays ahead of any store that makes fewer than a million revisions a
+//! second.
 //!
-//! Each node may be restored at another moment, and all must begin with the same state. So a
-//! restore only marks the state. The first leader reads its clock, and puts the revision into
+//! Nodes may be restored at different moments, but all must begin with the same state. So a restore
+//! only marks the state. The first leader reads its clock, and puts the revision into
 //! [`Command::NameStore`]. Until that is applied, the state refuses every other command.
 
 use crate::kv::changes::Changes;
@@ -16,13 +17,13 @@ use crate::kv::state::StateMachine;
 use crate::types::{Index, Membership, StoreId};
 use crate::wire::client::{ErrorCode, Failure};
 
-/// The first integer that JavaScript cannot tell from the next one.
+/// The first integer that JavaScript cannot distinguish from the next one.
 const INEXACT: u64 = 1 << 53;
 
 /// The year 2200, in microseconds. A later time would leave too few revisions below [`INEXACT`].
 const LATEST_US: u64 = 7_258_118_400_000_000;
 
-/// The least jump without a usable clock: 115 days of a million writes a second.
+/// The smallest jump if the clock is not usable. It equals 115 days at a million writes a second.
 const MARGIN: u64 = 10_000_000_000_000;
 
 /// How a restore raises the revision.
@@ -46,8 +47,8 @@ pub fn first_revision(backup: u64, now_us: u64) -> u64 {
     backup + jump.min(longest_jump(backup) / 2)
 }
 
-/// The largest jump that keeps this revision exact in every client. A revision that an earlier
-/// version raised beyond that only has to fit etcd's signed numbers.
+/// The largest jump that keeps this revision exact in every client. If an earlier version already
+/// raised the revision too high for that, it only has to fit in etcd's signed numbers.
 #[must_use]
 pub fn longest_jump(revision: u64) -> u64 {
     let end = if revision < INEXACT { INEXACT } else { 1 << 63 };
@@ -79,9 +80,9 @@ impl StateMachine {
         }
     }
 
-    /// The hash of the history that a restore has kept, while nothing is applied after it. The state's
-    /// hash, and so the cluster's id, leave the history out. Only a restore makes a state that has a
-    /// shared history at its first entry.
+    /// The hash of the history that a restore has kept; `None` once a later entry is applied. The
+    /// state hash does not cover the history, so the cluster's id does not either. Only a restored
+    /// state can have a shared history at its first entry.
     #[must_use]
     pub fn restored_history(&self) -> Option<u64> {
         let history = self.history();

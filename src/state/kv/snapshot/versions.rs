@@ -88,7 +88,7 @@ impl Versions {
         (revision, (position - first) as u64)
     }
 
-    /// A version without its value, which may be in a file, and that value.
+    /// Returns a version without its value, and the value separately, because it may be in a file.
     ///
     /// # Panics
     /// If `position` is not below [`Self::count`].

@@ -21,7 +21,8 @@ impl StateMachine {
             may_use(rights, (session, owner), token, command)?;
         }
         let Command::Write { op, .. } = command else { return Ok(()) };
-        // Older versions lack this check, so it applies only to commands that they cannot read.
+        // Older versions lack this check. So that replicas agree, it applies only to commands that
+        // those versions cannot read.
         if of_write(op) >= V0_3 || !self.access.is_token(token) {
             rights.check(&format!("#{token}"), || op.needs())?;
         }
@@ -94,7 +95,8 @@ impl StateMachine {
         self.run(index, token, command)
     }
 
-    /// What `token` may manage, or an anonymous client if there is no such token.
+    /// The grant of `token` for managing access. If there is no such token, the grant of an
+    /// anonymous client.
     pub(super) fn grant_of(&self, token: u64) -> Grant {
         match self.access.rights(token) {
             Some(Rights::Grant(grant)) => grant.clone(),

@@ -26,8 +26,9 @@ mod recall;
 /// the processor's first-level cache until they are applied.
 pub(super) const AHEAD: usize = 64;
 
-/// How many bytes of values one call may replace before they must be [taken](StateMachine::take_replaced).
-/// A short append replaces a whole value, so the size of the entries does not bound them.
+/// How many bytes of values one call may replace before they must be
+/// [taken](StateMachine::take_replaced). A short append replaces a whole value, so small entries
+/// can replace many bytes.
 const REPLACED_BYTES: usize = 4 << 20;
 
 /// The state that results from applying the log. A clone is a point-in-time copy, and costs one
@@ -168,8 +169,8 @@ impl StateMachine {
         self.changes.history.replaced.bytes() > REPLACED_BYTES
     }
 
-    /// Like [`apply_some`](Self::apply_some), but also stops before an entry that may take long.
-    /// Unless an entry writes one key, it asks `has_time`.
+    /// Like [`apply_some`](Self::apply_some), but also stops before an entry that may take long, or
+    /// when `has_time` returns false. An entry that writes a single key skips both checks.
     pub fn apply_brief(
         &mut self,
         entries: &[Entry],

@@ -9,7 +9,8 @@ use crate::kv::{Command, Growth};
 use crate::wire::client::{ErrorCode, Failure, OpResult};
 
 impl StateMachine {
-    /// The answer to a write whose first copy is applied; `None` if it needs an entry after all.
+    /// The answer to a repeated write whose first attempt is applied; `None` if the repeat needs a
+    /// log entry.
     ///
     /// If the write `is_ordered`, later writes of its connection may be in the log by now. The
     /// result is then `None` only if a new entry would not execute the write.
@@ -28,8 +29,9 @@ impl StateMachine {
         self.sessions.recall(write.session, write.id, RequestHash::of(&op))
     }
 
-    /// What the log would answer to an encoded write; `None` if it would execute it, or if the
-    /// command is not a write in a session. Every earlier entry of the session must be applied.
+    /// The answer that an encoded write would get if it went through the log. `None` if the write
+    /// would be executed, or if the command is not a write in a session. Every earlier entry of the
+    /// session must be applied.
     #[must_use]
     pub fn first_reply(&self, command: &Bytes) -> Option<OpResult> {
         let write = Command::write_id(command)?;

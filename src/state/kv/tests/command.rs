@@ -92,7 +92,7 @@ fn a_cut_command_is_refused_at_every_length() {
 
 #[test]
 fn bytes_after_a_command_are_refused() {
-    // The second one is the head of a map whose rest is missing.
+    // The byte 0x81 begins a map whose contents are missing.
     for byte in [0, 0x81] {
         let mut buffer = Command::KeepAlive { session: 7 }.encode().to_vec();
         buffer.push(byte);

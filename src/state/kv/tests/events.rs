@@ -60,7 +60,7 @@ fn a_key_that_was_not_written_lacks_no_event_whatever_was_forgotten() {
     assert_eq!(["a", "b", "c", "d"].map(|key| quiet_from(&replica, key)), expected);
     assert_eq!(replica.state.quiet_from(b"a", Some(b"ba")), begun + 2);
     assert_eq!(replica.state.quiet_from(b"c", None), begun + 3);
-    // A retained event of the key does not hide that an older one was dropped.
+    // A retained event of a key must not hide that an older event of that key was dropped.
     for op in [put("a", "new"), put("a", "newer"), delete("b"), put("c", "again")] {
         replica.write(op).unwrap();
     }

@@ -38,7 +38,7 @@ fn at_most(entries: usize) -> Page {
     Page { entries, bytes: usize::MAX }
 }
 
-/// A state machine that is fed a log of its own.
+/// A state machine with its own log, which the test writes.
 #[derive(Clone, Default)]
 struct Replica {
     state: StateMachine,

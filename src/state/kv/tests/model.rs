@@ -90,7 +90,8 @@ impl Model {
         Ok(Success::Empty)
     }
 
-    /// Turns about half of the writes under a used id into true repeats, which chance rarely gives.
+    /// Turns about half of the writes that reuse an id into exact repeats, which random input
+    /// rarely produces.
     fn repeated(&self, mut command: Command) -> Command {
         if let Command::Write { session, id, op, .. } = &mut command
             && self.index.is_multiple_of(2)
@@ -414,8 +415,8 @@ proptest! {
         prop_assert_eq!(replica.list(b"", None, at_most(usize::MAX)).entries, entries);
     }
 
-    /// Increments sent in any order and any number of times, each acknowledged only once its
-    /// reply could have come: the sum is that of the distinct ids.
+    /// Increments are sent in any order and any number of times, and each is acknowledged only
+    /// after its reply could have arrived. Each distinct id must count once in the sum.
     #[test]
     fn retried_and_shuffled_writes_count_once(
         sends in prop::collection::vec(1..40_u64, 1..200),

@@ -14,14 +14,14 @@ fn ends_in(ms: u64) -> Timed {
     Timed { next_end: Some(Duration::from_millis(ms)) }
 }
 
-/// The advance that is due while `count` sessions are far from their end.
+/// The advance that is due while there are `count` sessions, none of which expires soon.
 fn due(pacemaker: &mut Pacemaker, ms: u64, leading: bool, count: usize) -> Option<u64> {
     let timed = if count > 0 { ends_in(60_000) } else { Timed::default() };
     pacemaker.follow(at(ms), leading.then_some(OWN), timed);
     pacemaker.due(at(ms), 0)
 }
 
-/// A leader that has counted since 0.
+/// The pacemaker of a leader that has been measuring time since 0.
 fn counting() -> Pacemaker {
     let mut pacemaker = Pacemaker::default();
     assert_eq!(due(&mut pacemaker, 0, true, 1), None);

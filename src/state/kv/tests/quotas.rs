@@ -8,13 +8,13 @@ fn quota(prefix: &str, limit: u64) -> WriteOp {
     WriteOp::SetQuota { prefix: bytes(prefix), bytes: limit }
 }
 
-/// A put whose key then counts `size` bytes.
+/// A put that makes its key count `size` bytes towards a quota.
 fn sized(key: &str, size: usize) -> WriteOp {
     put(key, &"x".repeat(size - 448 - key.len()))
 }
 
 impl Replica {
-    /// Whether a write is executed. One that is out of space must change nothing.
+    /// Whether a write is executed. Asserts that a write refused for lack of space changes nothing.
     fn takes(&mut self, op: WriteOp) -> bool {
         let before = (self.revision(), self.state.keys_hash(0), self.sizes());
         let write = Command::Write { session: 0, id: 0, acked: 0, value_bytes: 1 << 20, op };

@@ -1,4 +1,4 @@
-//! A restored store gives out no revision of the store that it replaces.
+//! Tests that a restored store never reuses a revision of the store that it replaces.
 
 use super::*;
 use crate::kv::{Builder, Jump, first_revision, longest_jump};
@@ -71,7 +71,7 @@ fn an_explicit_jump_is_exact_and_makes_another_state() {
 
 #[test]
 fn a_later_restore_begins_above_a_store_that_wrote_a_million_times_a_second() {
-    // A right clock, one that was reset to 1970, one behind the backup, and one beyond 2^53.
+    // A correct clock, one that was reset to 1970, one behind the backup, and one beyond 2^53.
     for (backup, now) in [(500, NOW), (500, 5 * SECOND), (NOW + YEAR, NOW), (500, 400 * YEAR)] {
         let first = first_revision(backup, now);
         assert!((backup + YEAR / 4..INEXACT).contains(&first), "{first} at {now}");

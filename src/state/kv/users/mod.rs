@@ -28,7 +28,7 @@ pub type Permissions = BTreeMap<Keys, Permission>;
 pub struct Users {
     /// Whether users can log in, and anonymous clients are refused.
     pub is_enabled: bool,
-    /// How often the users or roles have changed.
+    /// How many times the users or roles have changed.
     pub changes: u64,
     /// The users, by name.
     pub users: BTreeMap<String, User>,
@@ -48,7 +48,7 @@ pub struct User {
 }
 
 impl Users {
-    /// The number of the first user that another store brings. No log index gets this high.
+    /// The number of the first user that is copied from another store. No log index gets this high.
     pub const FIRST_COPIED: u64 = 1 << 48;
 
     /// Whether a user still has the password hash that etcd made.

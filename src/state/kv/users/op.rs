@@ -79,7 +79,8 @@ pub enum Permission {
     ReadWrite,
 }
 
-/// Keys in etcd's notation, which is kept because clients read it back and revoke by it.
+/// Keys in etcd's notation. The notation is kept because clients read it back, and use it to
+/// revoke.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Keys {
     /// The first key.

@@ -5,11 +5,11 @@ use crate::wire::client::{ErrorCode, Failure};
 /// Why a [`UserOp`](super::UserOp) was refused. It travels as a `bad_request` with a fixed message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// A user has this name.
+    /// A user with this name already exists.
     UserExists,
     /// No user has this name.
     NoUser,
-    /// A role has this name.
+    /// A role with this name already exists.
     RoleExists,
     /// No role has this name.
     NoRole,

@@ -23,7 +23,7 @@ pub trait ValueStore: Debug + Send + Sync {
     /// If the disk fails.
     fn append(&self, writer: Writer, values: &[Arc<[u8]>]) -> Result<Vec<Place>, StoreError>;
 
-    /// The place that a checkpoint names, if the file exists and is long enough.
+    /// Finds a place that a checkpoint refers to. `None` if the file is missing or too short.
     fn find(&self, file: u64, offset: u64, length: u64) -> Option<Place>;
 
     /// The size of all files.
@@ -31,8 +31,9 @@ pub trait ValueStore: Debug + Send + Sync {
         0
     }
 
-    /// Whether a checkpoint would free much of that space, or has much to make durable. A short
-    /// entry can replace or drop many values, so the length of the log does not show that.
+    /// Whether a checkpoint would free much space in the files, or would make many values durable.
+    /// The length of the log does not show this, because a short entry can replace or drop many
+    /// values.
     fn wants_checkpoint(&self) -> bool {
         false
     }
@@ -54,8 +55,8 @@ pub struct Damage {
     pub needs_checkpoint: bool,
 }
 
-/// The parts of a node that append values. Each has its own file, so none waits for another, and
-/// values that are dropped at about the same time share a file.
+/// The parts of a node that append values. Each has its own file, so that writers never wait for
+/// each other, and values that are dropped at about the same time share a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writer {
     /// The state machine, with replaced values.
@@ -125,7 +126,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// Returns `None` beyond 4 GiB.
+    /// Creates a place. Returns `None` if the offset or the length is 4 GiB or more.
     #[must_use]
     pub fn new(file: Arc<dyn ValueFile>, offset: u64, length: u64) -> Option<Self> {
         Some(Self::counted(file, offset.try_into().ok()?, length.try_into().ok()?))
@@ -141,7 +142,7 @@ impl Place {
         (self.file.number(), self.offset.into())
     }
 
-    /// Whether a checkpoint may name this place.
+    /// Whether a checkpoint may refer to this place.
     pub(super) fn lasts(&self) -> bool {
         !self.file.usage().is_retired()
     }
@@ -183,7 +184,7 @@ impl Drop for Place {
     }
 }
 
-/// Large values, apart from the state that they came from.
+/// A list of large values that is independent of the state that they came from.
 #[derive(Debug, Default)]
 pub struct LargeValues(pub(super) Vec<Arc<Large>>);
 
@@ -227,7 +228,8 @@ impl LargeValues {
         Ok(())
     }
 
-    /// Reads the values that are only in files into memory. Values that were replaced stay there.
+    /// Loads the values that are only in files into memory. Values that were replaced stay in their
+    /// files.
     ///
     /// # Errors
     /// If a value is damaged, or the disk fails.
@@ -243,7 +245,8 @@ impl LargeValues {
         self
     }
 
-    /// Like [`load`](Self::load), for as long as `has_time`. Returns whether values are left.
+    /// Like [`load`](Self::load), but stops when `has_time` returns false. Returns whether values
+    /// are left.
     ///
     /// # Errors
     /// See [`load`](Self::load).

@@ -7,7 +7,8 @@ use std::sync::{Arc, Weak};
 use super::files::LargeValues;
 use super::{Large, Lost, Value};
 
-/// The result of reading a value. A failure is lent too, or the reader would try the file again.
+/// The result of reading a value. A failure is lent too, because otherwise the reader would try the
+/// file again.
 #[derive(Debug)]
 pub(super) struct Lent(pub(super) Result<Arc<[u8]>, Lost>);
 

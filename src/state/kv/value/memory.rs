@@ -32,7 +32,7 @@ impl MemoryFiles {
         self.files().iter().for_each(|file| file.usage.retire());
     }
 
-    /// Changes each value in the files that were written so far.
+    /// Corrupts each value in the files that were written so far.
     pub fn spoil(&self) {
         self.files().iter().for_each(|file| file.is_damaged.store(true, Ordering::Relaxed));
     }

@@ -6,12 +6,13 @@
 //!                   └──── replaced or deleted ─────────┴──► only in a file
 //! ```
 //!
-//! So the history, a snapshot that is being sent and a list that is being read cost about a hundred
-//! bytes for each old value. Where a value is changes no result, so replicas need not agree on it.
+//! So each old value costs only about a hundred bytes of memory in the history, in a snapshot that
+//! is being sent, or in a list that is being read. A value's location changes no result, so
+//! replicas need not agree on it.
 //!
-//! A value that is only in a file may be [`Lost`]. No write reads a replaced value, so that changes no
-//! result either. Readers of the history, or of a copy of the state, must use [`Value::read`]. A thread
-//! that others wait for takes a [`loan`] first.
+//! A value that is only in a file may be [`Lost`]. No write reads a replaced value, so such a loss
+//! changes no result either. Readers of the history, or of a copy of the state, must use
+//! [`Value::read`]. A thread that must not wait for the disk takes a [`loan`] first.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -45,7 +46,8 @@ pub struct Value(Kind);
 
 #[derive(Clone, Debug)]
 enum Kind {
-    /// It takes the 24 bytes that a pointer and a length need anyway. Any number fits inline.
+    /// This takes the 24 bytes that a pointer and a length need anyway. Any decimal `i64` fits
+    /// inline.
     Small(Inline<22>),
     Large(Arc<Large>),
 }

@@ -8,8 +8,8 @@ use super::files::{LargeValues, ValueStore, Writer};
 use super::{Large, Value};
 use crate::store::StoreError;
 
-/// The large values that were replaced since they were last taken. Only the original of a state has
-/// any, so a clone is empty.
+/// The large values that were replaced since they were last taken. Only the original state tracks
+/// them, so a clone of this list is empty.
 #[derive(Debug, Default)]
 pub struct Replaced {
     values: VecDeque<(Weak<Large>, usize)>,
@@ -53,7 +53,8 @@ impl Spill {
         Self { store, recent: Replaced::default(), most_bytes }
     }
 
-    /// Like [`add`](Self::add), for a disk without room: only values that are in a file leave memory.
+    /// Like [`add`](Self::add), for a full disk: only values that are already in a file leave
+    /// memory.
     pub fn hold(&mut self, replaced: Replaced) {
         for large in replaced.values.into_iter().filter_map(|(value, _)| value.upgrade()) {
             if large.has_lasting_place() {

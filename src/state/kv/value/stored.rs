@@ -1,5 +1,5 @@
-//! A value in a record: its bytes, or in a checkpoint its place in a file. A lost value keeps its
-//! length and hash, so a history that lacks it still evicts as all other replicas do.
+//! A value in a record: either its bytes or, in a checkpoint, its place in a file. A lost value
+//! keeps its length and hash, so the history still evicts the same changes as on other replicas.
 
 use std::fmt;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(in crate::kv) enum Form {
 pub(in crate::kv) struct Encoded<'a> {
     pub(in crate::kv) value: &'a Value,
     pub(in crate::kv) form: Form,
-    /// Whether the record is of any use without the value.
+    /// Whether an unreadable value may be encoded as lost, because the record is useful without it.
     pub(in crate::kv) may_be_lost: bool,
 }
 
@@ -61,7 +61,7 @@ impl Serialize for Encoded<'_> {
     }
 }
 
-/// What an [`Encoded`] value is read as.
+/// The result of decoding an [`Encoded`] value.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::kv) enum Decoded<'a> {
     Bytes(&'a [u8]),
@@ -92,7 +92,7 @@ impl<'de> Visitor<'de> for Either {
     }
 }
 
-/// Makes the values of a state that is being loaded.
+/// Creates the values of a state that is being loaded from records.
 #[derive(Debug, Default)]
 pub(in crate::kv) enum Loader {
     /// Records hold bytes, which stay in memory.
@@ -108,10 +108,10 @@ pub(in crate::kv) enum Loader {
 #[derive(Debug)]
 pub(in crate::kv) struct Arriving {
     store: Arc<dyn ValueStore>,
-    /// Those that are not written yet, and their size.
+    /// The values that are not written to a file yet, and their size.
     batch: LargeValues,
     batch_bytes: usize,
-    /// The size of all of them.
+    /// The total size of the snapshot's large values.
     pub(in crate::kv) bytes: u64,
 }
 
@@ -144,7 +144,8 @@ impl Loader {
         Ok(value)
     }
 
-    /// Finds a value in its file. If a key's current value is lost, that is detected when it is loaded.
+    /// Finds a value in its file. The loss of a key's current value is detected later, when that
+    /// value is read into memory.
     fn find(&self, place: [u64; 4], is_replaced: bool) -> Result<Value, RecordError> {
         let [file, offset, length, hash] = place;
         let refused = |why: &str| RecordError(why.to_owned());

@@ -1,4 +1,5 @@
-//! No call does work that grows with the number of watches times the number of changes.
+//! Checks that no call does work in proportion to the number of watches times the number of
+//! changes.
 
 use super::*;
 use crate::wire::client::KeyRange;

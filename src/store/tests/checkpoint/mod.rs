@@ -245,7 +245,8 @@ proptest! {
                         None => prop_assert!(found.is_none()),
                         Some(saved) => same(found.as_ref(), saved),
                     }
-                    // As after a start: what was not saved is applied again.
+                    // Continue from the loaded state, as a restart does: unsaved entries are
+                    // applied again.
                     state = found.unwrap_or_default();
                 }
             }

@@ -22,7 +22,7 @@ pub(super) struct Cache {
 }
 
 impl Cache {
-    /// Watches from where the cache is.
+    /// Starts a watch from the revision that the cache has reached.
     pub(super) async fn watch(&self, node: &Grpc) -> Call {
         let create = WatchCreateRequest {
             key: PREFIX.into(),

@@ -52,7 +52,8 @@ impl Load {
         }
     }
 
-    /// Waits for more writes, checks a list against the cache, and compacts up to the last round.
+    /// Waits for more writes, checks a list against the cache, and compacts up to the revision at
+    /// which the previous round ended.
     async fn round(&self, node: &Grpc, cache: &mut Cache, stream: Call) -> Call {
         let last = cache.revision;
         let enough = self.acknowledged.borrow().len() + WRITES_PER_ROUND;
@@ -81,7 +82,7 @@ async fn lists_and_watches_show_exactly_the_acknowledged_writes_across_a_failove
     let second = Grpc::at(cluster.endpoint((leader + 1) % 3 + 1)).await;
     let mut cache = Cache::default();
     let stream = cache.watch(&doomed).await;
-    // Only a progress report can tell the cache of this revision.
+    // This key is not watched, so the cache can learn of its revision only from a progress report.
     first.put("/registry/other", 1).await.unwrap();
     let stream = check_list(&first, &mut cache, stream).await;
     let load = Load::default();

@@ -59,7 +59,7 @@ pub(super) async fn guarded(
     Err(current.first().map_or(0, |entry| entry.mod_revision))
 }
 
-/// Lists all objects by pages at `revision`, or at that of the first page if it is 0.
+/// Lists all objects page by page at `revision`. If that is 0, uses the first page's revision.
 pub(super) async fn list(node: &Grpc, revision: i64) -> Result<(i64, Vec<KeyValue>), Status> {
     let mut request = RangeRequest {
         key: PREFIX.into(),

@@ -1,4 +1,4 @@
-//! What the threads of a follower share while it writes one line.
+//! The state that a follower's threads share while it writes one line of the archive.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ use crate::cli::repair::backup::encryption::Recipients;
 use crate::cli::shared::output::warn;
 use crate::cli::shared::say::say;
 
-/// A complaint is repeated after this time.
+/// How often a warning about a lasting failure is repeated.
 const REPEAT: Duration = Duration::from_secs(60);
 /// In a restore, fetching one more file takes about as long as reading this many bytes.
 const FILE_WEIGHT: u64 = 16 << 10;
@@ -41,17 +41,18 @@ pub(super) struct Progress {
     pub(super) index: Index,
     /// The [`weight`] of all logs that this process has written.
     pub(super) weight: u64,
-    /// How many gaps it has recorded.
+    /// How many gaps this process has recorded.
     pub(super) gaps: u64,
-    /// The value of `gaps` when a base last had an unbroken log up to the newest entry.
+    /// The value of `gaps` when the keeper last found a base whose log is unbroken up to the newest
+    /// entry.
     pub(super) based: Option<u64>,
     /// The newest moment that can be restored.
     pub(super) restorable: Option<Moment>,
-    /// The leader's clock, and when it showed that.
+    /// The leader's time as last reported, and when that report arrived.
     pub(super) clock: (u64, Instant),
-    /// Whether a node has continued the line's log.
+    /// Whether a node's log has been compared with this line, and does not contradict it.
     pub(super) is_compared: bool,
-    /// The nodes to ask: those of the start, with the leader last, and then any new members.
+    /// The nodes to ask: those known at the start, with the leader last, and then any new members.
     pub(super) addresses: Vec<String>,
     /// The node that answered last.
     pub(super) address: String,
@@ -120,7 +121,7 @@ impl Job {
         self.has_ended.load(Ordering::Relaxed)
     }
 
-    /// The pause between two questions to the cluster.
+    /// The pause between two requests to the cluster.
     pub(super) fn pause(&self) -> Duration {
         (self.within / 10).min(Duration::from_secs(1))
     }
@@ -141,7 +142,7 @@ impl Job {
     }
 }
 
-/// Warns of a lasting trouble once a minute.
+/// Warns of a lasting failure once a minute.
 pub(super) struct Complaints {
     json: bool,
     last: Option<Instant>,
@@ -159,7 +160,7 @@ impl Complaints {
         }
     }
 
-    /// Returns whether there was a trouble.
+    /// Records a success. Returns whether a failure had been reported before it.
     pub(super) fn end(&mut self) -> bool {
         self.last.take().is_some()
     }

@@ -22,16 +22,16 @@ use crate::cli::shared::connect::http_agent;
 use crate::cli::shared::connect::refusal::plain;
 use crate::cli::shared::output::warn;
 
-/// A log of less weight is replayed in about a second, so no base shortens its restore.
+/// Logs that weigh less than this are replayed in about a second, so a new base would not help.
 const LEAST_WEIGHT: u64 = 64 << 20;
 /// The pause after a base, as a multiple of the time that the base took.
 const REST: u32 = 30;
-/// The longest time between two lists of all files.
+/// The longest time between two listings of the archive's files.
 const REVIEW: Duration = Duration::from_secs(3_600);
 /// The time limit for each step of a download.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The base of the newest moment, at the last review.
+/// What the last review found: the base from which the newest moment would be restored.
 struct Reviewed {
     base: File,
     /// The weight of the logs after it.
@@ -65,7 +65,8 @@ pub(super) fn keep(job: &Job) {
         };
         complaints.complain(&trouble);
         (keeper.reviewed, keeper.failures) = (None, keeper.failures + 1);
-        // Pause, or a destination that always fails late would make a node send bases nonstop.
+        // Pause, or a destination that fails at the end of each upload would make a node send bases
+        // nonstop.
         std::thread::sleep(began.elapsed().clamp(job.pause(), REVIEW / 10));
     }
 }
@@ -73,7 +74,7 @@ pub(super) fn keep(job: &Job) {
 impl Keeper<'_> {
     fn step(&mut self) -> io::Result<()> {
         let progress = self.job.progress().clone();
-        // Until the tail has compared the logs, the cluster may not be this line's.
+        // Until the tail thread has compared the logs, the cluster may not belong to this line.
         if !progress.is_compared || self.is_all_well(&progress)? {
             return Ok(());
         }
@@ -98,7 +99,8 @@ impl Keeper<'_> {
         Ok(())
     }
 
-    /// Whether the last review still holds. A rule of the bucket, or a person, may remove the base.
+    /// Whether the last review is still valid. Also checks that its base still exists, because a
+    /// bucket's rule or a person may remove it.
     fn is_all_well(&mut self, progress: &Progress) -> io::Result<bool> {
         let is_current = |it: &Reviewed| {
             it.progress.gaps == progress.gaps
@@ -133,7 +135,8 @@ impl Keeper<'_> {
         if let Err(error) = storage.tidy() {
             log::debug!("unfinished files were not removed: {error}");
         }
-        // One clock that has jumped ahead must not empty the archive.
+        // Use the earlier of two clocks, so that one that has jumped ahead cannot empty the
+        // archive.
         let own_ms = Timestamp::now().as_millisecond().try_into().unwrap_or(0);
         let keep_ms = keep.as_millis().try_into().unwrap_or(u64::MAX);
         let horizon_ms = progress.now_ms().min(own_ms).saturating_sub(keep_ms);
@@ -157,7 +160,7 @@ impl Keeper<'_> {
         let sent = request.send_query(address, &format!("?base_of={}", line.store().0));
         let (head, from) =
             head_of(sent.map_err(|it| no_base(plain(&not_sent(it))))?).map_err(no_base)?;
-        // Its time is taken afterwards, so that the base has no later write.
+        // Take the time after the state, so that the base has no write later than its time.
         let (_, mark) =
             nodes::mark(&http_agent(), address, PATIENCE).map_err(|it| no_base(plain(&it)))?;
         let moment = Moment { revision: head.revision, time_ms: mark.time_ms };
@@ -175,7 +178,8 @@ impl Keeper<'_> {
     }
 }
 
-/// `None` if no base for the present keys leads to the end of the log.
+/// Finds the newest base that is encrypted to the current keys, and whose log is unbroken to the
+/// end. `None` if there is no such base.
 fn review(catalog: &Catalog, job: &Job, progress: Progress) -> Option<Reviewed> {
     let span = catalog.spans(job.line).pop().filter(|span| span.last >= progress.index)?;
     let base = *span.bases.iter().rfind(|base| base.fingerprint == job.recipients.fingerprint())?;
@@ -194,8 +198,8 @@ fn head_of(mut from: Download) -> Result<(Head, impl io::Read), String> {
     Ok((head, io::Read::chain(io::Cursor::new(start), from)))
 }
 
-/// Copies a backup and checks its checksums. Checking its hash would hold the history in memory. The
-/// inner error is that of the source.
+/// Copies a backup and checks its checksums. The hash is not checked, because that would hold the
+/// history in memory. The inner error is the source's, and the outer one the destination's.
 fn copy_checked(from: impl io::Read, to: &mut impl Write) -> io::Result<Result<u64, String>> {
     let mut read = exact_reader(from);
     let (mut bytes, mut written) = (0, Ok(()));

@@ -18,9 +18,11 @@ use crate::cli::shared::connect::refusal::{Refusal, plain, refused};
 use crate::cli::shared::connect::{endpoints, http_agent};
 use crate::cli::shared::output::{Failed, escape, exit, warn};
 
-/// Only a restore raises a revision this far: to the time in microseconds, or by this much.
+/// A revision above this comes only from a restore, which sets the revision to the time in
+/// microseconds, or adds this much.
 const RESTORED_REVISION: u64 = 10_000_000_000_000;
-/// A store that was written for this long after another began was not replaced by it.
+/// If the old store was still written this long after a new one began, the new one is not its
+/// replacement.
 const OVERLAP_MS: u64 = 60_000;
 
 /// Why this process has ended its previous line.
@@ -72,7 +74,8 @@ impl Start {
             let text = "the archive also holds a newer store, which `restore` uses by default";
             warn(common.json(), text);
         }
-        // A base may be ahead of the log, whose entries in between are still wanted.
+        // Resume after the last log even if a base is newer: the entries in between are still
+        // needed.
         let logs = catalog.of(line, Kind::Log).chain(catalog.of(line, Kind::Gap));
         let end = logs.max_by_key(|file| (file.last, file.moment));
         let first_base =
@@ -129,8 +132,9 @@ fn first_mark(
     Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
 }
 
-/// A known store continues its line. A new store must have been restored from the newest one.
-/// Otherwise `restore` would choose a cluster that started empty after a loss.
+/// Chooses the line to write. A known store continues its line. A new store gets a new line only if
+/// it was restored from the newest store. Otherwise `restore` could choose a cluster that started
+/// empty after losing its data.
 fn choose(
     catalog: &Catalog,
     store: StoreId,

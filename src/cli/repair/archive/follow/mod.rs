@@ -1,4 +1,4 @@
-//! `backup follow`: keeps an archive up with a cluster. Three threads share a [`Job`]:
+//! `backup follow`: keeps an archive up to date with a cluster. Three threads share a [`Job`]:
 //!
 //! | thread | work |
 //! |---|---|
@@ -6,7 +6,8 @@
 //! | [`keeper`] | writes a base when one is missing or due, and removes old files |
 //! | [`reports`] | tells each node how far the archive is |
 //!
-//! The follower has no files of its own. After any end, it goes on from the archive's names.
+//! The follower keeps no state of its own. After a stop or a crash, it finds its position from the
+//! names of the archive's files.
 
 mod job;
 mod keeper;
@@ -33,8 +34,8 @@ use crate::cli::shared::output::{Failed, exit};
 /// The pause between attempts to begin.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Runs until SIGTERM or SIGINT. Only a first start fails for a wrong setting: later, the nodes'
-/// alarm shows what is wrong, and the follower keeps trying.
+/// Runs until SIGTERM or SIGINT. A wrong setting ends the command only at its start. Later, the
+/// follower keeps trying, and the nodes' alarm shows what is wrong.
 pub(crate) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {
     let recipients = Recipients::of(&args.encrypt.encrypt_to)?;
     let storage = storage::open(&args.destination)?;
@@ -71,7 +72,8 @@ pub(crate) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Is set by the first signal. A second one ends the process, which does the archive no harm.
+/// A flag that the first signal sets. A second signal ends the process, which is safe for the
+/// archive.
 fn stop_flag() -> std::io::Result<Arc<AtomicBool>> {
     let stops = Arc::new(AtomicBool::new(false));
     for signal in [SIGTERM, SIGINT] {

@@ -1,5 +1,6 @@
-//! Tells each node how far the archive is. The nodes keep the log for it, show its lag, and raise an
-//! alarm when the reports end. `backup forget` ends that.
+//! Reports the archive's progress to each node. The nodes keep the entries that the archive lacks,
+//! show its lag, and raise an alarm when the reports stop. `backup forget` makes them stop all
+//! this.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -60,7 +61,7 @@ fn path_of(job: &Job) -> String {
     path
 }
 
-/// Returns the members' addresses.
+/// Sends a report to one node, and returns the members' addresses from its answer.
 fn report(agent: &Agent, address: &str, path: &str) -> Option<Vec<String>> {
     let answer = prepared(agent.put(url(address, path))).send_empty();
     let body = answer.and_then(|mut answer| answer.body_mut().read_to_vec());

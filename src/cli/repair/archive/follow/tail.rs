@@ -20,13 +20,14 @@ use crate::cli::shared::connect::http_agent;
 use crate::cli::shared::connect::refusal::plain;
 use crate::cli::shared::output::{Failed, warn};
 
-/// A log of this size is written at once.
+/// Pending entries are written to a log file as soon as they reach this size.
 const FILE_BYTES: usize = 4 << 20;
-/// Without writes, a log is written after this many times `--within`.
+/// While the cluster has no writes, a log file is written at this multiple of `--within`.
 const IDLE: u32 = 6;
 /// The most marks that wait for their entries.
 const MOST_MARKS: usize = 1_024;
-/// A node that does not answer may have entries that the others lack. It gets this many chances.
+/// How many rounds to wait for a silent node before recording a gap. That node may have entries
+/// that the others lack.
 const GAP_ROUNDS: usize = 10;
 /// How long a node may take in a first round. Each further round waits longer.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -38,7 +39,7 @@ pub(super) enum Ended {
     WentBack,
 }
 
-/// The answers since the last useful one.
+/// The failed requests since a node last continued the log.
 #[derive(Default)]
 struct Misses {
     count: usize,
@@ -55,10 +56,10 @@ pub(super) struct Tail<'a> {
     pending_bytes: usize,
     /// Whether they change something that a restore keeps.
     has_writes: bool,
-    /// The fingerprint of the last entry, and the newest moment that is known up to there.
+    /// The fingerprint of the last entry, and the newest known moment up to that entry.
     fingerprint: u32,
     moment: Moment,
-    /// The cluster's states whose entries have not all arrived.
+    /// States that nodes have reported, which wait until all entries up to them have arrived.
     marks: VecDeque<Mark>,
     written: Instant,
     /// The node to ask.
@@ -101,7 +102,8 @@ impl<'a> Tail<'a> {
             }
             let asked = if self.pending_bytes < FILE_BYTES { self.ask() } else { Ok(true) };
             let is_behind = matches!(asked, Ok(true));
-            // On a stop, first archive the earlier writes, for a limited time.
+            // After a stop signal, first archive the writes made so far, but only for a limited
+            // time.
             let is_last = stopped.is_some_and(|at| !is_behind || at.elapsed() > self.job.within);
             let written = self.write_if_due(is_last || asked.is_err());
             match (asked, written) {
@@ -161,7 +163,8 @@ impl<'a> Tail<'a> {
         address.clone_into(&mut progress.address);
     }
 
-    /// Turns to the next node. Once all have been asked, their answers decide.
+    /// Turns to the next node. Once all have been asked, decides whether to record a gap, end the
+    /// line or keep trying.
     fn miss(&mut self, why: String) -> Result<bool, Ended> {
         self.turn += 1;
         self.misses.count += 1;
@@ -243,7 +246,7 @@ impl<'a> Tail<'a> {
         (self.pending_bytes, self.has_writes) = (0, false);
     }
 
-    /// Goes on at the cluster's present state, for which the keeper then writes a base.
+    /// Records a gap and continues from the cluster's present state. The keeper then writes a base.
     fn record_gap(&mut self, mark: Mark) -> io::Result<()> {
         self.write()?;
         let gap = self.job.file(Kind::Gap, self.pending.last(), mark.index, mark.into());
@@ -280,7 +283,8 @@ impl<'a> Tail<'a> {
     }
 }
 
-/// Sessions and the clock make entries in an idle cluster too, and a restore drops those.
+/// Whether a restore keeps this entry's effect. Even an idle cluster has entries for sessions and
+/// the clock, and a restore drops those.
 fn is_write(entry: &Entry) -> bool {
     let Payload::Command(bytes) = &entry.payload else { return false };
     match Command::decode(bytes) {

@@ -1,4 +1,5 @@
-//! Reads AWS's usual variables and files. No other source is asked, least of all a metadata address.
+//! Reads AWS's usual variables and files. No other source is used, in particular no metadata
+//! service.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -44,7 +45,7 @@ fn section(text: &str, profile: &str) -> BTreeMap<String, String> {
         if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             is_chosen = name.strip_prefix("profile ").unwrap_or(name).trim() == profile;
         } else if let Some((key, value)) = line.split_once('=').filter(|_| is_chosen) {
-            // No value has spaces, so what follows one is a comment.
+            // No value has spaces, so anything after a space is a comment.
             let value = value.split_whitespace().next().unwrap_or_default();
             keys.insert(key.trim().to_ascii_lowercase(), value.trim_matches('"').to_owned());
         }

@@ -11,8 +11,8 @@ use super::s3::{Call, Server, children, text_of, xml};
 use super::{Storage, Upload};
 use crate::cli::shared::output::{Failed, exit};
 
-/// S3 takes 10,000 parts of at least 5 MiB. Parts grow by this much after each thousand, which allows
-/// 440 GiB.
+/// The size of the first parts. It grows by this much after every thousand parts, which allows 440
+/// GiB. S3 accepts up to 10,000 parts of at least 5 MiB.
 const PART_BYTES: usize = 8 << 20;
 /// An upload of this age belongs to a follower that was killed.
 const ABANDONED: SignedDuration = SignedDuration::from_hours(24);
@@ -216,7 +216,7 @@ impl Upload for Parts<'_> {
         // The server may take long to join the parts.
         let answer = self.bucket.server.call(Call { answer_bytes: 60 << 20, ..complete });
         let done = answer.and_then(|it| xml(it.body(), "CompleteMultipartUploadResult", |_| ()));
-        // If the answer to an attempt was lost, the next one finds no such upload.
+        // A retry after a lost answer finds no such upload, so check whether the object exists.
         let name = self.key.strip_prefix(&self.bucket.path).unwrap_or_default();
         if done.is_ok() || !self.bucket.list(name)?.is_empty() {
             self.upload = None;

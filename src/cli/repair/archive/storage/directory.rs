@@ -83,7 +83,8 @@ impl Storage for Directory {
     }
 
     fn begin(&self, name: &str) -> io::Result<Box<dyn Upload + '_>> {
-        // Files must not fill the disk below a mount point whose own disk is gone.
+        // If the label is gone, the disk may be unmounted. Do not fill the disk under its mount
+        // point.
         if name != label::NAME && !self.root.join(label::NAME).try_exists()? {
             return Err(label::gone());
         }

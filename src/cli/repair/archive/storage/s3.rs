@@ -19,10 +19,11 @@ use crate::cli::shared::access;
 
 const ATTEMPTS: u32 = 10;
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// The time limit of a first attempt, beside a second for each megabyte. Later attempts get more.
+/// The time limit of a first attempt. A second is added for each megabyte, and later attempts get
+/// more.
 const PATIENCE: Duration = Duration::from_secs(3);
 const ANSWER_BYTES: u64 = 64 << 20;
-/// How long a signature holds, which also covers a clock that is behind the server's.
+/// How long a signature is valid. This also allows for a clock that is behind the server's.
 const SIGNED_SECONDS: u64 = 3_600;
 
 /// A bucket's server.
@@ -93,7 +94,7 @@ impl Server {
                 Err(error) if error.kind() == ErrorKind::Other && attempt < ATTEMPTS => {
                     log::debug!("S3: {error}");
                     let pause = LONGEST_PAUSE.min(Duration::from_millis(25 << attempt));
-                    // Clients that failed together should not come back together.
+                    // A random pause keeps clients that failed together from retrying together.
                     let share = 50 + getrandom::u32().unwrap_or(0) % 50;
                     std::thread::sleep(pause * share / 100);
                 }

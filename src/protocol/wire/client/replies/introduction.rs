@@ -13,7 +13,7 @@ pub struct Introduction {
     pub cluster: Option<String>,
     /// The store's number, or 0 if it is unknown. Nodes up to 0.4.0 leave it out of a refusal.
     pub store: u64,
-    /// The members' client addresses. Only a welcome has them, and not up to 0.3.0.
+    /// The members' client addresses. Only a welcome has them, and nodes up to 0.3.0 omit them.
     pub members: Vec<String>,
     /// The session of a welcome, or 0.
     pub session: u64,

@@ -13,7 +13,8 @@ use crate::wire::client::{Failure, Grant, KeyRange, Lease, Role};
 pub enum Rights {
     /// The rights of a token, of an anonymous client, or of a user with the role `root`.
     Grant(Grant),
-    /// The keys of any other user's roles. Such a user may hold leases, and manages nothing.
+    /// The keys that the roles of a non-root user allow. Such a user may hold leases, but manages
+    /// nothing.
     Roles(Arc<[Arc<RoleKeys>]>),
 }
 
@@ -85,7 +86,7 @@ impl Rights {
         let may_write = |key: Bytes| self.meets(&Need::WriteKey(key));
         let Some(last) = keys.next_back() else { return true };
         let Some(first) = keys.next() else { return may_write(last) };
-        // One range usually covers them all, which saves a walk over thousands of keys.
+        // One permitted range usually covers all keys, which saves checking thousands one by one.
         let span = Need::Write(KeyRange::between(first.clone(), last.clone()));
         may_write(last) && (self.meets(&span) || may_write(first) && keys.all(may_write))
     }

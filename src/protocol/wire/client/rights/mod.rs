@@ -1,5 +1,6 @@
-//! The rights that each operation needs. A node checks a write in the form that it has in the log
-//! (`src/state/kv/rights.rs`), and a test there shows that both forms need the same.
+//! The rights that each operation needs. A node checks a write in its log form
+//! (`src/state/kv/rights.rs`). A test there shows that the log form and the wire form need the same
+//! rights.
 
 use std::borrow::Cow;
 

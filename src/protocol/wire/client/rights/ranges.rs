@@ -67,7 +67,8 @@ impl KeySet {
     }
 }
 
-/// Whether the sets together contain a range without a gap. An empty range counts as its start.
+/// Whether the sets together contain a range without a gap. For an empty range, they must contain
+/// its start key.
 pub(super) fn cover<'a>(
     sets: &(impl Iterator<Item = &'a KeySet> + Clone),
     keys: &KeyRange,

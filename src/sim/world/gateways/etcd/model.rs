@@ -102,7 +102,7 @@ impl<'a> Execution<'a> {
         self.errors.extend(fails.then_some(error));
     }
 
-    /// All changes of a request have one revision.
+    /// The keys, for changing them. All changes of a request share one revision.
     fn changed_keys(&mut self) -> &mut Keys {
         self.after.revision = self.before.revision + 1;
         Rc::make_mut(&mut self.after.keys)

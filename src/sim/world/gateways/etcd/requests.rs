@@ -87,7 +87,7 @@ impl Request {
         })
     }
 
-    /// Whether an old state may explain the answer.
+    /// Whether the request may be answered from an old state.
     pub(super) fn is_serializable(&self) -> bool {
         let Self::Kv(op) = self else { return false };
         let leaves = leaves(op);
@@ -233,7 +233,7 @@ impl Draw<'_> {
         txn(TxnRequest { compare, success: self.branch(kind), failure: self.branch(kind) })
     }
 
-    /// Each operation of a branch writes another key, as etcd requires.
+    /// Each operation of a branch writes a different key, as etcd requires.
     fn branch(&mut self, kind: Kind) -> Vec<RequestOp> {
         let first = self.chance.below(KEYS);
         let places = (first..first + self.chance.below(4)).map(|place| place % KEYS);

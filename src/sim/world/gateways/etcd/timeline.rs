@@ -1,9 +1,9 @@
 //! The states that the store goes through, as the [`Oracle`] computes them from the log, and E1.
 //!
-//! A call's window reaches from the newest state at its start to the newest at its end. Some state
-//! in that window must explain the whole answer, and a write must lead from there to the next one.
-//! Each change needs a call of its own, or one whose outcome is unknown. The log then is an order
-//! of all calls that respects real time, so the calls are linearizable.
+//! A call's window runs from the newest state at its start to the newest state at its end. Some
+//! state in that window must explain the whole answer, and a write must turn that state into the
+//! next one. Each change must come from a separate call, whose outcome may be unknown. The log then
+//! orders all calls in a way that respects real time, so the calls are linearizable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -80,7 +80,8 @@ impl Timeline {
         if after == before {
             return;
         }
-        // F1's writes only raise the revision, and the clock ends leases.
+        // Two kinds of change need no call: F1's writes, which only raise the revision, and lease
+        // expiry.
         if (State { revision, ..before }) != after && !is_clock(entry) {
             self.unexplained.insert(self.states.len() - 1);
         }
@@ -127,7 +128,7 @@ impl Timeline {
         if *answer == Err(Error::NO_LEADER) || *answer == Err(Error::TOO_MANY_REQUESTS) {
             return Ok(());
         }
-        // A node that lacks a revision catches up before it calls that a future one.
+        // A node that lacks a revision must catch up before it reports a future revision.
         let may_be_old = request.is_serializable() && *answer != Err(Error::FUTURE_REVISION);
         let earlier = (0..if may_be_old { start } else { 0 }).rev();
         let mut window = (start..self.states.len()).chain(earlier);
@@ -172,7 +173,7 @@ impl Timeline {
             Ok(response) => response,
             Err(error) => return execution.errors.contains(error).then_some(false),
         };
-        // Unlike etcd, a node may let a compaction succeed that has nothing left to do.
+        // Unlike etcd, a node may report success for a compaction that has nothing left to remove.
         let is_repeated =
             matches!(request, Request::Compact(_)) && execution.errors == [Error::COMPACTED];
         if *response != expected || !(execution.errors.is_empty() || is_repeated) {
@@ -184,7 +185,8 @@ impl Timeline {
         self.leads_on(at, &execution).then_some(true)
     }
 
-    /// Whether the execution makes the change that follows the state `at`, and no other call did.
+    /// Whether the execution turns the state `at` into the next state, and no other call explains
+    /// that change.
     fn leads_on(&self, at: usize, execution: &Execution) -> bool {
         self.unexplained.contains(&at) && execution.after == self.states[at + 1]
     }

@@ -1,7 +1,8 @@
 //! The client of a watch stream. It checks E2, and the part of T1 for progress reports.
 //!
-//! Every response with events or progress must have exactly the watch's events from where the
-//! previous one ended up to the revision in its header, because clients resume from there.
+//! Every response with events or progress must hold exactly the watch's events from the end of the
+//! previous response up to the revision in its header. This matters because clients resume from
+//! that revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,7 +38,7 @@ struct Watch {
     request: WatchCreateRequest,
     /// The lowest revision that no response has covered.
     next: i64,
-    /// The times of the next periodic report: not before the first, and not after the second.
+    /// The earliest and the latest time for the next periodic report.
     report_due: Option<(Moment, Moment)>,
 }
 
@@ -50,7 +51,8 @@ impl Watcher {
             self.awaits_progress = true;
             request.progress_request = Some(WatchProgressRequest {});
         } else if self.watches.len() >= MOST_WATCHES {
-            // The first watches stay, so that they meet faults and get periodic reports.
+            // Cancel the newest watch. The oldest stay, so that they experience faults and get
+            // periodic reports.
             self.canceling = self.watches.keys().last().copied();
             request.cancel_request = self.canceling.map(|watch_id| WatchCancelRequest { watch_id });
         } else {
@@ -136,7 +138,7 @@ impl Watcher {
         Ok(())
     }
 
-    /// Checks that the stream has had everything up to its node's `revision`.
+    /// Checks that the stream has received all events up to its node's `revision`.
     pub(super) fn at_end(&self, revision: i64, timeline: &Timeline) -> Checked {
         for watch in self.watches.values() {
             if let Some(event) = watch.events_until(revision, timeline).first() {
