@@ -110,7 +110,8 @@ impl Client {
     pub async fn note_archive(&self, store: StoreId, report: ArchiveReport) -> Result<(), Failure> {
         self.permit(may_back_up).await?;
         if store != self.gateway.view.store() {
-            return Err(Failure::new(ErrorCode::BadRequest, "this node has another store"));
+            let text = "this node has another store: the archive belongs to a different one";
+            return Err(Failure::new(ErrorCode::BadRequest, text));
         }
         self.gateway.view.findings.lock().archives.hear(report, unix_ms());
         Ok(())

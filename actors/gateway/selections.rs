@@ -65,8 +65,8 @@ impl Client {
         }
         if cold > most {
             let text = format!(
-                "the range has over {most} bytes of old values: read it outside of a transaction, \
-                 and if you sort it, set the sort order"
+                "the range has over {most} bytes of old values: read it outside of a transaction. \
+                 If the request has a sort target, also set its sort order"
             );
             return Err(Failure::new(ErrorCode::TooLarge, text));
         }

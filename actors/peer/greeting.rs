@@ -80,8 +80,8 @@ fn advice_without_data(dial: &Dial, Refused { why, reason }: &Refused) -> Option
             own.peer, own.client
         )),
         RefusedWhy::Incarnation => Some(format!(
-            "{reason} (`{join}`; this directory counts as empty). If a majority of the disks is \
-             lost, keep the directory of node {peer} and see `quorate recover --help`"
+            "{reason} (run `{join}`; you need not empty this directory first). If a majority of \
+             the disks is lost, keep the directory of node {peer} and see `quorate recover --help`"
         )),
         RefusedWhy::Removed
         | RefusedWhy::Version

@@ -75,8 +75,9 @@ impl replica::Host for Host {
                 log::info!("raft: raising the restored store's revision from {from} to {to}");
                 if !is_by_clock {
                     log::warn!(
-                        "raft: this machine's clock is wrong or behind the backup's revision, so the \
-                         revisions may overlap those of another restored cluster: see `restore \
+                        "raft: the new revision is normally taken from the time, but this \
+                         machine's clock is wrong or behind the backup's revision. The revisions \
+                         may overlap those of another restored cluster: see `restore \
                          --revision-jump`"
                     );
                 }

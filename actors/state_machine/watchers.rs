@@ -95,7 +95,8 @@ impl Watchers {
         if count > 0 {
             let is_own = matches!(why, WatchEnd::Cancelled | WatchEnd::Closed);
             let level = if is_own { log::Level::Debug } else { log::Level::Info };
-            log::log!(level, "watch: {count} of connection {connection} ended: {}", why.as_str());
+            let reason = why.as_str();
+            log::log!(level, "watch: {count} watch(es) of connection {connection} ended: {reason}");
             self.metrics.watches_ended(why.as_str(), count);
         }
     }

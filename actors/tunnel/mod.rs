@@ -99,7 +99,7 @@ impl TunnelActor {
     fn follow_leader(&mut self, now: Moment) {
         let write_delay = self.local.view.lock().write_delay;
         if self.tunnels.is_stuck(now, write_delay) {
-            log::warn!("forward: relayed requests take too long: their clients are sent elsewhere");
+            log::warn!("forward: relayed requests take too long: redirecting their clients");
             self.suspended_until = now + TIMEOUT;
         }
         if self.local.view.transfers.receiving.load(Ordering::Relaxed) != NOT_RECEIVING {

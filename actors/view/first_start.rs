@@ -129,7 +129,7 @@ impl Progress {
                  cluster: run quorate doctor when all nodes are up",
                 named(without)
             ),
-            Verdict::End(node) => format!("node {node} refuses this node, which is about to end"),
+            Verdict::End(node) => format!("node {node} refuses this node, so this node stops"),
             Verdict::Wait(Obstacle::RefusedEarlier(node)) => format!(
                 "waiting for node {node}, which refused an earlier start and may have the data. \
                  Start it; if it is gone for good, take it out of the [[node]] list"

@@ -29,7 +29,7 @@ impl View {
             return Some(format!("no leader is known ({})", raft.role.as_str()));
         }
         if raft.role == RoleKind::Leader && !raft.settled {
-            return Some("the leader has not committed in its term yet".to_owned());
+            return Some("the leader has not committed an entry in its term yet".to_owned());
         }
         if raft.role != RoleKind::Leader && raft.leader_contact.is_none() {
             return Some("this node has not heard from the leader yet".to_owned());

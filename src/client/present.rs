@@ -50,7 +50,7 @@ impl Client {
     pub async fn list_and_watch(&self, watch: Watch) -> Result<Present, Error> {
         if watch.from_revision != 0 || !watch.filters.is_empty() {
             let text =
-                "list_and_watch needs all changes from now on: leave from_revision and filters out";
+                "list_and_watch needs all changes from now on: do not set from_revision or filters";
             return Err(Error::refused(crate::ErrorCode::BadRequest, text));
         }
         self.present(&Range::of(range_of(&watch.keys)), watch).await

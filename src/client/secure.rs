@@ -62,7 +62,7 @@ impl TlsOptions {
         }
         let Some(ca) = &self.ca else {
             let text = "an https:// endpoint needs the file of the CA that signed its certificate: \
-                        Builder::ca";
+                        pass it to Builder::ca";
             return if encrypted { Err(refused(text)) } else { Ok(Security::Clear) };
         };
         if clear {

@@ -33,7 +33,7 @@ impl Check<'_> {
             self.key(
                 "cluster.peers",
                 "cluster.peers needs etcd.name".to_owned(),
-                "set that".to_owned(),
+                "set etcd.name".to_owned(),
             );
         }
         let mut ids: Vec<NodeId> = nodes.iter().map(|node| node.id).collect();

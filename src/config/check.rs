@@ -104,10 +104,11 @@ impl Check<'_> {
         let transfer = limits.longest_transfer().as_millis();
         if transfer > u128::from(election) {
             let what = format!(
-                "limits.request_bytes = {request} takes up to {transfer} ms to transfer: nodes wait that long for \
-                 their leader, not raft.election_timeout_ms = {election}"
+                "limits.request_bytes = {request} takes up to {transfer} ms to transfer: followers \
+                 wait that long before they start an election, although raft.election_timeout_ms \
+                 is only {election}"
             );
-            let help = "a dead leader is detected later; lower the limit, or raise the election timeout to match";
+            let help = "this slows failover: lower the limit, or raise the election timeout";
             self.warn(self.source.name.to_owned(), &what, help);
         }
         if self.number("storage.preallocate_bytes") > self.number("storage.segment_bytes") {
@@ -230,7 +231,8 @@ impl Check<'_> {
         if nodes.len() > 1 && nodes.len().is_multiple_of(2) {
             let all = nodes.len();
             let spare = (nodes.len() - 1) / 2;
-            let what = format!("{all} voters survive no more failures ({spare}) than {}", all - 1);
+            let fewer = all - 1;
+            let what = format!("{all} voters survive only as many failures as {fewer}: {spare}");
             self.warn(self.source.name.to_owned(), &what, "use an odd number of voters");
         }
         nodes

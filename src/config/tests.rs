@@ -273,7 +273,7 @@ fn warnings_do_not_stop() {
     let (_, warnings) = parse(&format!("{GOOD}{second}")).unwrap();
     let texts: Vec<String> = warnings.iter().map(ToString::to_string).collect();
     assert!(
-        texts.iter().any(|text| text.contains("2 voters survive no more failures (0) than 1")),
+        texts.iter().any(|text| text.contains("2 voters survive only as many failures as 1: 0")),
         "{texts:?}"
     );
 }

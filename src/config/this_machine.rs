@@ -26,10 +26,10 @@ pub fn candidates(config: &Config) -> Vec<&Node> {
 #[must_use]
 pub fn mismatch(config: &Config, count: &str) -> String {
     let name = host_name();
-    let describe = |node: &Node| format!("{} is at {}", node.id, node.peer_advertise);
+    let describe = |node: &Node| format!("node {} is at {}", node.id, node.peer_advertise);
     let nodes: Vec<String> = config.nodes.iter().map(describe).collect();
     format!(
-        "{count} of {} has the name \"{name}\" or an address of this machine ({})",
+        "{count} of {} matches this machine by host name (\"{name}\") or by IP address: {}",
         config.name(),
         nodes.join(", ")
     )

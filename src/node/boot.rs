@@ -299,7 +299,7 @@ fn reconcile(
     let found = recovered.hard_state;
     let (boot, begins_at) = boot.reconciled();
     if let Some(base) = begins_at {
-        log::info!("log: it is older than the checkpoint, and restarts after {base}");
+        log::info!("log: the log is older than the checkpoint, so a new log begins after {base}");
         log.reset(base).map_err(|error| damaged(node, &error))?;
     }
     if boot.hard_state != found {
@@ -308,9 +308,10 @@ fn reconcile(
     log.sync().map_err(|error| damaged(node, &error))?;
     if boot.state.index < boot.base.index {
         log::warn!(
-            "checkpoint: it holds the state up to {}, and the log begins after {}: this node votes, \
-             and serves again when its leader has sent it a snapshot. If no other node has the state, stop this one and try \
-             quorate recover before you restore a backup",
+            "checkpoint: it holds the state up to {}, but the log only begins after {}: this node \
+             can vote now, and will serve clients again when its leader has sent it a snapshot. If \
+             no other node has the state, stop this node and try quorate recover before you \
+             restore a backup",
             boot.state,
             boot.base
         );

@@ -211,8 +211,8 @@ fn verify(keyring: &Keyring, node: &Node) -> Result<(), String> {
     let file = own.certificate.display();
     keyring.verify_own().map_err(|fault| match fault {
         Fault::UnknownIssuer => format!(
-            "{file} is not signed by tls.ca ({}): add the intermediate certificate after it, as in \
-             fullchain.pem, or its CA to tls.ca",
+            "{file} is not signed by tls.ca ({}): append the intermediate certificate to it, as in \
+             fullchain.pem, or add its CA to tls.ca",
             ca.display()
         ),
         Fault::Time(why) => {

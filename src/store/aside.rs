@@ -108,7 +108,7 @@ pub fn take_back(
                 return Ok(());
             }
             Ok(_) => {}
-            Err(error) => log::info!("checkpoint: {} stays aside: {error}", aside.display()),
+            Err(error) => log::info!("checkpoint: {} is still unusable: {error}", aside.display()),
         }
         rename(path, &aside)?;
     }

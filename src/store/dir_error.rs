@@ -37,8 +37,8 @@ pub enum DataDirError {
     },
     /// A restore into the directory was interrupted.
     #[error(
-        "data directory {path} is incomplete: a restore was interrupted. Run the same restore again, or \
-         remove {leftover} to begin without its state"
+        "data directory {path} is incomplete: a restore was interrupted. Run the same restore \
+         again, or remove {leftover} to start without the backup's data"
     )]
     Restoring {
         /// The directory.

@@ -59,7 +59,7 @@ pub(crate) fn free_for_start(dir: &Path) {
     let freed = (0..lacking).filter(|_| release(dir)).count();
     if freed > 0 {
         log::warn!(
-            "disk: it is out of inodes, so the node frees {freed} of its own in order to start"
+            "disk: it is out of inodes, so the node frees {freed} reserved inodes in order to start"
         );
     }
 }

@@ -26,7 +26,7 @@ const UNSYNCED: &str = "unsynced";
 /// Notes that a sync has failed.
 pub(super) fn note_failed_sync(path: &Path) {
     if let Err(error) = File::create(path.join(UNSYNCED)) {
-        log::warn!("sled: a failed sync cannot be noted in {}: {error}", path.display());
+        log::warn!("sled: cannot record a failed sync in {}: {error}", path.display());
     }
 }
 

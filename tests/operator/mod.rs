@@ -341,7 +341,7 @@ fn config_check_prints_warnings() {
     let Finished { code, err: text, .. } = cluster.quorate(&["config", "check"]);
     assert_eq!(code, Some(0), "{text}");
     assert!(
-        text.contains("warning: ") && text.contains("2 voters survive no more failures (0)"),
+        text.contains("warning: ") && text.contains("2 voters survive only as many failures as 1"),
         "{text}"
     );
 }

@@ -92,9 +92,9 @@ pub fn stop_if_outlived(settings: &Settings, membership: &Membership, peer: Disk
         && matches!(&membership.members[..], [only] if only.id == settings.id && only.added == Index(0));
     if was_always_alone && peer.added > Some(Index(0)) {
         let text = format!(
-            "node {} belongs to this cluster, but this node has founded it again with an empty data \
-             directory. Run `etcdctl member remove` and `member add` at the others, empty this \
-             directory, and start with --initial-cluster-state existing",
+            "node {} belongs to this cluster, but this node has founded it again with an empty \
+             data directory. Run `etcdctl member remove` and `member add` on another member, empty \
+             this directory, and start this node with --initial-cluster-state existing",
             peer.node
         );
         // The node stops even if it cannot save the reason.

@@ -107,9 +107,10 @@ pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused
         return Err(refused(
             RefusedWhy::Cluster,
             format!(
-                "node {from} and node {own} were first started with different members, or not restored from the same \
-                 state (cluster ids {:016x} and {:016x}): the [[node]] lists of their first config.toml must be equal; \
-                 use `dial` for proxies. If any was restored, restore the same file on all, with the same options",
+                "node {from} and node {own} were first started with different members, or not \
+                 restored from the same state (cluster ids {:016x} and {:016x}): give all nodes \
+                 the same [[node]] list at their first start, and put proxy addresses in `dial`. \
+                 If any node was restored, restore the same file on all, with the same options",
                 hello.cluster_id, settings.cluster_id
             ),
         ));

@@ -153,8 +153,9 @@ impl Space {
     fn judge(&self, free: u64) -> bool {
         if free < self.least && !self.low.swap(true, Ordering::Relaxed) {
             log::warn!(
-                "disk: {} free, storage.min_free_bytes is {}: while this node leads it refuses \
-                 writes. Free some space; meanwhile a voter with enough space takes over",
+                "disk: {} free, storage.min_free_bytes is {}: this node refuses writes while it is \
+                 the leader. Free some space. Until then, a voter with enough space takes over as \
+                 leader",
                 mib(free),
                 mib(self.least)
             );

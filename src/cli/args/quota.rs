@@ -48,7 +48,7 @@ fn size(text: &str) -> Result<u64, String> {
         u64::try_from(digits.checked_mul(base.pow(power?.0))? / divisor).ok()
     };
     match bytes() {
-        Some(0) => Err("a quota must be above 0: see quorate quota remove".to_owned()),
+        Some(0) => Err("a quota must be above 0: to remove it, use `quota remove`".to_owned()),
         Some(bytes) => Ok(bytes),
         None => {
             Err("write a number of bytes, or one with a unit, such as 500MB or 1.5GiB".to_owned())

@@ -22,7 +22,7 @@ pub struct RollbackArgs {
     /// Go back to this revision, or to this time: 14:02, -10m or a full date
     #[arg(long, group = "source", value_name = "WHEN", value_parser = then, allow_hyphen_values = true)]
     pub to: Option<Then>,
-    /// Go back to this backup or snapshot of etcd, or to this archive at the moment of --to
+    /// Go back to this backup or snapshot of etcd, or to this archive at the point given by --to
     #[arg(long, group = "source", value_name = "BACKUP")]
     pub from: Option<PathBuf>,
     /// Finish the rollback that saved this plan

@@ -24,7 +24,7 @@ pub enum AuthCommand {
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
-    /// Create an admin token without having one, on the machine of a running node
+    /// Create an admin token if you have none. Run this on the machine of a running node
     Recover(RecoverTokenArgs),
     /// Show or change whether tokens are required
     Mode {

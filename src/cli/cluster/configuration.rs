@@ -93,7 +93,7 @@ fn init(common: &Common, args: &InitArgs) -> Result<(), Failed> {
         return print_line(json!({"files": [name]}));
     }
     let next = if args.nodes.is_empty() {
-        "three nodes on this machine. Begin with `quorate cluster`"
+        "it describes three nodes on this machine. Begin with `quorate cluster`"
     } else if args.tls {
         "use the same file on every machine. Next: quorate certs init"
     } else {

@@ -54,8 +54,8 @@ fn configuration(common: &Common) -> Result<Config, Failed> {
         made.map_err(|error| Failed::file(BUILT_IN_DATA, &error))?;
         let data = std::path::absolute(BUILT_IN_DATA).unwrap_or_default();
         say(format_args!(
-            "quorate: there is no config.toml here: three nodes of the built-in configuration keep their \
-             data in {}. `quorate config init` writes the file",
+            "quorate: there is no config.toml here: using the built-in configuration, whose three \
+             nodes keep their data in {}. To create the file, run `quorate config init`",
             data.display()
         ));
     }

@@ -177,8 +177,8 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
     let old = old.ok_or_else(|| {
         let (peer, client) = addresses_of(common, args);
         let text = format!(
-            "node {id} is not a member: quorate members. If its replacement was interrupted, it is \
-             already removed, so add it again: {}",
+            "node {id} is not a member: see `quorate members`. If its replacement was interrupted, \
+             it is already removed, so add it again: {}",
             add_line(id, &peer, &client)
         );
         Failed::new(exit::NO, "not_found", text)
@@ -194,7 +194,7 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
     let line = add_line(id, &peer, &address);
     if !common.json() {
         say(format_args!(
-            "n{id} is removed. If this command stops before the node is added again: {line}"
+            "n{id} is removed. If this command stops before the node is added again: run {line}"
         ));
     }
     let added = client.add_member(id, peer, address).await;
@@ -215,7 +215,8 @@ fn add_line(id: NodeId, peer: &str, client: &str) -> String {
 
 /// Extends a failure's message when a replacement removed the node but could not add it back.
 fn only_removed(mut failed: Failed, id: NodeId, line: &str) -> Failed {
-    failed.message = format!("{}. n{id} is removed, and not added again: {line}", failed.message);
+    failed.message =
+        format!("{}. n{id} is removed, and not added again: run {line}", failed.message);
     failed
 }
 

@@ -128,8 +128,9 @@ impl Raising<'_> {
         }
         self.above = u64::MAX;
         let text = format!(
-            "the revision was not raised above etcd's {revision}, so restart all of etcd's clients. That \
-             takes an operator's token for all keys, and version 0.4.0 with etcd.enabled ({refused})"
+            "the revision was not raised above etcd's {revision}, so restart all of etcd's \
+             clients. Raising the revision requires an operator's token for all keys, and version \
+             0.4.0 with etcd.enabled ({refused})"
         );
         crate::cli::shared::output::warn(self.common.json(), &text);
         Ok(())

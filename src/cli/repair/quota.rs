@@ -36,7 +36,7 @@ pub fn quota(common: &Common, command: &QuotaCommand) -> Result<(), Failed> {
             if let Some(row) = row.filter(|row| row.size_bytes >= *size) {
                 let size = HumanBytes(row.size_bytes);
                 say(format_args!(
-                    "quorate: the prefix has {size} already, so it takes no new keys"
+                    "quorate: the prefix already uses {size}, so new keys under it are refused"
                 ));
             }
             if common.json() { print_line(answer) } else { Ok(()) }

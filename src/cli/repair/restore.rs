@@ -79,7 +79,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
         warn(common.json(), crate::cli::shared::access::LOGINS_APPLY);
     }
     if jump == Jump::ToClock {
-        print_line("their first leader raises the revision to the Unix time in microseconds")?;
+        print_line("the first new leader raises the revision to the Unix time in microseconds")?;
         warn_of_wrong_clock(common, revision);
     }
     print_line("start the nodes: they are a new cluster, and the old one's sessions are gone")

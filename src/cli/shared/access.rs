@@ -72,9 +72,10 @@ pub(crate) fn is_needed(command: &Command) -> bool {
 }
 
 /// The warning after a migration or restore that has brought etcd's users.
-pub(crate) const LOGINS_APPLY: &str = "etcd's logins apply here too, so `quorate status` and /metrics \
-    need a token. On a running node's machine: `quorate auth recover --out admin.token`, then \
-    `quorate --token-file admin.token token create metrics --role reader --out metrics.token`";
+pub(crate) const LOGINS_APPLY: &str = "etcd's logins apply here too, so `quorate status` and \
+    /metrics need a token. On a running node's machine: run `quorate auth recover --out \
+    admin.token`, then `quorate --token-file admin.token token create metrics --role reader --out \
+    metrics.token`";
 
 /// Loads the TLS settings and the token for a client command.
 ///

@@ -119,11 +119,12 @@ pub(crate) fn revision_at(common: &Common, time: &PastTime, to: Purpose) -> Resu
     }
     if first < last {
         let text = format!(
-            "the clocks of this machine or the members disagree about that time: it is between \
-             revisions {first} and {last}"
+            "that time could mean any revision from {first} to {last}, because the members' clocks \
+             differ from each other or from this machine's"
         );
         if to == Purpose::Write {
-            let advice = "Name a revision, which `history KEY` shows. Nothing was written";
+            let advice = "Name a revision instead (`quorate history KEY` lists them). Nothing was \
+                written";
             return Err(Failed::new(exit::NO, "clocks_differ", format!("{text}. {advice}")));
         }
         warn(common.json(), &text);

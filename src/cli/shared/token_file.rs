@@ -30,7 +30,7 @@ pub(crate) fn read(file: &Path) -> Result<String, Failed> {
             match secrets::kind_in(&name).or(name.starts_with("qt_").then_some("a token")) {
                 Some(kind) => failed(format!(
                     "--token-file (or QUORATE_TOKEN_FILE) takes a file name, and that is {kind}: \
-                 write it to a file"
+                     save that in a file, and pass the file's name"
                 )),
                 None => unusable(&error.to_string()),
             },

@@ -40,7 +40,7 @@ pub const KEYS: &[Key] = &[
     key(
         "cluster.peers",
         Kind::List,
-        "Further first members that have no [[node]] here, each as \"ID=HOST:PORT\" with its peer address. Each member then announces its client address when it starts, and needs etcd.name.",
+        "Other initial members of the cluster that have no [[node]] in this file, each as \"ID=HOST:PORT\" with its peer address. Each member then announces its client address when it starts, and needs etcd.name.",
     ),
     key(
         "cluster.first_start",
@@ -65,7 +65,7 @@ pub const KEYS: &[Key] = &[
     key(
         "raft.snapshot_entries",
         int(100_000, 1_000, u64::MAX, "entries"),
-        "A node writes a checkpoint and trims its log after this many new entries or after raft.snapshot_bytes, whichever comes first. Costly entries count by the time that they take to apply, and an idle node writes a checkpoint sooner. After a slow checkpoint, the node waits nineteen times its duration before the next, unless three to five times this many entries build up. Lower values shorten restarts but cost more disk work. Higher values let a follower be away longer without needing a snapshot.",
+        "A node writes a checkpoint and trims its log after this many new entries or after raft.snapshot_bytes, whichever comes first. Entries that are slow to apply count as several, and an idle node writes a checkpoint sooner. After a slow checkpoint, the node waits 19 times as long as that checkpoint took before it writes the next, unless three to five times this many entries build up. Lower values shorten restarts but cost more disk work. Higher values let a follower be away longer without needing a snapshot.",
     ),
     key(
         "raft.snapshot_bytes",
@@ -105,7 +105,7 @@ pub const KEYS: &[Key] = &[
     key(
         "raft.step_aside",
         Kind::Bool(true),
-        "Whether a leader with little disk space, a slow disk or files that it could not restart with hands over to a voter that has less trouble.",
+        "Whether a leader in trouble hands leadership over to a healthier voter. Trouble means little disk space, a slow disk, or files that would prevent a restart.",
     ),
     key(
         "raft.transfer_on_stop_ms",
@@ -185,7 +185,7 @@ pub const KEYS: &[Key] = &[
     key(
         "storage.start_times",
         Kind::Bool(false),
-        "Whether a small store of an older version starts to record the times and authors of changes as soon as all members are upgraded. Its nodes cannot go back to that version then. Other stores always record them.",
+        "Applies to a small store that an older version created. If true, the store records the time and author of each change once all members are upgraded. After that, its nodes cannot go back to the older version. Other stores always record them.",
     ),
     key("limits.key_bytes", int(4_096, 1, 64 * KIB, "bytes"), "The longest key."),
     key(
@@ -221,7 +221,7 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.arriving_bytes",
         int(256 * MIB, MIB, 64 * GIB, "bytes"),
-        "The most bytes of partly received websocket messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. There is always room for four requests. Large requests by HTTP and gRPC may take as much, and so may large responses of etcd's API; further ones wait for their turn.",
+        "The most bytes of partly received websocket messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. There is always room for four requests. A limit of the same size applies to large HTTP and gRPC requests, and to large responses of etcd's API; further ones wait for their turn.",
     ),
     key(
         "limits.reply_bytes",
@@ -343,13 +343,13 @@ pub const KEYS: &[Key] = &[
         Kind::File(""),
         "Revocation lists in PEM or DER. New connections of clients with these serial numbers are refused.",
     ),
-    key("tls.peer_crl", Kind::File(""), "The same for other nodes."),
+    key("tls.peer_crl", Kind::File(""), "Like tls.client_crl, but for other nodes."),
     key(
         "tls.client_hosts",
         Kind::List,
         "If any are listed, a client's certificate must be valid for one of these hosts.",
     ),
-    key("tls.peer_hosts", Kind::List, "The same for other nodes."),
+    key("tls.peer_hosts", Kind::List, "Like tls.client_hosts, but for other nodes."),
     key(
         "tls.peer_names",
         Kind::List,
@@ -424,7 +424,7 @@ pub const KEYS: &[Key] = &[
     key(
         "runtime.memory_bytes",
         int(0, 0, u64::MAX, "bytes"),
-        "How much memory the node may use. The default quota follows from it, and below 16 GiB the defaults of several limits shrink. With 0 it is the limit of the node's cgroup, or else the machine's memory. Set it if the node shares that with other programs. An embedded node takes a quarter, and at most 2 GiB.",
+        "How much memory the node may use. The default quota follows from it, and below 16 GiB the defaults of several limits shrink. With 0 it is the limit of the node's cgroup, or else the machine's memory. Set it if the node shares that memory with other programs. An embedded node takes a quarter of that memory, and at most 2 GiB.",
     ),
     key(
         "runtime.threads",
@@ -454,7 +454,7 @@ pub const KEYS: &[Key] = &[
     key(
         "log.slow_sync_ms",
         int(100, 1, 60_000, "milliseconds"),
-        "Disk syncs of the Raft log that take longer than this are logged. If five in a row do, for two seconds in all, the node reports a slow disk.",
+        "Disk syncs of the Raft log that take longer than this are logged. If five syncs in a row are this slow and together take two seconds or more, the node reports a slow disk.",
     ),
     key(
         "metrics.enabled",

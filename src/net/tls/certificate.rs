@@ -69,12 +69,12 @@ pub fn judge_member(
         return Ok(());
     }
     let (names, or) = match names.is_empty() {
-        true => ("no member".to_owned(), ", and tls.peer_identity = \"host\" accepts host names"),
+        true => ("no member".to_owned(), ", or set tls.peer_identity = \"host\" to accept hosts"),
         false => (names.join(", "), ""),
     };
     Err(format!(
-        "the certificate names {names}, but {wanted} is expected: `quorate certs node {node}` \
-         makes that one{or}"
+        "the certificate names {names}, but {wanted} is expected: create it with `quorate certs \
+         node {node}`{or}"
     ))
 }
 

@@ -321,7 +321,8 @@ fn identity(chain: &[u8], key: &[u8], pair: &Pair) -> Result<Identity, String> {
     match chain.iter().position(fits) {
         Some(0) => Ok((chain, key)),
         Some(_) => Err(format!(
-            "{chain_file} is in the wrong order: the certificate of {key_file} comes first, then its CAs"
+            "{chain_file} is in the wrong order: put the certificate for {key_file} first, then \
+             its CAs"
         )),
         None => {
             Err(format!("{key_file} does not match {chain_file}: it is another certificate's key"))

@@ -28,7 +28,8 @@ fn explained(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(why) => refused(why),
         Error::InvalidMessage(_) => {
-            "it speaks no TLS: set tls.mode there, or leave out the CA and https://".to_owned()
+            "it speaks no TLS: set tls.mode on that node, or use neither a CA nor https://"
+                .to_owned()
         }
         Error::AlertReceived(alert) => alerted(*alert),
         other => format!("TLS failed: {other}"),
@@ -59,7 +60,8 @@ fn refused(why: &CertificateError) -> String {
                 }
                 _ => "for another name".to_owned(),
             };
-            format!("its certificate is {names}: `quorate certs node N --renew --host NAME` adds one")
+            let command = "`quorate certs node N --renew --host NAME`";
+            format!("its certificate is {names}: {command} adds the missing name")
         }
         E::InvalidPurpose | E::InvalidPurposeContext { .. } => reissue(
             "is not meant for this use",

@@ -47,7 +47,7 @@ pub(super) fn unconditional(headers: &HeaderMap) -> Result<(), Failure> {
     for name in [IF_MATCH, IF_NONE_MATCH] {
         if headers.contains_key(&name) {
             return Err(bad_request(format!(
-                "this request has no resource that `{name}` could apply to"
+                "this request has no resource that `{name}` could apply to: remove that header"
             )));
         }
     }

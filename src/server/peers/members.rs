@@ -14,7 +14,7 @@ pub(crate) async fn list(acceptor: web::Data<Acceptor>) -> HttpResponse {
     if settings.secrets.own().is_some() || !settings.web.etcd {
         return refuse(
             HttpResponse::Forbidden(),
-            "this cluster is joined with `quorate node --join`",
+            "this cluster is joined with `quorate node --join`: use that command, not etcd's flags",
         );
     }
     if let Some(why) = view.first_start.why_waiting() {

@@ -177,10 +177,11 @@ impl Collector {
         let dialler = &self.0.dialler;
         let asking = async {
             if id == dialler.settings.id {
-                return self.0.reporter.report(request).await.ok_or_else(|| "it stops".to_owned());
+                let report = self.0.reporter.report(request).await;
+                return report.ok_or_else(|| "is stopping".to_owned());
             }
             let address = dialler.view.membership().1.member(id).map(|member| member.peer.clone());
-            let mut dial = dialler.picture(id, address.ok_or("it was removed")?);
+            let mut dial = dialler.picture(id, address.ok_or("was removed")?);
             match connect(&mut dial, TIMEOUT).await {
                 Ok(mut socket) => ask(&mut socket, request).await,
                 // Version 0.1 has no lane for reports.

@@ -208,7 +208,8 @@ impl SledCheckpoints {
         let db = Db::open(path, cache_bytes).map_err(|error| not_opened(path, error))?;
         let current = db.db.get(CURRENT).map_err(opened)?;
         let current = current.as_deref().map_or(Some(Current::default()), Current::decode);
-        let current = current.ok_or_else(|| damaged(path, "it names no state".to_owned()))?;
+        let current =
+            current.ok_or_else(|| damaged(path, "its main record is unreadable".to_owned()))?;
         let in_one_tree = db.db.tree_names().iter().any(|name| current.is_one_tree(name));
         let evictor = Evictor::open(&db.db).map_err(opened)?;
         Ok(Self {

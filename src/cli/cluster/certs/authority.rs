@@ -107,7 +107,8 @@ impl Ca {
                 Fault::Time(why) | Fault::Other(why) => why,
             };
             unusable(format!(
-                "nothing was written: a chain made with {} {why}. Use --request, and have the CA's own tools sign that",
+                "nothing was written: a chain made with {} {why}. Use --request, and sign the \
+                 request with the CA's own tools",
                 self.file.display()
             ))
         })

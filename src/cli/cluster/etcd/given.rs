@@ -39,7 +39,8 @@ impl Given {
                     "gateway" | "grpc-proxy" => {
                         format!("Quorate has no {word}: run etcd's {word} in front of it")
                     }
-                    _ => "an argument is not a flag. Write a switch's value as in --debug=false"
+                    _ => "an argument is not a flag. To give a switch a value, use =, as in \
+                        --debug=false"
                         .to_owned(),
                 }));
             };

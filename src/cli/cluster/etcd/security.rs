@@ -22,7 +22,8 @@ pub(super) fn side(given: &Given, prefix: &str, data_dir: &Path) -> Result<Side,
     let proves = given.is_on(&format!("{prefix}client-cert-auth"));
     let no_ca = || {
         refused(format!(
-            "--{prefix}trusted-ca-file is needed: the system's authorities sign certificates for anybody"
+            "--{prefix}trusted-ca-file is needed: the system's CAs are not used, because anybody \
+             can get a certificate from them"
         ))
     };
     match (file("cert-file")?, file("key-file")?) {
@@ -115,7 +116,8 @@ fn protocol(given: &Given, settings: &mut Settings) -> Result<(), Failed> {
         ("TLS1.3", "TLS1.3") => settings.set("tls.versions", "1.3"),
         _ => {
             return Err(refused(
-                "--tls-min-version and --tls-max-version take TLS1.2 or TLS1.3, in that order",
+                "--tls-min-version and --tls-max-version take TLS1.2 or TLS1.3, and the minimum \
+                 must not be above the maximum",
             ));
         }
     }

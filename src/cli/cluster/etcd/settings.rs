@@ -42,7 +42,7 @@ impl Settings {
         };
         let number = wanted.clamp(min, max);
         if number != wanted {
-            notes.push(format!("{key} is {number}, the nearest to {wanted} that it allows"));
+            notes.push(format!("{key} is {number}, the allowed value nearest to {wanted}"));
         }
         self.set(key, i64::try_from(number).unwrap_or(i64::MAX));
     }

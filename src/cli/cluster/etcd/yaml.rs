@@ -46,7 +46,8 @@ fn add(given: &mut Given, section: &str, keys: &Yaml) -> Result<(), String> {
             return Err("merge keys (<<) are not read: write the keys out".to_owned());
         } else if name == "allowed-cn" && word(value, Value::Text).is_none_or(|it| !it.is_empty()) {
             return Err(
-                "allowed-cn is refused for clients: use allowed-hostname, or users".to_owned()
+                "allowed-cn is refused for clients: use allowed-hostname, or etcd's logins"
+                    .to_owned(),
             );
         } else if value.as_hash().is_some() {
             add(given, &key, value)?;

@@ -62,8 +62,8 @@ pub fn admitted(answers: &[Answer]) -> Result<(), Failed> {
     {
         return Ok(());
     }
-    let text =
-        "the nodes are running, but ask for a token: --token-file FILE, or QUORATE_TOKEN_FILE";
+    let text = "the nodes are running, but they require a token: pass --token-file FILE or set \
+         QUORATE_TOKEN_FILE";
     Err(Failed::new(exit::NOT_PERMITTED, ErrorCode::Unauthenticated.as_str(), text))
 }
 
@@ -196,7 +196,7 @@ pub async fn status(common: &Common) -> Result<(), Failed> {
         Verdict::Split => survey.one_cluster(),
         Verdict::Stalled => {
             let text =
-                "fewer than a quorum of the voters are healthy, so writes wait: quorate doctor";
+                "fewer than a quorum of the voters are healthy, so writes wait: run quorate doctor";
             Err(Failed::new(exit::UNREACHABLE, "no_quorum", text))
         }
         Verdict::NoLeader | Verdict::NoQuorum => {

@@ -19,7 +19,7 @@ pub(super) fn transaction(text: &[u8]) -> Result<Transaction, Failed> {
         return Err(Failed::usage("the transaction is UTF-16: save it as UTF-8"));
     }
     let text = std::str::from_utf8(text).map_err(|_| {
-        Failed::usage("the transaction is not valid UTF-8: use key_base64, value_base64")
+        Failed::usage("the transaction is not valid UTF-8: use key_base64 or value_base64 in JSON")
     })?;
     // Some editors add a byte order mark.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);

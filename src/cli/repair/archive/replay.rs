@@ -81,8 +81,8 @@ fn doubts(catalog: &Catalog, span: &Span, goal: Goal, state: &StateMachine) -> V
         && matches!(goal, Goal::Newest)
     {
         doubts.push(format!(
-            "line {} is of an earlier store, but was written until {}, after this one began. If \
-             this one is a trial, name that revision with --to",
+            "line {} belongs to an earlier store, but was written until {}, after the newest store \
+             began. If the newest store is only a test, pass that revision to --to",
             line.number,
             catalog.latest(line)
         ));
@@ -112,8 +112,8 @@ fn replay(reader: &Reader, span: &Span, goal: Goal) -> Result<(Head, StateMachin
     {
         let [first, last] = [most.min(state.revision()), least.max(state.revision())];
         let text = format!(
-            "the leaders' clocks disagree about that time: it is between revisions {first} and \
-             {last}, so name a revision"
+            "the leaders' clocks disagree about that time: it could mean any revision from {first} \
+             to {last}, so name a revision"
         );
         return Err(Unread::Failed(Failed::new(exit::NO, "clocks_differ", text)));
     }

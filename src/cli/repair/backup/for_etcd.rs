@@ -77,7 +77,7 @@ fn quoted(names: &[&String]) -> String {
 /// Warnings about what etcd cannot take over from the snapshot.
 fn left_out(access: &Access) -> Vec<String> {
     let mut texts = vec![
-        "etcd has no sessions: a write of Quorate's own clients cannot be retried there".to_owned(),
+        "etcd has no sessions: Quorate's own clients cannot retry their writes on etcd".to_owned(),
     ];
     let tokens: Vec<_> = access.tokens().map(|(_, stored)| &stored.token.name).collect();
     if !tokens.is_empty() {

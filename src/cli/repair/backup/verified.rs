@@ -94,7 +94,7 @@ impl<'a> Verified<'a> {
     fn keys_of_backup(&self, from: impl Read, write: impl Fill) -> Result<(), Failed> {
         let reader = Reader::new(exact_reader(from)).map_err(|what| self.changed(&what))?;
         if reader.head != self.head {
-            return Err(self.changed("it is another backup"));
+            return Err(self.changed("it is a different backup"));
         }
         let mut failure = None;
         let chunks = reader.keys().map_while(|keys| keys.map_err(|what| failure = Some(what)).ok());

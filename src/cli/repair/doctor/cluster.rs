@@ -128,8 +128,9 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
             // A replacement needs a quorum.
             Verdict::NoQuorum | Verdict::Stalled => Some(start),
             _ if survey.reports().all(|report| report.never_met.contains(id)) => Some(format!(
-                "{start}. These nodes have never been in contact with it. If they were restarted \
-                 with empty disks, it has the only copy of the data: keep its directory"
+                "{start}. The nodes that answer have never been in contact with it. If they were \
+                 restarted with empty disks, n{id} has the only copy of the data: keep its \
+                 directory"
             )),
             Verdict::Healthy | Verdict::Degraded | Verdict::NoLeader => {
                 Some(format!("{start}; if its disk is lost: quorate member replace {id}"))
@@ -193,8 +194,9 @@ fn of_quorum(survey: &Survey) -> Option<String> {
         Verdict::Stalled => Some(format!("writes wait: {too_few}")),
         // The advice below is to stop a node, but these nodes have their data only in memory.
         _ if lost > health.voters.saturating_sub(needed) => Some(format!(
-            "no node leads: {too_few}. If the files do not come back: start all other nodes, run quorate \
-             backup save --stale FILE, and only then stop the nodes and run quorate restore FILE"
+            "no node leads: {too_few}. If the lost data directories do not come back: start all \
+             other nodes, run quorate backup save --stale FILE, and only then stop the nodes and \
+             run quorate restore FILE"
         )),
         _ if lost > 0 => Some(NO_LEADER.to_owned()),
         _ if survey.running() > survey.reports().count() => Some(NO_LEADER_SEEN.to_owned()),

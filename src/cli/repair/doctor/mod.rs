@@ -67,7 +67,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
             ))?;
             if is_lost(&data, had_log, boot.last() == Position::default()) {
                 findings.problems.push(format!(
-                    "the log is empty, but it held entries before: this node does not start, because it would vote as if it had never voted. Keep {} for inspection and run: quorate member replace {node}. In a cluster of one: quorate restore a backup",
+                    "the log is empty, but it held entries before: this node does not start, because it would vote as if it had never voted. Keep {} for inspection and run: quorate member replace {node}. In a cluster of one: restore a backup with quorate restore",
                     path.display()
                 ));
             }
@@ -75,7 +75,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
         Err(error) => {
             findings.note(format_args!("log         {error}"))?;
             findings.problems.push(format!(
-                "the log is damaged: this node must not start, because it could vote on a shortened log. Keep {} for inspection and run: quorate member replace {node}. In a cluster of one: quorate restore a backup",
+                "the log is damaged: this node must not start, because it could vote on a shortened log. Keep {} for inspection and run: quorate member replace {node}. In a cluster of one: restore a backup with quorate restore",
                 path.display()
             ));
         }

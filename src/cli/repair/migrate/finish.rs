@@ -181,7 +181,7 @@ impl Migration<'_> {
         let revision = copy.source_revision;
         let shortest = self.leases.borrow().values().min().map(|ttl_ms| ttl_ms / 1_000);
         let soon =
-            shortest.map_or(String::new(), |ttl| format!(" within {ttl} s, the shortest lease"));
+            shortest.map_or(String::new(), |ttl| format!(" within {ttl} s, or leases may expire"));
         let text = format!(
             "Quorate equals etcd at revision {revision}, and is open for writes. Stop etcd now, because \
              it still renews leases that expire here. Then point its clients here{soon}"

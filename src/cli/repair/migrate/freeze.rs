@@ -57,7 +57,7 @@ impl Migration<'_> {
         let Freeze { is_earlier, is_own, was_closed, is_opening } = &self.freeze;
         if is_opening.get() {
             let etcd = match is_earlier.get() || is_own.get() {
-                true => format!("etcd is frozen. Only if Quorate is not open, {THAW}"),
+                true => format!("etcd is frozen. Only if Quorate is not open for writes, {THAW}"),
                 false => "Keep etcd's writers stopped".to_owned(),
             };
             let text = "Quorate may already be open for writes: run this command again";
@@ -65,7 +65,8 @@ impl Migration<'_> {
             return Failed::new(exit::UNKNOWN, "unknown_outcome", text);
         }
         if is_earlier.get() {
-            let condition = if was_closed.get() { ":" } else { ". Only if Quorate is not open," };
+            let condition =
+                if was_closed.get() { ":" } else { ". Only if Quorate is not open for writes," };
             return and(failed, &format!("etcd is still frozen{condition} {THAW}"));
         }
         if !is_own.get() {

@@ -21,8 +21,8 @@ impl Migration<'_> {
         snapshot
             .check_fits(&outline, [limits.key_bytes, limits.value_bytes, limits.quota_bytes])?;
         if outline.access().users().is_enabled && limits.is_open {
-            let text = "etcd asks for a login, but anybody can read this copy until --finish brings \
-                        the users. To prevent that: quorate auth enable";
+            let text = "etcd asks for a login, but anybody can read this copy until --finish \
+                copies etcd's users. To prevent that: quorate auth enable";
             warn(self.common.json(), text);
         }
         let newest = outline.summary().revision;

@@ -182,11 +182,11 @@ impl Migration<'_> {
         }
         let advice = match self.target.report().await {
             Ok((own, _)) if own.revision == switched => {
-                "To move again, stop the nodes, empty their data directories, and start them"
+                "To migrate again, stop the nodes, empty their data directories, and start them"
             }
             _ => {
-                "They may only be expired leases. Quorate may have writes of its own by now, so save \
-                 a backup of both clusters before you discard one"
+                "Those writes may be just leases that expired. Quorate may have writes of its own \
+                 by now, so save a backup of both clusters before you discard one"
             }
         };
         let text = format!(
@@ -223,7 +223,8 @@ fn unreadable(what: String) -> Failed {
 
 fn ahead_of_source(own: u64, source: u64) -> Failed {
     let text = format!(
-        "this cluster is at revision {own}, but etcd only at {source}: copy it into empty data directories"
+        "this cluster is at revision {own}, but etcd only at {source}: copy etcd into empty data \
+         directories"
     );
     Failed::new(exit::NO, "refused", text)
 }

@@ -150,7 +150,7 @@ impl Source {
         let text = format!(
             "etcd has the alarm CORRUPT for its member {:x}, and this command has not raised it. \
              etcd takes no writes until you have replaced that member and run `etcdctl alarm \
-             disarm`. Then copy it into empty data directories",
+             disarm`. Then copy etcd into empty data directories",
             other.member_id
         );
         Err(Failed::new(exit::NO, "source_damaged", text))
@@ -215,7 +215,7 @@ fn endpoints(args: &MigrateArgs) -> Result<Vec<String>, Failed> {
         let address = address.trim_end_matches('/');
         let why = match (scheme, args.from_ca.is_some(), address_of(address)) {
             (_, _, Err(why)) => format!("{why}: write HOST:PORT"),
-            ("https", false, _) => "needs the CA of its certificate: --from-ca FILE".to_owned(),
+            ("https", false, _) => "needs the CA of its certificate: add --from-ca FILE".to_owned(),
             ("http", true, _) => "asks for plaintext, but --from-ca requires TLS".to_owned(),
             ("" | "http" | "https", _, _) => return Ok(address.to_owned()),
             _ => "is neither http:// nor https://".to_owned(),

@@ -61,8 +61,8 @@ pub(super) fn require(
         let others = names(voters.filter(|id| !compared.contains(id)));
         if !others.is_empty() {
             let text = format!(
-                "this log ends at {own}, and was not compared with {others}: if their disks survive, \
-                 `quorate doctor DIRECTORY` there shows where their logs end"
+                "this log ends at {own}, and was not compared with {others}: if their disks \
+                 survive, run `quorate doctor DIRECTORY` on them to see where their logs end"
             );
             warn(common.json(), &text);
         }

@@ -60,8 +60,8 @@ impl<'a> Writer<'a> {
 
 pub(super) fn not_saved(name: &str, error: &io::Error) -> Failed {
     let text = format!(
-        "cannot save the plan in {name}: {error}. XDG_STATE_HOME chooses another place. Nothing was \
-         written"
+        "cannot save the plan in {name}: {error}. Set XDG_STATE_HOME to use another directory. \
+         Nothing was written"
     );
     Failed::new(exit::DISK, "file", text)
 }

@@ -94,8 +94,8 @@ impl Rollback<'_> {
             plan.metadata().and_then(|it| it.modified()).ok().and_then(|it| it.elapsed().ok());
         if self.args.resume.is_none() && age.is_none_or(|age| age > SAME_MEANING) {
             return Err(Failed::usage(format!(
-                "this command was interrupted over an hour ago, on its way back to {source}. Finish \
-                 that with `quorate rollback --resume {name}`, or delete that file"
+                "this command was interrupted over an hour ago, while rolling back to {source}. \
+                 Finish it with `quorate rollback --resume {name}`, or delete that file"
             )));
         }
         warn(
@@ -204,8 +204,8 @@ impl Rollback<'_> {
             while let Some(entry) = entries.next(None).await? {
                 if entry.lease == 0 {
                     return Err(Failed::usage(format!(
-                        "{} had no keys then, so all keys there would be removed. Check the time or \
-                         the backup, or add --force. Nothing was written",
+                        "{} had no keys then, so the rollback would remove all keys there. Check \
+                         the time or the backup, or add --force. Nothing was written",
                         without_keys.shown()
                     )));
                 }
@@ -238,7 +238,7 @@ impl Rollback<'_> {
         let keys = counted(summary.count(Action::writes));
         let removed = summary.count(|action| action == Action::Remove);
         let question =
-            format!("write {keys} under {}, and remove {removed} of them?", head.wanted.shown());
+            format!("change {keys} under {} (removing {removed} of them)?", head.wanted.shown());
         confirm(&question, args.yes).map(|()| true)
     }
 

@@ -92,7 +92,7 @@ impl Nodes {
         }
         let outcome = match self.method {
             Method::GET => "Nothing more was read",
-            _ => "The change may or may not be made, and is safe to repeat",
+            _ => "The change may or may not have been made, and is safe to repeat",
         };
         let text = format!("no node answers: {last}. {outcome}");
         Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))

@@ -111,7 +111,8 @@ pub fn addresses(place: &str, written: &[String]) -> Result<Vec<String>, Failed>
         let (encrypted, address) = bare(address);
         if encrypted && matches!(access::security(), Security::Clear) {
             let text = format!(
-                "{place}: https://{address} needs the CA of its certificate: --ca FILE or QUORATE_CA"
+                "{place}: https://{address} needs the CA of its certificate: pass --ca FILE or set \
+                 QUORATE_CA"
             );
             return Err(Failed::usage(text));
         }

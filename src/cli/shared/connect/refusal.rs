@@ -70,7 +70,7 @@ fn message_of(body: &mut Body) -> Option<String> {
 pub(crate) fn refused(error: &Error) -> Option<Failed> {
     let text = match error {
         Error::StatusCode(401) => {
-            "the cluster asks for a token: --token-file FILE, or QUORATE_TOKEN_FILE"
+            "the cluster asks for a token: pass --token-file FILE or set QUORATE_TOKEN_FILE"
         }
         Error::StatusCode(403) => "refused with HTTP 403 and no reason: is a proxy in the way?",
         _ => &Refusal::of(error).filter(|refusal| refusal.status == 403)?.to_string(),

@@ -42,7 +42,7 @@ pub(super) fn record(line: &[u8], cells: Cells) -> Result<Record, String> {
     }
     if cells == Cells::Undecided && holds_lines(value) {
         return Err(
-            "the lines end with CR alone: tr '\\r' '\\n' < FILE | quorate import".to_owned()
+            "the lines end with CR alone: run tr '\\r' '\\n' < FILE | quorate import".to_owned()
         );
     }
     let bytes = |cell: &[u8]| match cells {

@@ -30,8 +30,8 @@ const NOT_UTF8: &str =
     "is not valid UTF-8. For Windows text: iconv -f WINDOWS-1252 -t UTF-8 FILE | quorate import";
 
 /// The error for a plain object that maps keys to values, such as a configuration file.
-const NO_RECORD: &str = "an object without \"key\" and \"value\". If its members are the keys: \
-                         jq -c 'to_entries[]' FILE | quorate import";
+const NO_RECORD: &str = "an object without \"key\" and \"value\". To import each of its fields as \
+    a key: jq -c 'to_entries[]' FILE | quorate import";
 
 type Object = Map<String, Value>;
 

@@ -204,7 +204,7 @@ impl Records {
         self.read += read as u64;
         self.line += 1;
         if line.len() as u64 == LONGEST_BYTES && line.last() != Some(&b'\n') {
-            return Err(self.wrong("the line is longer than any record"));
+            return Err(self.wrong("the line is longer than any record can be"));
         }
         if line.last() == Some(&b'\n') {
             line.pop();
@@ -308,7 +308,8 @@ impl Records {
         if self.all_encoded == Some(true) {
             self.remark(
                 "all keys and values look like base64, and are taken as text. To decode them, name \
-                 the fields key_base64 and value_base64, or import etcd's whole answer",
+                 the fields key_base64 and value_base64, or import the whole output of `etcdctl \
+                 get -w json`",
             );
         }
         if self.only_keys == Some(true) {

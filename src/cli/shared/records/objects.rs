@@ -224,7 +224,7 @@ impl Objects {
                 text.push(b' ');
             }
             if text.len() as u64 > LONGEST_BYTES {
-                return Err("the object is longer than any record".to_owned());
+                return Err("the object is longer than any record can be".to_owned());
             }
         }
         Ok(())

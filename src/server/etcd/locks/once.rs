@@ -53,8 +53,8 @@ pub(super) async fn take_place(
 
 /// The error for an attempt that finds no contender's key, and may not create one.
 pub(super) async fn place_is_gone(call: &Call, lease: i64) -> Error {
-    let text = "quorate: this `Idempotency-Key` has no place in the queue any more: call again with \
-                a new one [place_gone]";
+    let text = "quorate: the call with this `Idempotency-Key` is no longer in the queue: call \
+                again with a new `Idempotency-Key` [place_gone]";
     match has_lease(call, lease).await {
         Ok(true) => Error::new(Code::FailedPrecondition, text),
         Ok(false) => Error::LEASE_NOT_FOUND,

@@ -161,9 +161,9 @@ fn choose(
         return Ok(next(Some(newest)));
     }
     Err(format!(
-        "it has another store, up to {latest}, and this one, at revision {revision}, does not look \
-         restored from it. Choose another destination, or add --new-line if this cluster replaces \
-         that one"
+        "it holds another store, up to {latest}. This cluster, at revision {revision}, does not \
+         seem to be restored from that store. Choose another destination, or add --new-line if \
+         this cluster replaces that one"
     ))
 }
 

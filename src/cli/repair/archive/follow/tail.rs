@@ -132,7 +132,8 @@ impl<'a> Tail<'a> {
                 "it has another store".to_owned()
             }
             Ok((excerpt, mark)) if mark.index < last || self.differs(&excerpt) => {
-                let text = "the cluster has gone back to an earlier state, so a new line begins";
+                let text = "the cluster has gone back to an earlier state, so a new line begins in \
+                    the archive";
                 warn(self.job.json, text);
                 return Err(Ended::WentBack);
             }
