@@ -59,6 +59,8 @@ pub(super) struct Slowness {
     seen: (Term, Index),
     /// When this node last began to campaign.
     pub(super) campaigned: Moment,
+    /// When the voters should have stored their votes, if their disks are as slow as this one.
+    pub(super) votes_due: Moment,
     /// How much wider the range of election timeouts is, until a leader is known.
     pub(super) extra_spread: Duration,
     /// When the node was last able to serve, or had a reason to expect that it soon would be.
@@ -72,6 +74,7 @@ impl Slowness {
             timed: None,
             seen: (term, last),
             campaigned: now,
+            votes_due: now,
             extra_spread: Duration::ZERO,
             able_at: now,
         }
@@ -129,6 +132,17 @@ impl Node {
     pub(super) fn wait_for_winner(&self) -> Duration {
         let widest = self.config.election_timeout * WIDEST_SPREAD;
         if self.slowness.extra_spread < widest { Duration::ZERO } else { widest }
+    }
+
+    /// Whether this node's vote may still decide the election of its term. It then refuses
+    /// pre-votes. A winner and its voters are a majority, so no node can start a campaign that
+    /// would depose the winner at once.
+    pub(super) fn awaits_election_result(&self, now: Moment) -> bool {
+        let Some(vote) = self.hard_state.vote.filter(|_| self.leader.is_none()) else {
+            return false;
+        };
+        let is_stored = self.disk.durable == self.hard_state;
+        !is_stored || (vote == self.config.id && now < self.slowness.votes_due)
     }
 
     /// Whether a step took so long that two of them would outlast an election timeout.

@@ -184,7 +184,8 @@ impl Node {
         // If the leader itself asks, it has stepped down.
         let live = self.hears_a_leader(now) && self.leader != Some(from);
         let would = !live && term > self.term();
-        let granted = would && self.is_up_to_date(last);
+        let is_undecided = would && self.awaits_election_result(now);
+        let granted = would && !is_undecided && self.is_up_to_date(last);
         // This node has to lead if the others cannot elect each other; see `is_needed`.
         self.has_newer_log |= would && last < self.log.last();
         self.note(match (granted, live, would) {
@@ -194,6 +195,9 @@ impl Node {
             }
             (_, _, false) => {
                 Note::NoVote { term, would: true, candidate: from, why: NoVote::LateTerm }
+            }
+            (_, _, true) if is_undecided => {
+                Note::NoVote { term, would: true, candidate: from, why: NoVote::Given }
             }
             (_, _, true) => {
                 Note::NoVote { term, would: true, candidate: from, why: self.lacks(last) }
@@ -306,6 +310,7 @@ impl Node {
     pub(super) fn hard_state_stored(&mut self, now: Moment, took: Duration) {
         if self.is_slow(took) {
             self.set_write_delay(took);
+            self.slowness.votes_due = now + self.slowness.write_delay + self.config.heartbeat;
             if self.leader.is_none() {
                 self.reset_election_deadline(now);
             }

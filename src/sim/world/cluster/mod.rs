@@ -104,7 +104,9 @@ impl Cluster {
         if let until @ 1.. = cluster.plan.network.only_narrow_ms * 1_000 {
             cluster.observer.tell(0, &Fact::OnlyNarrow { until });
         }
-        if let Some(slowness) = cluster.plan.slowness {
+        if let Some(mut slowness) = cluster.plan.slowness {
+            // The ending may cut nodes off. A plan that was shrunk may end during the slow period.
+            slowness.until_ms = slowness.until_ms.min(cluster.plan.run_ms);
             cluster.observer.tell(0, &Fact::AllSlow(slowness));
         }
         cluster.plan_upgrades();

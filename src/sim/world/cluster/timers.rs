@@ -27,7 +27,8 @@ use crate::known::is_quorum;
 
 /// How often a node checks its deadlines in the runs that have this check.
 const STEP: Duration = Duration::from_millis(10);
-/// The extra time allowed for a wait that begins only after the member has answered.
+/// The extra time allowed for a promotion or a transfer by priority. The leader starts its own
+/// timer only after the member has answered.
 const SLACK: Duration = Duration::from_secs(1);
 
 type Effects = replica::Effects<Host>;

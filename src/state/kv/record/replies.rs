@@ -233,7 +233,8 @@ pub fn decode_reply(bytes: &[u8]) -> Result<OpResult, RecordError> {
             Ok(Success::Compact { revision, index, oldest })
         }
         ReplyRecord::Failure { code, message, leader, revision } => {
-            let unknown = || RecordError(format!("an error code {code:?}"));
+            let unknown =
+                || RecordError(format!("a stored reply has the unknown error code {code:?}"));
             let code = ErrorCode::parse(&code).ok_or_else(unknown)?;
             let leader = leader.map(|(id, address)| Leader { id: NodeId(id), address });
             Err(Failure { code, message, leader, revision })
