@@ -56,7 +56,7 @@ def start(options: Options, machine: Machine, sandbox: Sandbox | None, cleanup: 
     deployment = Deployment(control_plane.servers[0])
     deployment.create()
     machine.wait_for("the Deployment's pods", deployment.advance)
-    load = Load(machine, control_plane.servers, options.seed)
+    load = Load(machine, cluster, control_plane.servers, options.seed)
     cleanup.callback(load.abandon)
     load.start()
     load.wait_for_writes()

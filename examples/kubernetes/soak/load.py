@@ -9,6 +9,7 @@ from soak.counter import Counter
 from soak.ledger import LedgerWatcher, LedgerWriter, stored
 from soak.verdict import Result, Verdict, judge
 from soak.worker import Worker
+from store import Store
 
 WRITERS = 4
 WRITES_CLAIM = "no write was lost or doubled"
@@ -18,14 +19,14 @@ WATCH_CLAIM = "the watch missed no event"
 class Load:
     """About 20 writes a second through both API servers, a watch, and a counter."""
 
-    def __init__(self, machine: Machine, servers: list[Api], seed: int) -> None:
+    def __init__(self, machine: Machine, store: Store, servers: list[Api], seed: int) -> None:
         self._machine = machine
         # This server has no cache, so its lists and its watch are the store's.
         self._uncached = servers[1]
         self._stop_watching = threading.Event()
         self._writers = [LedgerWriter(f"w{n}", servers[n % 2], seed) for n in range(WRITERS)]
         self._watcher = LedgerWatcher(self._uncached, self._writers, self._stop_watching)
-        self._counter = Counter(machine)
+        self._counter = Counter(machine, store)
         self._workers: list[Worker] = [*self._writers, self._counter]
         self._differences: list[str] = []
         self._is_compared = False
