@@ -396,7 +396,7 @@ mod tests {
         assert_eq!(failed.exit, exit::UNREACHABLE);
         assert_eq!(
             failed.message,
-            "no leader. n3 is removed, and not added again: quorate member add 3 --peer c:1 --client c:2"
+            "no leader. n3 is removed, and not added again: run quorate member add 3 --peer c:1 --client c:2"
         );
     }
 }
