@@ -68,7 +68,7 @@ impl RawConfig {
                     }
                 }
                 ("node", _) => {
-                    let what = "nodes are written [[node]], one after the other".to_owned();
+                    let what = "each node needs its own [[node]] section".to_owned();
                     self.problems.push(source.with_help(
                         &name.span(),
                         what,
