@@ -300,8 +300,12 @@ async fn old_files_are_removed_and_the_kept_time_stays_covered() {
         revision = archive.await_put(&cluster, "again").await;
         assert!(began.elapsed() < Duration::from_secs(60), "{}", archive.said());
     }
+    // A new base may be ahead of the archived log. It forms a second span until the log catches up.
+    wait_until("log that has the last write", || {
+        let spans = archive.spans(&cluster);
+        spans.first().is_some_and(|it| it["to"]["revision"].as_u64() >= Some(revision))
+    });
     drop(follower);
-    // A base written just before the kill may be ahead of the archived log, and form a second span.
     let span = &archive.spans(&cluster)[0];
     assert!(span["to"]["revision"].as_u64() >= Some(revision) && span["gap"].is_null(), "{span}");
     let kept_since = jiff::Timestamp::now().as_millisecond() - 2_000;
