@@ -35,6 +35,9 @@ trailing_entries = 100
 catch_up_bytes = 0
 ";
 
+/// No checkpoint. With the default, a busy machine may cause one, because applying takes longer.
+const UNLIMITED: &str = "[raft]\nsnapshot_entries = 1_000_000_000\n";
+
 /// The course's limit: eight times `maxraftstate`.
 const LOG_BYTES: u64 = 8 << 20;
 
@@ -63,7 +66,7 @@ fn client(lab: &Lab, seed: u64) -> Client {
 
 impl Generic {
     async fn run(self) {
-        let mut lab = lab(self.servers, if self.snapshots { SMALL } else { "" });
+        let mut lab = lab(self.servers, if self.snapshots { SMALL } else { UNLIMITED });
         lab.cluster.leader().await;
         if self.unreliable {
             lab.network(&Rules::unreliable());
