@@ -246,7 +246,8 @@ impl Timers {
             && !is_installing
             && now >= self.grace;
         if !could_lead {
-            self.extend_wait(now);
+            // The obstacle may end, and restart the timer, at any time before the next drain.
+            self.extend_wait(now + STEP);
         }
         if now >= self.latest_election { Err("asks for no pre-votes") } else { Ok(()) }
     }
