@@ -11,6 +11,8 @@ use crate::etcd::{Gateway, Grpc, b64, quorate, start};
 const MIB: u64 = 1 << 20;
 
 /// Puts values of 100 KB until one is refused, and returns how many were accepted.
+/// Puts values until one is refused, and returns how many fit. That count is exact only at the
+/// leader: a follower may answer a put before the leader has applied it and knows the new size.
 pub(crate) async fn fill(node: &Grpc) -> u64 {
     fill_under("k/", node).await
 }
@@ -37,10 +39,12 @@ async fn await_quota(cluster: &Cluster, id: u64, bytes: u64) {
 #[tokio::test]
 async fn at_the_quota_only_writes_that_add_data_are_refused_until_there_is_room() {
     let cluster = start(3, "quota_bytes = 2_000_000\n");
-    let follower = cluster.endpoint(cluster.leader().await % 3 + 1);
+    let leader = cluster.leader().await;
+    let follower = cluster.endpoint(leader % 3 + 1);
     let (node, gateway) = (Grpc::at(follower).await, Gateway::at(follower));
     heavy::grant(&node, 7).await;
-    assert_eq!(fill(&node).await, 20);
+    assert_eq!(fill(&Grpc::at(cluster.endpoint(leader)).await).await, 20);
+    assert_eq!(fill_under("more/", &node).await, 0);
     assert!(alarms(&gateway).as_array().is_some_and(|all| all[0]["alarm"] == "NOSPACE"));
     let status = gateway.ok("/maintenance/status", &json!({}));
     assert_eq!(status["dbSizeQuota"], "2000000");
@@ -91,8 +95,9 @@ async fn the_member_with_the_least_memory_sets_the_quota_also_while_it_is_down()
     cluster.edit_config("150_994_944", "1_073_741_824");
     [1, 2].into_iter().for_each(|id| cluster.start_node(id));
     Gateway::at(cluster.endpoint(1)).wait_until_healthy();
-    await_quota(&cluster, cluster.leader().await, 24 * MIB).await;
-    assert_eq!(fill(&Grpc::at(cluster.endpoint(1)).await).await, 251);
+    let leader = cluster.leader().await;
+    await_quota(&cluster, leader, 24 * MIB).await;
+    assert_eq!(fill(&Grpc::at(cluster.endpoint(leader)).await).await, 251);
     cluster.ids().into_iter().for_each(|id| cluster.kill(id));
     [1, 2].into_iter().for_each(|id| cluster.start_node(id));
     let leader = cluster.leader_of(&[1, 2]).await;
