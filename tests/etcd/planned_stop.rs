@@ -88,8 +88,12 @@ fn a_stopping_node_serves_on_for_its_delay_but_is_not_ready() {
     let cluster = start(1, "[runtime]\nstop_delay_ms = 60_000\n");
     let node = Gateway::at(cluster.endpoint(1));
     cluster.signal(1, Signal::TERM);
-    wait_until("a failing probe", || node.get("/readyz").0 == 503);
-    for (path, status) in [("/readyz?verbose", 503), ("/health", 503), ("/livez", 200)] {
+    // Just after its start, the node may be unready for another reason.
+    wait_until("a probe that names the stop", || {
+        node.get("/readyz").1.to_string().contains("is stopping")
+    });
+    let probes = [("/readyz", 503), ("/readyz?verbose", 503), ("/health", 503), ("/livez", 200)];
+    for (path, status) in probes {
         assert_eq!(node.get(path).0, status, "{path}");
     }
     node.ok("/kv/put", &json!({"key": b64("key")}));
