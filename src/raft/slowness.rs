@@ -142,7 +142,18 @@ impl Node {
             return false;
         };
         let is_stored = self.disk.durable == self.hard_state;
-        !is_stored || (vote == self.config.id && now < self.slowness.votes_due)
+        let awaits_votes = vote == self.config.id && now < self.slowness.votes_due;
+        !is_stored || (awaits_votes && self.may_still_win())
+    }
+
+    /// Whether this node campaigns in its term, and the voters that have not refused it are a
+    /// majority.
+    fn may_still_win(&self) -> bool {
+        let votes = match &self.role {
+            Role::Candidate(votes) => Some(votes),
+            Role::PreCandidate(_) | Role::Follower | Role::Leader(_) => self.open_ballot.as_ref(),
+        };
+        votes.is_some_and(|votes| self.membership.reached(|id| votes.get(&id) != Some(&false)))
     }
 
     /// Whether a step took so long that two of them would outlast an election timeout.

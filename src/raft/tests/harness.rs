@@ -300,7 +300,13 @@ impl Cluster {
         if let Some(persist) = persist {
             let disk = &mut self.machine(id).disk;
             let earliest = disk.queue.back().map_or(now, |(due, _)| *due);
-            let due = disk.delay.map_or(u64::MAX, |delay| earliest.max(now + delay));
+            // Like the real log, the disk syncs nothing for a write that only holds back messages.
+            let is_empty = persist.hard_state.is_none()
+                && persist.reset.is_none()
+                && persist.truncate_from.is_none()
+                && persist.entries.is_empty();
+            let delay = disk.delay.map(|delay| if is_empty { 0 } else { delay });
+            let due = delay.map_or(u64::MAX, |delay| earliest.max(now + delay));
             disk.queue.push_back((due, persist));
         }
         if let Some(apply) = apply {

@@ -69,9 +69,32 @@ fn a_leader_is_elected_although_votes_take_longer_than_the_timeout() {
         for (seed, ms) in (0..12).zip(DELAYS_MS.into_iter().cycle()) {
             let mut cluster = Cluster::with(size, seed, |_| {});
             slow_down(&mut cluster, slow, ms);
-            cluster.run_until(2_000 + ms * 6, "a leader", |cluster| cluster.leader().is_some());
+            // The first vote may be split, and the next timeout is then up to 8.5 s.
+            cluster.run_until(10_000 + ms * 4, "a leader", |cluster| cluster.leader().is_some());
             writes(&mut cluster, ms * 4);
         }
+    }
+}
+
+#[test]
+fn the_first_winner_stays_leader_when_all_disks_are_slow() {
+    for (seed, size) in (0..60).zip([3, 5].into_iter().cycle()) {
+        let mut cluster = Cluster::with(size, seed, |_| {});
+        slow_down(&mut cluster, &Vec::from_iter(1..=size), 1_000);
+        let winner = |cluster: &Cluster| (1..=size).find(|id| cluster.is_leader(*id));
+        cluster.run_until(14_000, "a winner", |cluster| winner(cluster).is_some());
+        let first = winner(&cluster);
+        cluster.run(2_500);
+        assert_eq!(cluster.leader(), first, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_candidate_that_has_lost_does_not_delay_the_next_election() {
+    for seed in 0..150 {
+        let mut cluster = Cluster::with(3, seed, |_| {});
+        slow_down(&mut cluster, &[2, 3], 3_000);
+        cluster.run_until(20_000, "a leader", |cluster| cluster.leader().is_some());
     }
 }
 
@@ -102,7 +125,7 @@ fn a_leader_whose_disk_hangs_gives_way_to_slow_disks_too() {
     assert!(cluster.is_leader(1));
     cluster.run(300);
     assert!(!cluster.is_leader(1));
-    cluster.run_until(8_000, "another leader", |cluster| cluster.leader().is_some());
+    cluster.run_until(10_000, "another leader", |cluster| cluster.leader().is_some());
     cluster.run(1_500);
     assert_eq!(inability(&cluster, 1), Some(Inability::DiskHangs));
 }
