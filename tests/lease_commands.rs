@@ -74,12 +74,12 @@ fn a_key_expires_after_its_ttl_and_not_before() {
 #[test]
 fn keys_of_a_lease_expire_together_unless_it_is_kept_alive() {
     let cluster = started();
-    let lease = run(command(&cluster, &["lease", "grant", "1500ms"])).trimmed().text();
+    let lease = run(command(&cluster, &["lease", "grant", "3s"])).trimmed().text();
+    let mut keeper = begin(&cluster, &["lease", "keep", &lease]);
     for key in ["a", "b"] {
         assert_eq!(run(command(&cluster, &["put", "--lease", &lease, key, "x"])).code, Some(0));
     }
-    let mut keeper = begin(&cluster, &["lease", "keep", &lease]);
-    std::thread::sleep(Duration::from_secs(3)); // Twice the TTL: the lease must not expire.
+    std::thread::sleep(Duration::from_secs(6)); // Twice the TTL: the lease must not expire.
     assert_eq!(
         run(command(&cluster, &["range", "--keys"])).trimmed().code_and_text(),
         (Some(0), "a\nb".to_owned())

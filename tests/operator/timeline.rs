@@ -19,7 +19,8 @@ async fn a_night_with_three_incidents_can_be_read_after_a_restart() {
     while client.put(format!("app/{keys}"), "v").await.is_ok() {
         keys += 1;
     }
-    wait_until("an alarm", || events(&cluster).contains("quota_reached begins"));
+    // Only the leader has the figures, and a follower may record the alarm before it does.
+    wait_until("an alarm", || events(&cluster).contains("quota_reached begins: the store has"));
     assert!(run(&cluster, "status").text().contains("(since 20"));
     run(&cluster, "backup save DIR/backup").success();
     run(&cluster, "del --prefix app/ --yes").success();
