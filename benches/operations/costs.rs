@@ -1,5 +1,6 @@
 //! Counts the instructions of a node for a put, a get and an event, and compares them with the
-//! recorded figures. Valgrind counts them, so the machine's speed and load hardly matter.
+//! recorded figures. Valgrind counts them, so the machine's speed matters little. Run it on a quiet
+//! machine: under load the calls take longer, and the node's timers add up to a tenth.
 
 use std::collections::BTreeMap;
 use std::env::consts::ARCH;
@@ -78,6 +79,10 @@ async fn instructions(work: Work) -> u64 {
     let counts = cluster.log_of(1).with_extension("counts");
     let mut node = Command::new("valgrind")
         .args(["--tool=cachegrind", "--cache-sim=no"])
+        // Valgrind runs one thread at a time. By default, a thread that spins in sled can keep its
+        // turn for minutes on an idle machine (Valgrind's manual, "Scheduling and Multi-Thread
+        // Performance").
+        .arg("--fair-sched=yes")
         .arg(format!("--cachegrind-out-file={}", counts.display()))
         .arg(quorate())
         .args(cluster.command(&["node", "--with-parent", "--id", "1"]).get_args())
