@@ -319,12 +319,11 @@ impl Node {
     }
 
     /// Draws the next election's timeout from `[T, 2T)` (Raft §5.2). After a slow election that this
-    /// node did not win, the range is wider and may begin later.
+    /// node did not win, it first waits for its turn.
     pub(super) fn reset_election_deadline(&mut self, now: Moment) {
         let base = u64::try_from(self.config.election_timeout.as_micros()).unwrap_or(u64::MAX / 4);
-        let extra = u64::try_from(self.slowness.extra_spread.as_micros()).unwrap_or(0);
-        let drawn = base + self.random.below(base + extra);
-        self.election_deadline = now + self.wait_for_winner() + Duration::from_micros(drawn);
+        let drawn = Duration::from_micros(base + self.random.below(base));
+        self.election_deadline = now + self.wait_for_winner() + self.wait_for_turn() + drawn;
     }
 
     pub(super) fn set_commit(&mut self, commit: Index) {

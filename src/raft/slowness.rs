@@ -24,7 +24,7 @@ const LONGEST_WRITE_DELAY: Duration = Duration::from_secs(6);
 /// disks, a write may wait for the previous sync, and a new segment takes a second sync.
 const FASTER_BY: u32 = 4;
 
-/// The most that the random range of election timeouts is widened, in election timeouts.
+/// The longest time over which the voters' campaigns are spread, in election timeouts.
 const WIDEST_SPREAD: u32 = 8;
 
 /// The shortest silence of a disk that counts as a hang.
@@ -61,7 +61,7 @@ pub(super) struct Slowness {
     pub(super) campaigned: Moment,
     /// When the voters should have stored their votes, if their disks are as slow as this one.
     pub(super) votes_due: Moment,
-    /// How much wider the range of election timeouts is, until a leader is known.
+    /// The time over which the voters' campaigns are spread, until a leader is known.
     pub(super) extra_spread: Duration,
     /// When the node was last able to serve, or had a reason to expect that it soon would be.
     able_at: Moment,
@@ -126,17 +126,32 @@ impl Node {
         }
     }
 
-    /// How long to wait before the election timeout begins. Without this wait, if an election
-    /// outlasts even the widest range of timeouts, a new campaign would always begin before the
-    /// winner is known, and depose the winner.
+    /// This node's part of the spread. Voters take turns in the order of their ids, because with
+    /// random parts, several slow elections in a row can be split.
+    pub(super) fn wait_for_turn(&self) -> Duration {
+        let spread = self.slowness.extra_spread;
+        if spread.is_zero() {
+            return spread;
+        }
+        let (mut place, mut voters) = (1, 1);
+        for other in self.other_voters() {
+            place += u32::from(other < self.config.id);
+            voters += 1;
+        }
+        spread * place / voters
+    }
+
+    /// How long to wait before the turns begin. Without this wait, if an election outlasts even the
+    /// widest spread, a new campaign would always begin before the winner is known, and depose the
+    /// winner.
     pub(super) fn wait_for_winner(&self) -> Duration {
         let widest = self.config.election_timeout * WIDEST_SPREAD;
         if self.slowness.extra_spread < widest { Duration::ZERO } else { widest }
     }
 
     /// Whether this node's vote may still decide the election of its term. It then refuses
-    /// pre-votes. A winner and its voters are a majority, so no node can start a campaign that
-    /// would depose the winner at once.
+    /// pre-votes. A winner and its voters are a majority, so if their disks are equally slow, no
+    /// node can start a campaign that would depose the winner at once.
     pub(super) fn awaits_election_result(&self, now: Moment) -> bool {
         let Some(vote) = self.hard_state.vote.filter(|_| self.leader.is_none()) else {
             return false;
