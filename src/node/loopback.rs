@@ -1,7 +1,9 @@
 //! The ports and settings of nodes that have no configuration file.
 
+use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 
 use quorate_server::run::Listeners;
 
@@ -9,6 +11,13 @@ use crate::{Error, ErrorKind};
 
 /// The file in which a lone node keeps its ports, so that its clients find it after a restart.
 const PORTS_FILE: &str = "ports";
+
+/// The latest client ports of this process's nodes. These nodes share a cluster name, so the client
+/// of a stopped node would write to any other node that got its port.
+static RECENT_PORTS: Mutex<VecDeque<u16>> = Mutex::new(VecDeque::new());
+const MOST_RECENT_PORTS: usize = 1_000;
+/// How many recent ports are declined in a row. The system may have no others.
+const MOST_DECLINED_PORTS: usize = 20;
 
 /// A node's two addresses on the loopback interface.
 #[derive(Clone, Copy)]
@@ -57,12 +66,29 @@ impl Addresses {
 
 /// Listens on the preferred addresses if they are free, and otherwise on any free ports.
 pub(crate) fn listen(preferred: Option<Addresses>) -> Result<(Listeners, Addresses), Error> {
+    let mut recent = RECENT_PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let listeners = match preferred.map(Addresses::bind) {
         Some(Ok(listeners)) => listeners,
-        Some(Err(_)) | None => Addresses::of_ports(0, 0).bind()?,
+        Some(Err(_)) | None => listen_avoiding(&recent)?,
     };
     let addresses = Addresses::of(&listeners)?;
+    recent.push_front(addresses.client.port());
+    recent.truncate(MOST_RECENT_PORTS);
     Ok((listeners, addresses))
+}
+
+/// Listens on free ports. If possible, the client port is not one of `recent`.
+fn listen_avoiding(recent: &VecDeque<u16>) -> Result<Listeners, Error> {
+    // These stay open, so that the system does not offer their ports again.
+    let mut declined = Vec::new();
+    loop {
+        let listeners = Addresses::of_ports(0, 0).bind()?;
+        let port = address_of(&listeners.clients)?.port();
+        if !recent.contains(&port) || declined.len() == MOST_DECLINED_PORTS {
+            return Ok(listeners);
+        }
+        declined.push(listeners);
+    }
 }
 
 /// The address on which a socket listens.
@@ -74,4 +100,17 @@ pub(crate) fn address_of(listener: &TcpListener) -> Result<SocketAddr, Error> {
 /// The sections before `[[node]]`.
 pub(crate) fn settings(cluster: &str) -> String {
     format!("[cluster]\nname = '{cluster}'\n{}", include_str!("small.toml"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn a_new_node_does_not_get_the_client_port_of_a_stopped_one() {
+        let ports: BTreeSet<_> = (0..800).map(|_| listen(None).unwrap().1.client.port()).collect();
+        assert_eq!(ports.len(), 800);
+    }
 }
