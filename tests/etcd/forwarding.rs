@@ -167,10 +167,14 @@ async fn large_values_pass_both_ways_and_the_idle_session_is_closed() {
     let large = b64(vec![7; 1 << 20]);
     follower.ok("/kv/put", &json!({"key": b64("key"), "value": large}));
     assert!(follower.ok("/kv/put", &put("key"))["prev_kv"]["value"] == large);
-    for count in [1, 0] {
-        let has_count = async || cluster.status(1).await.filter(|it| it.sessions == count);
-        wait_for("the number of sessions", SOON, has_count).await;
-    }
+    // Write again before each look: reading a large reply may take so long that the session closes.
+    let has_one = async || {
+        follower.ok("/kv/put", &put("key"));
+        cluster.status(1).await.filter(|it| it.sessions == 1)
+    };
+    wait_for("open session", SOON, has_one).await;
+    let has_none = async || cluster.status(1).await.filter(|it| it.sessions == 0);
+    wait_for("end of the idle session", SOON, has_none).await;
 }
 
 #[tokio::test]
