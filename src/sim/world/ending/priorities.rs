@@ -1,7 +1,7 @@
 //! Switches priorities and troubles on, and checks L6: after healing, the node with the highest
 //! rank leads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::raft::{ProgressState, Status};
 use quorate_core::replica::Yielding;
@@ -18,9 +18,17 @@ impl World {
         }
         let timeout_us = self.cluster.plan.knobs.election_timeout_ms * 1_000;
         let mut rounds = 0..self.patience() / timeout_us;
+        let mut overloaded = BTreeSet::new();
         while self.has_steady_links() && !self.follows_priorities(core, |_, _| false) {
+            // In the first half of the wait, a node may still apply what it has missed.
+            if rounds.start > rounds.end / 2 {
+                overloaded.extend(core.iter().copied().filter(|id| self.is_overloaded(*id)));
+            }
             if rounds.next().is_none() {
-                if self.follows_priorities(core, |leader, id| self.is_left_behind(leader, id)) {
+                let is_excused = |leader: &Status, id| {
+                    overloaded.contains(&id) || self.is_left_behind(leader, id)
+                };
+                if self.follows_priorities(core, is_excused) {
                     break;
                 }
                 return self
@@ -68,6 +76,17 @@ impl World {
             let lacked = (leader.last_index.0 - follower.match_index.0) * Entry::OVERHEAD as u64;
             follower.state == ProgressState::Snapshot
                 && lacked > self.cluster.plan.upkeep.catch_up_bytes as u64
+        })
+    }
+
+    /// Whether the node needs longer than a heartbeat to apply its committed entries. A node that
+    /// cannot keep pace with the clients must not lead.
+    fn is_overloaded(&self, id: NodeId) -> bool {
+        let knobs = &self.cluster.plan.knobs;
+        let batch = (knobs.apply_bytes / Entry::OVERHEAD).max(1) as u64;
+        self.cluster.machine(id).status().is_some_and(|node| {
+            let batches = node.commit.0.saturating_sub(node.applied.0) / batch;
+            batches * (knobs.apply_us + knobs.drain_us) > knobs.heartbeat_ms * 1_000
         })
     }
 
