@@ -126,19 +126,19 @@ impl Node {
         }
     }
 
-    /// This node's part of the spread. Voters take turns in the order of their ids, because with
-    /// random parts, several slow elections in a row can be split.
+    /// This node's part of the spread. Voters take turns, because with random parts, several slow
+    /// elections in a row can be split. The order rotates with the term, because one slow disk can
+    /// shift two turns onto each other.
     pub(super) fn wait_for_turn(&self) -> Duration {
         let spread = self.slowness.extra_spread;
         if spread.is_zero() {
             return spread;
         }
-        let (mut place, mut voters) = (1, 1);
-        for other in self.other_voters() {
-            place += u32::from(other < self.config.id);
-            voters += 1;
-        }
-        spread * place / voters
+        let others = self.other_voters();
+        let voters = others.len() as u64 + 1;
+        let lower_ids = others.iter().filter(|id| **id < self.config.id).count() as u64;
+        let turn = (lower_ids + self.term().0 % voters) % voters + 1;
+        Duration::from_micros(u64::try_from(spread.as_micros()).unwrap_or(0) / voters * turn)
     }
 
     /// How long to wait before the turns begin. Without this wait, if an election outlasts even the

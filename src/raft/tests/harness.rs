@@ -44,6 +44,8 @@ pub(super) struct Cluster {
     pub(super) cut: BTreeSet<(u64, u64)>,
     hold: BTreeSet<(u64, u64)>,
     pub(super) faults: Faults,
+    /// The milliseconds that every message takes, before the delay of `faults`.
+    pub(super) latency: u64,
     pub(super) random: Random,
     pub(super) checks: Checks,
     /// Every message that was sent, when a test asks for it.
@@ -77,6 +79,7 @@ impl Cluster {
             cut: BTreeSet::new(),
             hold: BTreeSet::new(),
             faults: Faults { delay: 1, ..Faults::default() },
+            latency: 0,
             random: Random::new(seed),
             checks: Checks::new(size),
             sent: vec![],
@@ -340,7 +343,7 @@ impl Cluster {
             let late = 1 + self.random.below(delay * 3);
             self.transmit(packet.clone(), late);
         }
-        let wait = 1 + self.random.below(delay);
+        let wait = self.latency + 1 + self.random.below(delay);
         self.transmit(packet, wait);
     }
 

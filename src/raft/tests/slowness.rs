@@ -91,10 +91,26 @@ fn the_first_winner_stays_leader_when_all_disks_are_slow() {
 
 #[test]
 fn a_candidate_that_has_lost_does_not_delay_the_next_election() {
-    for seed in 0..150 {
+    // The time depends on the turn of the node with the fast disk.
+    for slow in [[2, 3], [1, 3], [1, 2]] {
+        for seed in 0..150 {
+            let mut cluster = Cluster::with(3, seed, |_| {});
+            slow_down(&mut cluster, &slow, 3_000);
+            cluster.run_until(22_000, "a leader", |cluster| cluster.leader().is_some());
+        }
+    }
+}
+
+#[test]
+fn one_slow_disk_on_slow_links_does_not_split_every_vote() {
+    for (seed, slow) in (0..20).zip([1, 2].into_iter().cycle()) {
         let mut cluster = Cluster::with(3, seed, |_| {});
-        slow_down(&mut cluster, &[2, 3], 3_000);
-        cluster.run_until(20_000, "a leader", |cluster| cluster.leader().is_some());
+        cluster.crash(3, 0);
+        cluster.latency = 1_000;
+        slow_down(&mut cluster, &[slow], 3_000);
+        let has_winner = |cluster: &Cluster| cluster.is_leader(1) || cluster.is_leader(2);
+        // An election takes up to 16 s, and the order of two turns changes within three terms.
+        cluster.run_until(64_000, "a winner", has_winner);
     }
 }
 
