@@ -12,8 +12,9 @@ use crate::{Error, ErrorKind};
 /// The file in which a lone node keeps its ports, so that its clients find it after a restart.
 const PORTS_FILE: &str = "ports";
 
-/// The latest client ports of this process's nodes. These nodes share a cluster name, so the client
-/// of a stopped node would write to any other node that got its port.
+/// The client ports of the nodes that this process started last. All lone nodes have one cluster
+/// name, and all temporary clusters another, so the client of a stopped node can write to another
+/// node that gets its port.
 static RECENT_PORTS: Mutex<VecDeque<u16>> = Mutex::new(VecDeque::new());
 const MOST_RECENT_PORTS: usize = 1_000;
 /// How many recent ports are declined in a row. The system may have no others.
