@@ -1,7 +1,7 @@
 //! Switches priorities and troubles on, and checks L6: after healing, the node with the highest
 //! rank leads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_core::raft::{ProgressState, Status};
 use quorate_core::replica::Yielding;
@@ -18,15 +18,17 @@ impl World {
         }
         let timeout_us = self.cluster.plan.knobs.election_timeout_ms * 1_000;
         let mut rounds = 0..self.patience() / timeout_us;
-        let mut overloaded = BTreeSet::new();
+        let mut overloads = Vec::new();
         while self.has_steady_links() && !self.follows_priorities(core, |_, _| false) {
             // In the first half of the wait, a node may still apply what it has missed.
             if rounds.start > rounds.end / 2 {
-                overloaded.extend(core.iter().copied().filter(|id| self.is_overloaded(*id)));
+                overloads.extend(core.iter().copied().filter(|id| self.is_overloaded(*id)));
             }
             if rounds.next().is_none() {
                 let is_excused = |leader: &Status, id| {
-                    overloaded.contains(&id) || self.is_left_behind(leader, id)
+                    // A single burst of writes is no excuse.
+                    let times = overloads.iter().filter(|it| **it == id).count() as u64;
+                    times > rounds.end / 20 || self.is_left_behind(leader, id)
                 };
                 if self.follows_priorities(core, is_excused) {
                     break;
