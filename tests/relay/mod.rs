@@ -34,12 +34,13 @@ struct Three {
 
 impl Three {
     async fn start() -> Self {
-        Self::with_config(STEADY).await
+        Self::with_raft_settings("").await
     }
 
-    async fn with_config(config: &str) -> Self {
+    async fn with_raft_settings(settings: &str) -> Self {
+        let config = format!("{STEADY}{settings}");
         let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-        let cluster = Setup::new(program, 3).more(config).proxies(1).start();
+        let cluster = Setup::new(program, 3).more(&config).proxies(1).start();
         let leader = cluster.leader().await;
         Self { cluster, leader, follower: leader % 3 + 1, third: (leader + 1) % 3 + 1 }
     }
@@ -202,8 +203,7 @@ async fn a_follower_answers_a_write_before_the_leader_knows_that_it_is_committed
 
 #[tokio::test]
 async fn a_write_that_the_leader_refuses_holds_up_the_later_ones_of_its_connection_only() {
-    let config = "[raft]\nuncommitted_bytes = 4194304\n";
-    let three = Three::with_config(config).await;
+    let three = Three::with_raft_settings("uncommitted_bytes = 4194304\n").await;
     let (mut socket, _) = three.served(None, Relay::Always).await;
     let (mut other, _) = three.served(None, Relay::Always).await;
     three.hold_acknowledgements();
