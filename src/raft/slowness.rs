@@ -27,6 +27,9 @@ const FASTER_BY: u32 = 4;
 /// The longest time over which the voters' campaigns are spread, in election timeouts.
 const WIDEST_SPREAD: u32 = 8;
 
+/// For how many terms the voters take turns before they fall back on random waits.
+const TERMS_WITH_TURNS: u64 = 2;
+
 /// The shortest silence of a disk that counts as a hang.
 pub(super) const HANGS: Duration = Duration::from_secs(1);
 
@@ -63,6 +66,8 @@ pub(super) struct Slowness {
     pub(super) votes_due: Moment,
     /// The time over which the voters' campaigns are spread, until a leader is known.
     pub(super) extra_spread: Duration,
+    /// The term in which that spread began.
+    spread_since: Term,
     /// When the node was last able to serve, or had a reason to expect that it soon would be.
     able_at: Moment,
 }
@@ -76,6 +81,7 @@ impl Slowness {
             campaigned: now,
             votes_due: now,
             extra_spread: Duration::ZERO,
+            spread_since: term,
             able_at: now,
         }
     }
@@ -120,6 +126,9 @@ impl Node {
     pub(super) fn spread_elections(&mut self, now: Moment) {
         let took = now.since(self.slowness.campaigned);
         if self.is_slow(took) {
+            if self.slowness.extra_spread.is_zero() {
+                self.slowness.spread_since = self.term();
+            }
             let widest = self.config.election_timeout * WIDEST_SPREAD;
             self.slowness.extra_spread = (took * 3).min(widest);
             self.reset_election_deadline(now);
@@ -128,17 +137,21 @@ impl Node {
 
     /// This node's part of the spread. Voters take turns, because with random parts, several slow
     /// elections in a row can be split. The order rotates with the term, because one slow disk can
-    /// shift two turns onto each other.
-    pub(super) fn wait_for_turn(&self) -> Duration {
-        let spread = self.slowness.extra_spread;
-        if spread.is_zero() {
-            return spread;
+    /// shift two turns onto each other. If a message takes longer than a turn, turns can split every
+    /// vote, so the parts become random after a few terms.
+    pub(super) fn wait_for_turn(&mut self) -> Duration {
+        let spread = u64::try_from(self.slowness.extra_spread.as_micros()).unwrap_or(0);
+        if spread == 0 {
+            return Duration::ZERO;
+        }
+        if self.term().0.saturating_sub(self.slowness.spread_since.0) >= TERMS_WITH_TURNS {
+            return Duration::from_micros(self.random.below(spread));
         }
         let others = self.other_voters();
         let voters = others.len() as u64 + 1;
         let lower_ids = others.iter().filter(|id| **id < self.config.id).count() as u64;
         let turn = (lower_ids + self.term().0 % voters) % voters + 1;
-        Duration::from_micros(u64::try_from(spread.as_micros()).unwrap_or(0) / voters * turn)
+        Duration::from_micros(spread / voters * turn)
     }
 
     /// How long to wait before the turns begin. Without this wait, if an election outlasts even the

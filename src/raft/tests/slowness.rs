@@ -115,6 +115,19 @@ fn one_slow_disk_on_slow_links_does_not_split_every_vote() {
 }
 
 #[test]
+fn links_that_are_slower_than_a_turn_do_not_split_every_vote() {
+    for seed in 0..20 {
+        let mut cluster = Cluster::with(5, seed, |_| {});
+        cluster.crash(3, 0);
+        cluster.crash(5, 0);
+        cluster.latency = 2_000;
+        let has_winner = |cluster: &Cluster| [1, 2, 4].iter().any(|id| cluster.is_leader(*id));
+        // An election takes about 15 s, and random waits often split the vote too.
+        cluster.run_until(300_000, "a winner", has_winner);
+    }
+}
+
+#[test]
 fn leadership_is_handed_over_on_slow_disks() {
     for ms in DELAYS_MS {
         let mut cluster = Cluster::new(3);
