@@ -80,12 +80,15 @@ fn grouped(number: u64) -> String {
 
 fn proof(ledger: &Ledger) -> String {
     let sum = |of: fn(&Campaign) -> u64| newest(ledger).map(of).sum::<u64>();
+    let violations = match sum(|campaign| campaign.violations) {
+        1 => String::from("1 violation"),
+        count => format!("{count} violations"),
+    };
     format!(
-        "**{} runs, {} simulated cluster-hours, {} faults: {} violations** at commit {}.{}",
+        "**{} runs, {} simulated cluster-hours, {} faults: {violations}** at commit {}.{}",
         grouped(sum(|campaign| campaign.runs)),
         grouped(sum(|campaign| campaign.virtual_ms) / 3_600_000),
         grouped(sum(fault_count)),
-        sum(|campaign| campaign.violations),
         newest(ledger).next().map_or("none", |campaign| &campaign.commit),
         ledger.hunt.as_ref().map(hunt).unwrap_or_default(),
     )

@@ -7,6 +7,7 @@
 //! | the same after it was refused very late | an election timeout | eighteen of them |
 //! | the same after its leader's sockets closed | one heartbeat | two heartbeats |
 //! | a leader steps down | an election timeout without a quorum | the same, or three write delays |
+//! | the same after a sign of a congested link | the same | two seconds after that sign |
 //! | the same for its disk | an election timeout, and a voter has stored more | four times what the others took |
 //! | a leader gives up a transfer | an election timeout | the same and three write delays |
 //! | a leader sends heartbeats | | one heartbeat |
@@ -30,6 +31,8 @@ const STEP: Duration = Duration::from_millis(10);
 /// The extra time allowed for a promotion or a transfer by priority. The leader starts its own
 /// timer only after the member has answered.
 const SLACK: Duration = Duration::from_secs(1);
+/// How long a leader may wait for a quorum after a sign of a congested link.
+const CONGESTED_SILENCE: Duration = Duration::from_secs(2);
 
 type Effects = replica::Effects<Host>;
 type Judged = Result<(), &'static str>;
@@ -70,6 +73,7 @@ struct Leading {
     since: Moment,
     last_heartbeat: Moment,
     members_changed: Moment,
+    congested_until: Moment,
     /// The target, the start and the latest end of a transfer.
     transfer: Option<(NodeId, Moment, Moment)>,
     /// The last entry that a follower has stored.
@@ -116,6 +120,13 @@ impl Timers {
             && let Some(leading) = &mut self.leading
         {
             leading.stored_elsewhere = leading.stored_elsewhere.max(*index);
+        }
+        // Round 0 is the sign of a congested link. It also answers a heartbeat of an earlier term.
+        if let Message::HeartbeatReply { term, round: 0, .. } = message
+            && *term == own.term
+            && let Some(leading) = &mut self.leading
+        {
+            leading.congested_until = now + CONGESTED_SILENCE;
         }
         match message {
             Message::AppendEntries { term, .. } | Message::Heartbeat { term, .. }
@@ -280,7 +291,8 @@ impl Timers {
         if leading.transfer.is_some_and(|(.., end)| now >= end) {
             return Err("does not give up a transfer");
         }
-        let is_excused = now < self.grace || now.since(leading.members_changed) < timeout;
+        let is_excused = now < self.grace.max(leading.congested_until)
+            || now.since(leading.members_changed) < timeout;
         if !is_excused && !hears_quorum(&self.heard, now, timeout, status) {
             return Err("leads without a quorum");
         }
@@ -317,6 +329,7 @@ impl Leading {
             since,
             last_heartbeat: now,
             members_changed: now,
+            congested_until: now,
             transfer: None,
             stored_elsewhere: Index(0),
             outrun: None,

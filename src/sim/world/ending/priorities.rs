@@ -26,7 +26,7 @@ impl World {
             }
             if rounds.next().is_none() {
                 let is_excused = |leader: &Status, id| {
-                    // A single burst of writes is no excuse.
+                    // A voter is excused only if it was overloaded in over a tenth of the samples.
                     let times = overloads.iter().filter(|it| **it == id).count() as u64;
                     times > rounds.end / 20 || self.is_left_behind(leader, id)
                 };

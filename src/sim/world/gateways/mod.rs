@@ -215,4 +215,9 @@ mod tests {
         }
         panic!("never reached: {missing:?}");
     }
+
+    #[test]
+    fn a_leader_may_wait_longer_for_a_quorum_after_its_heartbeat_of_an_earlier_term_arrives() {
+        assert_eq!(crate::world::run_gateways(6_400_258_569, false).watch.violation, None);
+    }
 }
