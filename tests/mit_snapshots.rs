@@ -86,9 +86,14 @@ async fn rounds(away: Away, is_reliable: bool) {
             continue;
         }
         let rest = lab.others(victim);
-        wait_for("log without what the victim needs", Duration::from_secs(20), async || {
+        wait_for("log without what the victim needs", Duration::from_secs(60), async || {
             let statuses = lab.cluster.statuses_of(&rest).await;
             let trimmed = statuses.iter().all(|status| Some(status.first_index) > before);
+            if !trimmed {
+                // After a slow checkpoint or snapshot, a node pauses its checkpoints. Enough new
+                // entries end that pause.
+                commands(&client, 100).await;
+            }
             (trimmed && statuses.len() == rest.len()).then_some(())
         })
         .await;
