@@ -18,13 +18,17 @@ const IDENTITY: Identity = Identity { cluster: ClusterId(9), node: NodeId(2), in
 
 /// Opens the log, with retries: a closed sled releases its lock in a background thread.
 pub(super) fn open(dir: &Path) -> Result<(SledLog, Recovered), StoreError> {
-    open_after(dir, Index(0))
+    open_with(dir, IDENTITY, Index(0))
 }
 
-fn open_after(dir: &Path, settled: Index) -> Result<(SledLog, Recovered), StoreError> {
+fn open_with(
+    dir: &Path,
+    identity: Identity,
+    settled: Index,
+) -> Result<(SledLog, Recovered), StoreError> {
     let deadline = Instant::now() + Duration::from_secs(10);
     loop {
-        match SledLog::open(dir, IDENTITY, Keep::after(settled)) {
+        match SledLog::open(dir, identity, Keep::after(settled)) {
             Err(StoreError::Io { error, .. })
                 if error.contains("lock") && Instant::now() < deadline =>
             {
@@ -105,7 +109,7 @@ fn the_log_of_another_is_refused_and_so_is_one_without_its_watermark() {
     let dir = TempDir::new().unwrap();
     written(dir.path(), 2);
     let other = Identity { incarnation: 78, ..IDENTITY };
-    let refused = SledLog::open(dir.path(), other, Keep::ALL).map(drop);
+    let refused = open_with(dir.path(), other, Index(0)).map(drop);
     assert!(matches!(refused, Err(StoreError::Foreign { .. })), "{refused:?}");
     std::fs::remove_file(dir.path().join("watermark")).unwrap();
     let refused = open(dir.path()).map(drop);
@@ -290,7 +294,8 @@ impl Mirror {
         let has_checkpoint = self.synced.entries.len() % 2 == 1;
         let settled = Index(if has_checkpoint { self.synced.trimmed } else { 0 });
         let (wal, in_segments) = Wal::open_keeping(disk, options, Keep::after(settled)).unwrap();
-        let (sled, in_sled) = open_after(&self.dir.path().join("sled-log"), settled).unwrap();
+        let (sled, in_sled) =
+            open_with(&self.dir.path().join("sled-log"), IDENTITY, settled).unwrap();
         assert!(in_segments.base.index >= settled && in_sled.base.index >= settled);
         self.synced.check("segments", &in_segments);
         self.synced.check("sled", &in_sled);
