@@ -66,8 +66,8 @@ fn bench(words: &[&str]) -> Result<(), String> {
 }
 
 fn release(words: &[&str]) -> Result<(), String> {
-    let [versions, costs, hunt, files] = &RELEASE;
-    let steps: Vec<&Step> = [versions].into_iter().chain(&CI).chain([costs, hunt, files]).collect();
+    let [versions, after_ci @ ..] = &RELEASE;
+    let steps: Vec<&Step> = [versions].into_iter().chain(&CI).chain(after_ci).collect();
     run_steps(&steps, words)
 }
 

@@ -67,9 +67,9 @@ pub(crate) static CI: [Step; 11] = [
     },
     Step {
         name: "simulate",
-        summary: "4,000 seeds of the simulator, every twentieth twice",
+        summary: "1,000 seeds of the simulator, every twentieth twice",
         needs: &[needs::C],
-        work: Work::Beside("cargo run --quiet --bin sim -- --seeds 4000 --twice-every 20"),
+        work: Work::Beside("cargo run --quiet --bin sim -- --seeds 1000 --twice-every 20"),
     },
     Step {
         name: "bugs",
@@ -138,7 +138,7 @@ const PACKAGING: &[Need] = &[
 ];
 
 /// A release runs the first of these, then all of [`CI`], then the others.
-pub(crate) static RELEASE: [Step; 4] = [
+pub(crate) static RELEASE: [Step; 5] = [
     Step {
         name: "versions",
         summary: "everything is committed, and the packages, the changelog and the tag agree",
@@ -150,6 +150,12 @@ pub(crate) static RELEASE: [Step; 4] = [
         summary: "a put, a get and an event take no more instructions than are recorded",
         needs: &[needs::C, needs::VALGRIND],
         work: Work::Last("cargo bench --features jemalloc --bench operations -- costs"),
+    },
+    Step {
+        name: "coverage",
+        summary: "4,000 seeds of the simulator reach every situation that it counts",
+        needs: &[needs::C],
+        work: Work::Last("cargo run --quiet --bin sim -- --seeds 4000 --twice-every 20"),
     },
     Step {
         name: "hunt",
