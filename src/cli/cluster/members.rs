@@ -44,6 +44,17 @@ async fn member_list(common: &Common, client: &Client) -> Result<Vec<MemberInfo>
     Ok(health.members.into_iter().map(|it| it.member).collect())
 }
 
+/// The members according to the best-informed node. The connected node may lag, and a removed node
+/// still lists itself.
+async fn newest_member_list(common: &Common, client: &Client) -> Result<Vec<MemberInfo>, Failed> {
+    let Health { members, split, .. } = Survey::take_now(common).await?.health;
+    // After a split, that node may belong to another cluster than the one that is changed.
+    if members.is_empty() || split.is_some() {
+        return Ok(client.members().await?);
+    }
+    Ok(members.into_iter().map(|it| it.member).collect())
+}
+
 fn print(common: &Common, members: &[MemberInfo], health: &Health) -> Result<(), Failed> {
     if common.json() {
         return print_line(json!({ "health": health, "members": members }));
@@ -172,7 +183,7 @@ async fn remove(
 /// interruption.
 async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result<(), Failed> {
     let id = NodeId(args.id);
-    let members = member_list(common, client).await?;
+    let members = newest_member_list(common, client).await?;
     let old = members.iter().find(|member| member.id == id);
     let old = old.ok_or_else(|| {
         let (peer, client) = addresses_of(common, args);
