@@ -14,6 +14,7 @@ use quorate_harness::{Cluster, Setup, split, wait_for};
 mod founding;
 mod health;
 mod priorities;
+mod removed;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))

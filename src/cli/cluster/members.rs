@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use comfy_table::{Table, presets::NOTHING};
 use quorate_client::{Addresses, Client, Leader, Safety};
-use quorate_core::health::{Condition, Health, quorum};
+use quorate_core::health::{Condition, Health, Verdict, quorum};
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{Admin, MemberInfo, Op};
 use serde_json::json;
@@ -26,33 +26,28 @@ use crate::cli::shared::say::say;
 /// # Errors
 /// If the request fails. Exit code 1 if the nodes belong to different clusters.
 pub async fn members(common: &Common) -> Result<(), Failed> {
-    let listing = async { member_list(common, &short::sessionless(common).await?).await };
+    let listing = async { Ok::<_, Failed>(short::sessionless(common).await?.members().await?) };
     let (members, survey) = tokio::join!(listing, Survey::take_now(common));
     let survey = survey?;
     let members = members.or_else(|failed| survey.one_cluster().and(Err(failed)))?;
-    print(common, &members, &survey.health)?;
+    print(common, &newest_members(members, &survey.health), &survey.health)?;
     survey.one_cluster()
 }
 
-/// The members. If the connected node is still joining and knows none, asks the other nodes.
-async fn member_list(common: &Common, client: &Client) -> Result<Vec<MemberInfo>, Failed> {
-    let members = client.members().await?;
-    if !members.is_empty() {
-        return Ok(members);
+/// Chooses between the member lists of the connected node and of the best-informed node. The
+/// connected node may lag or still be joining, and a removed node still lists itself.
+fn newest_members(connected: Vec<MemberInfo>, health: &Health) -> Vec<MemberInfo> {
+    let keeps_connected = match health.verdict {
+        // The best-informed node may belong to the other cluster.
+        Verdict::Split => true,
+        // The few nodes that answered in time may be removed ones.
+        Verdict::NoQuorum => !connected.is_empty(),
+        _ => health.members.is_empty(),
+    };
+    if keeps_connected {
+        return connected;
     }
-    let health = Survey::take_now(common).await?.health;
-    Ok(health.members.into_iter().map(|it| it.member).collect())
-}
-
-/// The members according to the best-informed node. The connected node may lag, and a removed node
-/// still lists itself.
-async fn newest_member_list(common: &Common, client: &Client) -> Result<Vec<MemberInfo>, Failed> {
-    let Health { members, split, .. } = Survey::take_now(common).await?.health;
-    // After a split, that node may belong to another cluster than the one that is changed.
-    if members.is_empty() || split.is_some() {
-        return Ok(client.members().await?);
-    }
-    Ok(members.into_iter().map(|it| it.member).collect())
+    health.members.iter().map(|it| it.member.clone()).collect()
 }
 
 fn print(common: &Common, members: &[MemberInfo], health: &Health) -> Result<(), Failed> {
@@ -131,8 +126,8 @@ async fn changed(common: &Common, members: &[MemberInfo]) -> Result<(), Failed> 
 async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Failed> {
     let AddArgs { id, peer, client: address, standby, wait } = args;
     let id = NodeId(*id);
-    let before = count_voters(&member_list(common, client).await?);
     let health = Survey::take_now(common).await?.health;
+    let before = count_voters(&newest_members(client.members().await?, &health));
     let members = match standby {
         true => client.add_standby(id, peer, address).await?,
         false => client.add_member(id, peer, address).await?,
@@ -183,7 +178,8 @@ async fn remove(
 /// interruption.
 async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result<(), Failed> {
     let id = NodeId(args.id);
-    let members = newest_member_list(common, client).await?;
+    let health = Survey::take_now(common).await?.health;
+    let members = newest_members(client.members().await?, &health);
     let old = members.iter().find(|member| member.id == id);
     let old = old.ok_or_else(|| {
         let (peer, client) = addresses_of(common, args);
