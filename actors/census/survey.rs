@@ -58,7 +58,7 @@ impl Census {
         tasks::spawn_blocking(find).await.ok()
     }
 
-    fn report(&self, Question { scope, order }: Question, page: Page) -> Top {
+    pub(super) fn report(&self, Question { scope, order }: Question, page: Page) -> Top {
         let mut clients = self.open_clients(scope);
         clients.extend(self.closed_clients(scope));
         let mut total = Rates::default();

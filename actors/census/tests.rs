@@ -1,13 +1,15 @@
-//! Tests of sampling, and of what is concluded from samples.
+//! Tests of counting and sampling, and of what is concluded from them.
 
 use bytes::Bytes;
-use quorate_core::kv::ReadOp;
+use quorate_core::gateway::Way;
+use quorate_core::kv::{Page, ReadOp};
 use quorate_core::wire::client::{Get, KeyRange};
 
 use super::busy::{Usage, most_specific};
 use super::habit::mostly;
 use super::samples::{MOST, Samples};
 use super::*;
+use crate::view::fixture;
 
 fn get(key: String) -> Activity {
     Activity::of_read(&ReadOp::Get(Get { key: key.into(), ..Get::default() }))
@@ -106,4 +108,24 @@ fn a_client_with_most_watches_comes_before_busier_ones_and_the_rest_is_counted()
     assert_eq!(top.clients[0].remark.as_deref(), Some("75% of all watches"));
     assert_eq!(top.clients[1].remark, None);
     assert_eq!((top.clients.len(), top.more_clients), (200, 51));
+}
+
+#[test]
+fn thousands_of_program_names_fill_a_bounded_table_and_all_are_counted() {
+    // No task ends this census's periods, so it forgets nothing, however slow the machine is.
+    let census = Census::new(&fixture::view(u64::MAX, 0), &Gauge::default());
+    lock(&census.all).push(Arc::clone(&census.own));
+    for number in 0..3_000 {
+        let meter = census.accept(SocketAddr::from(([127, 0, 0, 1], number)));
+        meter.speaks(Way::Http);
+        meter.rename(format!("job-{number}").as_bytes());
+        meter.count(|| get("key".into()));
+    }
+    assert!(lock(&census.own.entries).open.is_empty());
+    let question = Question { scope: Scope::All, order: Order::Requests };
+    let top = census.report(question, Page { entries: 1, bytes: 1 });
+    assert_eq!(top.clients.len() + top.more_clients, GROUPS + 1);
+    assert_eq!(top.total.closed_connections, 3_000);
+    assert_eq!(top.clients[0].who.address, "others");
+    assert_eq!(top.clients[0].rates.closed_connections, 3_000 - GROUPS as u64);
 }

@@ -3,12 +3,11 @@
 use std::sync::Mutex;
 
 use quorate_core::kv::{Changes, StateMachine};
-use quorate_core::raft;
-use quorate_core::store::{FreeSpace, StoreError};
-use quorate_core::types::{Entry, Index, Moment, Payload, Position, Term};
+use quorate_core::store::StoreError;
+use quorate_core::types::{Entry, Index, Payload, Position, Term};
 
 use super::*;
-use crate::view::space::Space;
+use crate::view::fixture;
 
 type SavedPositions = Arc<Mutex<Vec<Position>>>;
 
@@ -26,19 +25,6 @@ impl CheckpointStore for Recording {
 
     fn room(&self, _: &StateMachine, _: Option<&Changes>) -> u64 {
         0
-    }
-}
-
-#[derive(Debug)]
-struct Free(u64);
-
-impl FreeSpace for Free {
-    fn free_bytes(&self) -> std::io::Result<u64> {
-        Ok(self.0)
-    }
-
-    fn place(&self) -> String {
-        "nowhere".to_owned()
     }
 }
 
@@ -88,14 +74,8 @@ fn state_at(index: u64) -> StateMachine {
 fn actor(written: &SavedPositions, observer: &Addr<Observer>, free: u64) -> Addr<CheckpointActor> {
     let above =
         Above { captured: observer.clone().recipient(), saved: observer.clone().recipient() };
-    let settings = crate::peer::handshake::tests::settings(1, None);
-    let node = raft::Node::new(settings.raft.clone(), raft::Boot::default(), Moment(0));
-    let space =
-        Space::new(Box::new(Free(free)), Arc::new(quorate_core::kv::MemoryFiles::default()), 200);
-    let view =
-        Arc::new(View::new(crate::runtime::clock::Clock::start(), &settings, node.status(), space));
     let store = Box::new(Recording(Arc::clone(written)));
-    CheckpointActor::new(store, above, view, Metrics::default()).start()
+    CheckpointActor::new(store, above, fixture::view(free, 200), Metrics::default()).start()
 }
 
 #[actix_rt::test]

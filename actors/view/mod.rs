@@ -36,6 +36,8 @@ pub mod duplicates;
 pub mod events;
 pub mod findings;
 pub mod first_start;
+#[cfg(test)]
+pub(crate) mod fixture;
 pub mod former;
 mod forwarded;
 pub mod leadership;

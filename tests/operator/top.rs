@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_client::{Client, KeyRange};
 use quorate_core::wire::client::{Op, Watch, WatchOp, Watched};
@@ -17,6 +17,8 @@ use serde_json::{Value, json};
 use super::quorate;
 
 const PATIENCE: Duration = Duration::from_secs(30);
+/// A node remembers what a client did for at least this long, and may then forget it.
+const PERIOD: Duration = Duration::from_secs(5);
 
 fn top(cluster: &Cluster, options: &str) -> Value {
     let line = format!("top --json {options}");
@@ -192,21 +194,23 @@ async fn a_program_with_a_connection_for_each_request_is_one_client() {
     let cluster = Cluster::start(quorate(), 1, "[runtime]\nthreads = 2\n");
     cluster.leader().await;
     let address = cluster.endpoint(1);
-    for _ in 0..40 {
-        request(address, "GET /v1/kv/polled", "user-agent: cron\r\n");
-        request(address, "POST /v3/cluster/member/list", "user-agent: discovery\r\n");
-    }
-    wait_until("the end of all", || connections(address) == 0);
-    let report = top(&cluster, "");
-    assert_eq!(client(&report, "cron")["closed_connections"], 40);
-    assert_eq!(mostly(client(&report, "cron")), "get polled");
+    let mut round = 0;
+    let report = wait_for("report within one period", PATIENCE, async || {
+        round += 1;
+        let began = Instant::now();
+        for _ in 0..10 {
+            request(address, "GET /v1/kv/polled", &format!("user-agent: cron-{round}\r\n"));
+            request(address, "POST /v3/cluster/member/list", "user-agent: discovery\r\n");
+        }
+        wait_until("the end of all", || connections(address) == 0);
+        let report = top(&cluster, "");
+        (began.elapsed() < PERIOD).then_some(report)
+    })
+    .await;
+    let cron = client(&report, &format!("cron-{round}"));
+    assert_eq!(cron["closed_connections"], 10);
+    assert_eq!(mostly(cron), "get polled");
     assert_eq!(mostly(client(&report, "discovery")), "members ");
-
-    // Thousands of new client names take no more memory, and their requests are still counted.
-    for number in 0..3_000 {
-        request(address, "GET /v1/kv/other", &format!("user-agent: job-{number}\r\n"));
-    }
-    assert_eq!(top(&cluster, "--sort requests")["clients"][0]["address"], "others");
 }
 
 #[tokio::test]

@@ -1,0 +1,33 @@
+//! A view for tests that start no node.
+
+use std::sync::Arc;
+
+use quorate_core::kv::MemoryFiles;
+use quorate_core::raft;
+use quorate_core::store::FreeSpace;
+use quorate_core::types::Moment;
+
+use super::View;
+use super::space::Space;
+use crate::runtime::clock::Clock;
+
+#[derive(Debug)]
+struct Free(u64);
+
+impl FreeSpace for Free {
+    fn free_bytes(&self) -> std::io::Result<u64> {
+        Ok(self.0)
+    }
+
+    fn place(&self) -> String {
+        "nowhere".to_owned()
+    }
+}
+
+/// The view of a starting node whose disk has `free` bytes and must keep `reserve` bytes free.
+pub(crate) fn view(free: u64, reserve: u64) -> Arc<View> {
+    let settings = crate::peer::handshake::tests::settings(1, None);
+    let node = raft::Node::new(settings.raft.clone(), raft::Boot::default(), Moment(0));
+    let space = Space::new(Box::new(Free(free)), Arc::new(MemoryFiles::default()), reserve);
+    Arc::new(View::new(Clock::start(), &settings, node.status(), space))
+}
