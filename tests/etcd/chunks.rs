@@ -16,7 +16,8 @@ impl Chunks {
     /// Starts a call whose body is sent piece by piece. Each of `headers` ends with `\r\n`.
     pub(crate) fn open(address: &str, path: &str, headers: &str) -> Self {
         let mut socket = TcpStream::connect(address).unwrap();
-        socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        // A node encodes a large response at a low priority, which is slow on a busy machine.
+        socket.set_read_timeout(Some(Duration::from_secs(180))).unwrap();
         socket.set_nodelay(true).unwrap();
         let head = format!("Host: {address}\r\nTransfer-Encoding: chunked\r\n{headers}");
         write!(socket, "POST /v3{path} HTTP/1.1\r\n{head}\r\n").unwrap();

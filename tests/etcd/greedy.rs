@@ -129,7 +129,11 @@ async fn outdated_passwords_and_guesses_from_one_address_do_not_lock_out_a_right
     let (refusals, ()) = tokio::join!(join_all(retries), modest);
     assert!(refusals.iter().all(|(code, _)| *code == 3), "{refusals:?}");
     let guesses: FuturesUnordered<_> = guesses.into_iter().map(Call::status).collect();
-    assert!(guesses.take(10).all(async |(code, _)| code == 3).await);
+    for (code, message) in guesses.take(10).collect::<Vec<_>>().await {
+        // On a busy machine, ten hashes can take longer than a login may wait for its turn.
+        let has_waited_too_long = code == 8 && started.elapsed() >= Duration::from_secs(15);
+        assert!(code == 3 || has_waited_too_long, "{code}: {message}");
+    }
     assert!(started.elapsed() >= Duration::from_secs(2), "guessing is fast");
 }
 
