@@ -195,7 +195,7 @@ async fn a_program_with_a_connection_for_each_request_is_one_client() {
     cluster.leader().await;
     let address = cluster.endpoint(1);
     let mut round = 0;
-    let report = wait_for("report within one period", PATIENCE, async || {
+    let report = wait_for("report of ten closed connections", PATIENCE, async || {
         round += 1;
         let began = Instant::now();
         for _ in 0..10 {
@@ -204,12 +204,11 @@ async fn a_program_with_a_connection_for_each_request_is_one_client() {
         }
         wait_until("the end of all", || connections(address) == 0);
         let report = top(&cluster, "");
-        (began.elapsed() < PERIOD).then_some(report)
+        let closed = || &client(&report, &format!("cron-{round}"))["closed_connections"];
+        (began.elapsed() < PERIOD && closed() == 10).then_some(report)
     })
     .await;
-    let cron = client(&report, &format!("cron-{round}"));
-    assert_eq!(cron["closed_connections"], 10);
-    assert_eq!(mostly(cron), "get polled");
+    assert_eq!(mostly(client(&report, &format!("cron-{round}"))), "get polled");
     assert_eq!(mostly(client(&report, "discovery")), "members ");
 }
 
