@@ -16,8 +16,7 @@ impl Chunks {
     /// Starts a call whose body is sent piece by piece. Each of `headers` ends with `\r\n`.
     pub(crate) fn open(address: &str, path: &str, headers: &str) -> Self {
         let mut socket = TcpStream::connect(address).unwrap();
-        // A node encodes a large response at a low priority, which is slow on a busy machine.
-        socket.set_read_timeout(Some(Duration::from_secs(180))).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         socket.set_nodelay(true).unwrap();
         let head = format!("Host: {address}\r\nTransfer-Encoding: chunked\r\n{headers}");
         write!(socket, "POST /v3{path} HTTP/1.1\r\n{head}\r\n").unwrap();
@@ -30,6 +29,13 @@ impl Chunks {
         stream.send(body);
         stream.send("");
         stream
+    }
+
+    /// Waits longer for each message. A node encodes a large response at a low priority, which is
+    /// slow on a busy machine.
+    pub(crate) fn for_large_responses(self) -> Self {
+        self.socket.get_ref().set_read_timeout(Some(Duration::from_secs(180))).unwrap();
+        self
     }
 
     /// Sends a piece of the body. An empty one ends it.

@@ -129,10 +129,11 @@ async fn outdated_passwords_and_guesses_from_one_address_do_not_lock_out_a_right
     let (refusals, ()) = tokio::join!(join_all(retries), modest);
     assert!(refusals.iter().all(|(code, _)| *code == 3), "{refusals:?}");
     let guesses: FuturesUnordered<_> = guesses.into_iter().map(Call::status).collect();
-    for (code, message) in guesses.take(10).collect::<Vec<_>>().await {
+    let answers: Vec<_> = guesses.take(10).map(|it| (it.0, started.elapsed())).collect().await;
+    for (number, (code, after)) in answers.iter().enumerate() {
         // On a busy machine, ten hashes can take longer than a login may wait for its turn.
-        let has_waited_too_long = code == 8 && started.elapsed() >= Duration::from_secs(15);
-        assert!(code == 3 || has_waited_too_long, "{code}: {message}");
+        let has_waited_too_long = number >= 3 && *code == 8 && *after >= Duration::from_secs(15);
+        assert!(*code == 3 || has_waited_too_long, "{answers:?}");
     }
     assert!(started.elapsed() >= Duration::from_secs(2), "guessing is fast");
 }

@@ -160,8 +160,8 @@ fn a_huge_revision_comes_in_fragments_or_whole() {
     for number in 0..18 {
         put(&gateway, &format!("k{number}"), &"v".repeat(1_000_000));
     }
-    let mut whole = stream(&cluster);
-    let mut split = stream(&cluster);
+    let mut whole = stream(&cluster).for_large_responses();
+    let mut split = stream(&cluster).for_large_responses();
     whole.create("k", json!({"range_end": b64("l"), "prev_kv": true, "watch_id": 4}));
     split.create("k", json!({"range_end": b64("l"), "prev_kv": true, "fragment": true}));
     let all = json!({"key": b64("k"), "range_end": b64("l")});
