@@ -270,6 +270,20 @@ async fn another_cluster_or_an_emptied_one_cannot_take_an_archive_over() {
 }
 
 #[tokio::test]
+async fn an_earlier_warning_does_not_hide_why_the_follower_has_stopped_archiving() {
+    let mut cluster = Setup::new(quorate(), 1).prepare();
+    let archive = Archive::beside(&cluster);
+    let _follower = archive.follow(&cluster, "");
+    wait_until("warning about the missing node", || archive.said().contains("keeps trying"));
+    cluster.start_node(1);
+    archive.await_put(&cluster, "first").await;
+    cluster.kill(1);
+    cluster.wipe(1);
+    cluster.start_node(1);
+    wait_until("refusal of the emptied node", || archive.said().contains("--new-line"));
+}
+
+#[tokio::test]
 async fn disks_that_were_put_back_begin_a_new_line_although_their_log_has_grown_again() {
     let (mut cluster, archive, follower) = started(1, "").await;
     cluster.kill(1);

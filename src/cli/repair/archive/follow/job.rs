@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use quorate_actors::runtime::logging::Repeated;
 use quorate_core::types::Index;
 use serde_json::json;
 
@@ -12,11 +13,9 @@ use super::super::storage::Storage;
 use super::line::Start;
 use crate::cli::args::{Common, FollowArgs};
 use crate::cli::repair::backup::encryption::Recipients;
-use crate::cli::shared::output::warn;
+use crate::cli::shared::output::{Failed, warn};
 use crate::cli::shared::say::say;
 
-/// How often a warning about a lasting failure is repeated.
-const REPEAT: Duration = Duration::from_secs(60);
 /// In a restore, fetching one more file takes about as long as reading this many bytes.
 const FILE_WEIGHT: u64 = 16 << 10;
 
@@ -142,26 +141,27 @@ impl Job {
     }
 }
 
-/// Warns of a lasting failure once a minute.
+/// Warns of each kind of lasting failure once a minute.
 pub(super) struct Complaints {
     json: bool,
-    last: Option<Instant>,
+    /// The warnings since the last success.
+    said: Option<Repeated>,
 }
 
 impl Complaints {
     pub(super) fn new(json: bool) -> Self {
-        Self { json, last: None }
+        Self { json, said: None }
     }
 
-    pub(super) fn complain(&mut self, text: &str) {
-        if self.last.is_none_or(|last| last.elapsed() >= REPEAT) {
-            self.last = Some(Instant::now());
-            warn(self.json, &format!("{text}. The follower keeps trying"));
+    pub(super) fn complain(&mut self, failed: &Failed) {
+        // The code stands for the kind, because a message may name a revision that keeps changing.
+        if self.said.get_or_insert_default().is_due(failed.code) {
+            warn(self.json, &format!("{}. The follower keeps trying", failed.message));
         }
     }
 
     /// Records a success. Returns whether a failure had been reported before it.
     pub(super) fn end(&mut self) -> bool {
-        self.last.take().is_some()
+        self.said.take().is_some()
     }
 }

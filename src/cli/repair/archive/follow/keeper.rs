@@ -55,8 +55,8 @@ pub(super) fn keep(job: &Job) {
     let mut complaints = Complaints::new(job.json);
     while !job.has_ended() {
         let began = Instant::now();
-        let trouble = keeper.step().err().map(|error| failed(&*job.storage, &error).message);
-        job.progress().base_trouble.clone_from(&trouble);
+        let trouble = keeper.step().err().map(|error| failed(&*job.storage, &error));
+        job.progress().base_trouble = trouble.as_ref().map(|it| it.message.clone());
         let Some(trouble) = trouble else {
             complaints.end();
             keeper.failures = 0;

@@ -48,12 +48,13 @@ pub(crate) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {
             Err(failed)
                 if ended.is_some() || matches!(failed.exit, exit::UNREACHABLE | exit::DISK) =>
             {
-                complaints.complain(&failed.message);
+                complaints.complain(&failed);
                 std::thread::sleep(RETRY);
                 continue;
             }
             Err(failed) => return Err(failed),
         };
+        complaints.end();
         let job =
             Arc::new(Job::new(common, args, &start, Arc::clone(&storage), recipients.clone()));
         job.tell(&format!("following into {}, line {}", storage.place(), start.line.number));
