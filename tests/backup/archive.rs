@@ -280,6 +280,7 @@ async fn an_earlier_warning_does_not_hide_why_the_follower_has_stopped_archiving
     cluster.kill(1);
     cluster.wipe(1);
     cluster.start_node(1);
+    cluster.leader().await;
     wait_until("refusal of the emptied node", || archive.said().contains("--new-line"));
 }
 

@@ -13,7 +13,7 @@ use super::super::storage::Storage;
 use super::line::Start;
 use crate::cli::args::{Common, FollowArgs};
 use crate::cli::repair::backup::encryption::Recipients;
-use crate::cli::shared::output::{Failed, warn};
+use crate::cli::shared::output::warn;
 use crate::cli::shared::say::say;
 
 /// In a restore, fetching one more file takes about as long as reading this many bytes.
@@ -141,7 +141,7 @@ impl Job {
     }
 }
 
-/// Warns of each kind of lasting failure once a minute.
+/// Warns of each cause of a lasting failure once a minute.
 pub(super) struct Complaints {
     json: bool,
     /// The warnings since the last success.
@@ -153,15 +153,34 @@ impl Complaints {
         Self { json, said: None }
     }
 
-    pub(super) fn complain(&mut self, failed: &Failed) {
-        // The code stands for the kind, because a message may name a revision that keeps changing.
-        if self.said.get_or_insert_default().is_due(failed.code) {
-            warn(self.json, &format!("{}. The follower keeps trying", failed.message));
+    pub(super) fn complain(&mut self, text: &str) {
+        if self.is_due(text) {
+            warn(self.json, &format!("{text}. The follower keeps trying"));
         }
+    }
+
+    fn is_due(&mut self, text: &str) -> bool {
+        // Revisions, times and the checksums in files' names change from one attempt to the next.
+        let cause = text.replace(|letter: char| letter.is_ascii_hexdigit(), "");
+        self.said.get_or_insert_default().is_due(&cause)
     }
 
     /// Records a success. Returns whether a failure had been reported before it.
     pub(super) fn end(&mut self) -> bool {
         self.said.take().is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_cause_gets_one_warning_until_a_success() {
+        let mut complaints = Complaints::new(false);
+        let texts = ["no space for 9-0a1f.log", "the token is wrong", "no space for 10-be07.log"];
+        assert_eq!(texts.map(|text| complaints.is_due(text)), [true, true, false]);
+        assert!(complaints.end());
+        assert!(complaints.is_due(texts[0]));
     }
 }

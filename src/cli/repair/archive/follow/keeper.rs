@@ -20,7 +20,6 @@ use crate::cli::repair::backup::not_sent;
 use crate::cli::shared::access;
 use crate::cli::shared::connect::http_agent;
 use crate::cli::shared::connect::refusal::plain;
-use crate::cli::shared::output::warn;
 
 /// Logs that weigh less than this are replayed in about a second, so a new base would not help.
 const LEAST_WEIGHT: u64 = 64 << 20;
@@ -48,15 +47,19 @@ struct Keeper<'a> {
     rests_until: Instant,
     /// The attempts in a row that have failed.
     failures: usize,
+    /// The warnings about old files that could not be removed.
+    unpruned: Complaints,
 }
 
 pub(super) fn keep(job: &Job) {
-    let mut keeper = Keeper { job, reviewed: None, rests_until: Instant::now(), failures: 0 };
+    let unpruned = Complaints::new(job.json);
+    let mut keeper =
+        Keeper { job, reviewed: None, rests_until: Instant::now(), failures: 0, unpruned };
     let mut complaints = Complaints::new(job.json);
     while !job.has_ended() {
         let began = Instant::now();
-        let trouble = keeper.step().err().map(|error| failed(&*job.storage, &error));
-        job.progress().base_trouble = trouble.as_ref().map(|it| it.message.clone());
+        let trouble = keeper.step().err().map(|error| failed(&*job.storage, &error).message);
+        job.progress().base_trouble.clone_from(&trouble);
         let Some(trouble) = trouble else {
             complaints.end();
             keeper.failures = 0;
@@ -90,7 +93,7 @@ impl Keeper<'_> {
         // This comes first, because a base may need the space.
         if let Err(error) = self.prune(&catalog, &progress) {
             let message = failed(&*self.job.storage, &error).message;
-            warn(self.job.json, &format!("old files were not removed: {message}"));
+            self.unpruned.complain(&format!("old files were not removed: {message}"));
         }
         if self.reviewed.as_ref().is_none_or(|reviewed| self.is_base_due(reviewed, &progress)) {
             self.reviewed = None;

@@ -48,7 +48,7 @@ pub(crate) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {
             Err(failed)
                 if ended.is_some() || matches!(failed.exit, exit::UNREACHABLE | exit::DISK) =>
             {
-                complaints.complain(&failed);
+                complaints.complain(&failed.message);
                 std::thread::sleep(RETRY);
                 continue;
             }

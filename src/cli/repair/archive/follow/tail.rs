@@ -18,7 +18,7 @@ use super::line::Start;
 use super::nodes;
 use crate::cli::shared::connect::http_agent;
 use crate::cli::shared::connect::refusal::plain;
-use crate::cli::shared::output::{Failed, exit, warn};
+use crate::cli::shared::output::{Failed, warn};
 
 /// Pending entries are written to a log file as soon as they reach this size.
 const FILE_BYTES: usize = 4 << 20;
@@ -113,7 +113,7 @@ impl<'a> Tail<'a> {
                 (Err(ended), Ok(())) => return ended,
                 (_, Ok(())) if is_behind => continue,
                 (_, Ok(())) => {}
-                (_, Err(error)) => self.note_trouble(failed(&*self.job.storage, &error)),
+                (_, Err(error)) => self.note_trouble(failed(&*self.job.storage, &error).message),
             }
             std::thread::sleep(self.job.pause());
         }
@@ -179,11 +179,11 @@ impl<'a> Tail<'a> {
         match (present, std::mem::take(&mut self.misses.has_other_store) && trimmed.is_empty()) {
             (Some(mark), _) => {
                 if let Err(error) = self.record_gap(mark) {
-                    self.note_trouble(failed(&*self.job.storage, &error));
+                    self.note_trouble(failed(&*self.job.storage, &error).message);
                 }
             }
             (None, true) => return Err(Ended::OtherStore),
-            (None, false) => self.note_trouble(Failed::new(exit::UNREACHABLE, "unreachable", why)),
+            (None, false) => self.note_trouble(why),
         }
         Ok(false)
     }
@@ -278,9 +278,9 @@ impl<'a> Tail<'a> {
         }
     }
 
-    fn note_trouble(&mut self, failed: Failed) {
-        self.complaints.complain(&failed);
-        self.job.progress().log_trouble = Some(failed.message);
+    fn note_trouble(&mut self, text: String) {
+        self.complaints.complain(&text);
+        self.job.progress().log_trouble = Some(text);
     }
 }
 
