@@ -160,6 +160,8 @@ impl Complaints {
     }
 
     fn is_due(&mut self, text: &str) -> bool {
+        // The errors of `tempfile` end with a random name (`PathError` in its error.rs).
+        let text = text.split_once(" at path ").map_or(text, |(start, _)| start);
         // Revisions, times and the checksums in files' names change from one attempt to the next.
         let cause = text.replace(|letter: char| letter.is_ascii_hexdigit(), "");
         self.said.get_or_insert_default().is_due(&cause)
@@ -182,5 +184,14 @@ mod tests {
         assert_eq!(texts.map(|text| complaints.is_due(text)), [true, true, false]);
         assert!(complaints.end());
         assert!(complaints.is_due(texts[0]));
+    }
+
+    #[test]
+    fn the_random_name_of_a_temporary_file_is_not_a_new_cause() {
+        let folder = tempfile::tempdir().unwrap();
+        let error = || tempfile::NamedTempFile::new_in(folder.path().join("gone")).unwrap_err();
+        let mut complaints = Complaints::new(false);
+        assert!(complaints.is_due(&error().to_string()));
+        assert!(!complaints.is_due(&error().to_string()));
     }
 }
