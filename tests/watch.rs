@@ -147,16 +147,16 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
     // Now write more than the node keeps: the watcher gets the revision to resume from. The node's
     // memory stops growing once its log and history are full.
     let mut resident = Vec::new();
-    for _ in 0..6 {
+    for _ in 0..10 {
         write("y".repeat(8_000)).await;
         resident.push(resident_kib(cluster.pid(1)));
     }
     println!("resident {resident:?} KiB");
-    // The files of values still need a checkpoint, which can raise one of the last two samples; a
-    // leak raises both. The allocator can lower any early sample, by giving memory back for a
-    // moment.
-    let early = resident[..3].iter().max().unwrap();
-    assert!(resident[4].min(resident[5]) < early + (16 << 10), "{resident:?}");
+    // Memory can rise by 30 MiB in any round, and stay there for several. A leak raises it in every
+    // round, by up to the 23 MiB that a round writes, so the median rise shows it.
+    let mut rises: Vec<_> = resident.windows(2).map(|it| it[1].saturating_sub(it[0])).collect();
+    rises.sort_unstable();
+    assert!(rises[rises.len() / 2] < 6 << 10, "{resident:?}");
     let last = client.put("a", "the last one").await.unwrap().revision;
     let resume = read_until(&mut deaf, last).unwrap_err();
     assert!((WRITES + 2..=last).contains(&resume), "{resume} of {last}");
