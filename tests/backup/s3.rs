@@ -25,8 +25,17 @@ fn start_minio(cluster: &Cluster, address: &str) -> Running {
     minio.envs([("MINIO_ROOT_USER", KEY), ("MINIO_ROOT_PASSWORD", SECRET)]);
     minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off"), ("MINIO_CI_CD", "on")]);
     let minio = Running::start(minio.stdout(Stdio::null()).stderr(Stdio::null()));
-    wait_until("MinIO", || TcpStream::connect(address).is_ok());
+    wait_until("MinIO", || is_ready(address));
     minio
+}
+
+fn is_ready(address: &str) -> bool {
+    // An open port is not enough. MinIO opens and closes its port once before it starts, to check
+    // that the port is free (`CheckPortAvailability` in its source).
+    let mut curl = Command::new("curl");
+    curl.args(["-fs", "--noproxy", "*", "--max-time", "5"]);
+    curl.arg(format!("http://{address}/minio/health/cluster"));
+    run(curl).code == Some(0)
 }
 
 /// The credentials are in a profile of a file.
