@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use quorate_harness::bare::http;
-use quorate_harness::playground::Playground;
+use quorate_harness::playground::{Playground, first_port};
 use quorate_harness::{Finished, run, wait_until};
 
 fn quorate() -> &'static Path {
@@ -19,7 +19,8 @@ fn play(script: &str) -> Finished {
     let file = folder.path().join("script.txt");
     std::fs::write(&file, script).unwrap();
     let mut command = Command::new(quorate());
-    command.args(["playground", "--script"]).arg(&file).env("TMPDIR", folder.path());
+    command.args(["playground", "--port", &first_port().to_string(), "--script"]).arg(&file);
+    command.env("TMPDIR", folder.path());
     let finished = run(command);
     let left: Vec<_> = std::fs::read_dir(folder.path()).unwrap().collect();
     assert_eq!(left.len(), 1, "only the script itself is left: {left:?}");

@@ -6,13 +6,20 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use crate::wait::free_addresses;
+use crate::ports::consecutive_ports;
 
 /// How long to wait for an answer.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Enough ports to span the first node's client port and the last node's peer port.
-const PORTS: u64 = 120;
+const PORTS: u16 = 120;
+
+/// Reserves the ports of a playground and returns the first, for `--port`. On other ports, it could
+/// take the port of another test's stopped node, or lose one of its own.
+#[must_use]
+pub fn first_port() -> u16 {
+    consecutive_ports(PORTS).start
+}
 
 /// A running playground.
 #[derive(Debug)]
@@ -29,11 +36,8 @@ impl Playground {
     #[must_use]
     pub fn start(program: &Path, words: &[&str]) -> Self {
         let mut command = Command::new(program);
-        // Reserve all its ports, or another test could take the port of a killed node.
-        let address = free_addresses(PORTS).remove(0);
-        let port = address.rsplit(':').next().expect("a port");
         command
-            .args(["playground", "--port", port])
+            .args(["playground", "--port", &first_port().to_string()])
             .args(words)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());

@@ -8,7 +8,8 @@ use quorate_core::types::NodeId;
 use quorate_core::wire::client::{Admin, Op, Success};
 
 use super::{Cluster, Setup};
-use crate::wait::{free_addresses, wait_until};
+use crate::ports::free_addresses;
+use crate::wait::wait_until;
 use crate::wait_for;
 
 /// A node that joins a large store needs minutes.

@@ -9,8 +9,8 @@ use tempfile::TempDir;
 
 use super::Cluster;
 use crate::disk::{Disk, Shim};
+use crate::ports::free_addresses;
 use crate::proxy::{Net, Place};
-use crate::wait::free_addresses;
 
 /// A builder for a [`Cluster`].
 #[derive(Clone, Debug)]
