@@ -56,6 +56,7 @@ impl Elections {
             | Note::WouldVote { .. }
             | Note::Serves { .. }
             | Note::Truncated { .. }
+            | Note::Diverged { .. }
             | Note::Dropped { .. }
             | Note::NeedsSnapshot { .. }
             | Note::SnapshotSent { .. }

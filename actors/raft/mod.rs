@@ -18,7 +18,7 @@ use crate::messages::{
     Serve, Trim,
 };
 use crate::metrics::Metrics;
-use crate::runtime::fatal::{exit, fatal};
+use crate::runtime::fatal::{diverged, exit, fatal};
 use crate::runtime::pace::{Pace, Rests};
 use crate::snapshot::SnapshotActor;
 use crate::state_machine::StateMachineActor;
@@ -117,6 +117,9 @@ impl RaftActor {
             self.below.peers.follow(membership);
         }
         for note in &effects.notes {
+            if matches!(note, Note::Diverged { .. }) {
+                diverged(note);
+            }
             self.metrics.elections.count(note);
             self.witness.note(note);
             if matches!(note, Note::SteppedDown { .. }) {

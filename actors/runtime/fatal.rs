@@ -211,6 +211,18 @@ pub fn disk_failed(error: &StoreError) -> ! {
     )
 }
 
+/// Halts the calling thread's node, because its leader asks it to drop committed entries.
+pub(crate) fn diverged(conflict: impl Display) -> ! {
+    fatal(
+        exit::WRONG_DATA_DIRECTORY,
+        format_args!(
+            "{conflict}. The other nodes have lost acknowledged writes, or were reset to older \
+             copies. This node stops, and keeps its data. Before you replace it, save that data: \
+             quorate recover --force --from DATA_DIR --out FILE"
+        ),
+    )
+}
+
 /// Whether the calling thread's node has halted.
 pub(crate) fn has_halted() -> bool {
     // Use `try_with`, because a task may be dropped after its thread's locals are destroyed.

@@ -84,6 +84,9 @@ impl Event {
                 Self { what: EventKind::Truncates, count: Some(*count), ..Self::default() }
                     .because(&format!("{count}, starting at index {from}"))
             }
+            Note::Diverged { .. } => {
+                Self { what: EventKind::Dropped, ..Self::default() }.because(&note.to_string())
+            }
             Note::Dropped { from, what } => Self::about(EventKind::Dropped, *from).because(what),
             Note::NeedsSnapshot { peer } => Self::about(EventKind::SendsSnapshot, *peer),
             Note::SnapshotSent { peer, index } => {

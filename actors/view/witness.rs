@@ -220,7 +220,9 @@ impl Witness {
 /// Logs a note from the core at the appropriate level.
 fn log_note(note: &Note) {
     match note {
-        Note::Dropped { .. } | Note::NeedsSnapshot { .. } => log::warn!("raft: {note}"),
+        Note::Diverged { .. } | Note::Dropped { .. } | Note::NeedsSnapshot { .. } => {
+            log::warn!("raft: {note}")
+        }
         Note::Voted { .. }
         | Note::AsksPreVotes { .. }
         | Note::WouldVote { .. }

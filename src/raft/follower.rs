@@ -173,6 +173,9 @@ impl Node {
             self.note(Note::Dropped { from, what: "entries with a gap or a falling term" });
             return;
         }
+        if self.diverges_from([prev].into_iter().chain(entries.iter().map(Entry::position))) {
+            return;
+        }
         let matched = Index(prev.index.0 + entries.len() as u64);
         let outcome = if self.matches(prev) {
             self.store(entries);
@@ -187,6 +190,18 @@ impl Node {
         };
         let reply = Message::AppendEntriesReply { term: self.term(), prev: prev.index, outcome };
         self.send_when_durable(from, reply);
+    }
+
+    /// Checks a leader's entries, in ascending order, against the committed ones, and reports a
+    /// conflict. Every leader has all of those (Raft §5.4.3), unless disks have lost data unnoticed.
+    pub(crate) fn diverges_from(&mut self, entries: impl IntoIterator<Item = Position>) -> bool {
+        let commit = self.commit;
+        let differs = |theirs: &Position| match self.log.term_at(theirs.index) {
+            Some(term) => term != theirs.term,
+            None => theirs.term > self.log.base().term,
+        };
+        let conflict = entries.into_iter().take_while(|it| it.index <= commit).find(differs);
+        conflict.inspect(|&theirs| self.note(Note::Diverged { theirs, commit })).is_some()
     }
 
     /// Whether the log contains `prev`. The compacted prefix is committed, so it always matches. An

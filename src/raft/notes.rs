@@ -77,6 +77,14 @@ pub enum Note {
         /// How many entries were removed.
         count: u64,
     },
+    /// A leader's log differs from this node's committed entries, so other nodes have lost data. The
+    /// node has kept its log, and the caller must stop it before it carries out any effect.
+    Diverged {
+        /// The leader's entry.
+        theirs: Position,
+        /// This node's commit index.
+        commit: Index,
+    },
     /// The node dropped a message that no correct node would send.
     Dropped {
         /// The sender.
@@ -227,6 +235,10 @@ impl fmt::Display for Note {
             Note::Truncated { from, count } => {
                 write!(f, "removed {count} conflicting entries from index {from}")
             }
+            Note::Diverged { theirs, commit } => write!(
+                f,
+                "the leader's entry {theirs} conflicts with the entries committed here, up to {commit}"
+            ),
             Note::Dropped { from, what } => write!(f, "dropped a message from node {from}: {what}"),
             Note::NeedsSnapshot { peer } => {
                 write!(f, "node {peer} lacks too much of the log and gets a snapshot")

@@ -346,6 +346,7 @@ impl Observer {
             Note::Follows { .. } => {
                 self.campaigned.remove(&node);
             }
+            Note::Diverged { .. } => self.violated("ASSERT", format!("node {node}: {note}")),
             Note::Truncated { .. } => self.sometimes(Sometimes::ConflictTruncated),
             Note::AsksPreVotes { .. }
             | Note::Voted { .. }

@@ -283,7 +283,8 @@ impl Node {
         let useful = position.index >= self.snapshot_floor();
         // A blank node that the snapshot lists as a voter has lost its disk (see `is_blank`).
         let own = !self.is_blank() || !membership.votes(self.config.id);
-        let accept = useful && follows && own && self.compaction.installing.is_none();
+        let agrees = !self.diverges_from([position]);
+        let accept = agrees && useful && follows && own && self.compaction.installing.is_none();
         if accept {
             self.compaction.installing = Some((position, membership));
         }

@@ -74,11 +74,15 @@ fn a_conflict_removes_from_the_first_conflicting_entry() {
 
 // This safety violation must never pass silently.
 #[test]
-#[should_panic(expected = "at or below the commit")]
-fn a_conflict_below_the_commit_is_an_assertion() {
-    let mut solo = Solo::new(3, &[2, 2], 2, None);
-    solo.hear(2, append(2, (3, 2), 3, &[]));
-    solo.hear(3, append(3, (2, 2), 0, &[(3, 3)]));
+fn a_conflict_with_committed_entries_is_reported_and_changes_no_entry() {
+    for (prev, entries) in [((2, 2), &[(3, 3)][..]), ((3, 3), &[])] {
+        let mut solo = Solo::new(3, &[2, 2], 2, None);
+        solo.hear(2, append(2, (3, 2), 3, &[]));
+        let effects = solo.hear(3, append(3, prev, 0, entries));
+        let note = crate::Note::Diverged { theirs: at(3, 3), commit: Index(3) };
+        assert!(effects.notes.contains(&note), "{:?}", effects.notes);
+        assert_eq!(solo.node.log.last(), at(3, 2));
+    }
 }
 
 /// How many appends it takes until `follower` equals the leader, node 1.

@@ -213,6 +213,9 @@ impl Machine {
         let effects = self.node.drain(self.now);
         let Effects { messages, persist, apply, notes, reads, .. } = effects;
         outcome.reads.extend(reads.into_iter().map(|(_, index)| index));
+        for note in &notes {
+            assert!(!matches!(note, Note::Diverged { .. }), "{note}");
+        }
         outcome.notes.extend(notes);
         for (to, message) in messages {
             if self.is_early(&message) {

@@ -99,6 +99,9 @@ impl Cluster {
         let work = AssertUnwindSafe(|| {
             inputs.into_iter().for_each(|input| node.step(now, input));
             let effects = node.drain(now);
+            for note in &effects.notes {
+                assert!(!matches!(note, quorate_core::raft::Note::Diverged { .. }), "{note}");
+            }
             (node, effects)
         });
         match catch_unwind(work) {
