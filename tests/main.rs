@@ -9,6 +9,7 @@ mod client_store;
 mod clients;
 mod commands;
 mod crowds;
+mod damage;
 mod disk_space;
 mod documents;
 mod etcd;

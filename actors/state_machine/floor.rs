@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use quorate_core::floor::{Floor, FloorStore, PATIENCE, SYNC_INTERVAL, below_floor};
+use quorate_core::floor::{
+    Applied, Floor, FloorStore, PATIENCE, SYNC_INTERVAL, Source, below_floor,
+};
 use quorate_core::types::{Moment, Position};
 use quorate_core::watch::Notice;
 
@@ -41,10 +43,10 @@ impl Gate {
         Self { floor, store, watches: Vec::new(), is_checking: false }
     }
 
-    /// Call it before the state advances to `applied`. Readers then never wait for the disk.
-    pub(super) fn record(&self, applied: Position) {
-        if self.floor.is_reached_by(applied) {
-            self.store.record(applied).unwrap_or_else(|error| fail(&error));
+    /// Call it before the state advances to `entry`. Readers then never wait for the disk.
+    pub(super) fn record(&self, entry: Position, source: Source) {
+        if self.floor.is_reached_by(entry) {
+            self.store.record(Applied { entry, source }).unwrap_or_else(|error| fail(&error));
         }
     }
 }

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use actix::prelude::*;
+use quorate_core::floor::Source;
 use quorate_core::kv::{Spill, StateMachine};
 use quorate_core::replica::{self, Mark, Reads};
 
@@ -66,7 +67,8 @@ impl StateMachineActor {
         queues: &Queues,
     ) -> Self {
         let watchers = Watchers::of(&mut state, queues, Arc::clone(&view), metrics.clone());
-        gate.record(state.position());
+        // The start has made the log agree with the checkpoint.
+        gate.record(state.position(), Source::Log);
         let reads = Reads::default();
         let spill = Spill::new(Arc::clone(&view.space.values), RECENT_VALUES_BYTES).into();
         let actor = Self { gate, above, checkpoint, view, metrics, reads, watchers, spill };
@@ -116,7 +118,7 @@ impl Handler<Apply> for StateMachineActor {
     fn handle(&mut self, Apply { entries, waiting }: Apply, ctx: &mut Self::Context) {
         let started = self.view.clock.now();
         let clock_ms = self.view.shared.mark().summary.clock_ms;
-        entries.last().inspect(|last| self.gate.record(last.position()));
+        entries.last().inspect(|last| self.gate.record(last.position(), Source::Log));
         let mut answers = Answers::default();
         let (replaced, copy) = self.apply(&entries, waiting, &mut answers);
         self.metrics.applied_entries.inc_by(entries.len() as u64);
@@ -154,7 +156,7 @@ impl Handler<Replace> for StateMachineActor {
         let position = state.position();
         assert!(position.index > old, "a snapshot at {position} would move {old} back");
         self.watchers.replaced(&mut state);
-        self.gate.record(position);
+        self.gate.record(position, Source::Snapshot);
         let installed = Installed { position, timed: state.timed(), rest };
         // Freeing the old state on this thread would hold up the writes.
         let new = state.point_in_time();

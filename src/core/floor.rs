@@ -21,6 +21,26 @@ pub const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a request waits for the floor before its client is sent elsewhere.
 pub const PATIENCE: Duration = Duration::from_secs(2);
 
+/// The record of the last applied entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Applied {
+    /// The entry.
+    pub entry: Position,
+    /// Where it was durable. The [verdict](crate::verdict) expects to find it there.
+    pub source: Source,
+}
+
+/// Where an applied entry was durable, ordered by how much that says about the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Source {
+    /// In a snapshot from a leader.
+    Snapshot,
+    /// Versions before 0.6.0 do not record it.
+    Unknown,
+    /// In the node's log.
+    Log,
+}
+
 /// Stores the last applied entry of a node.
 pub trait FloorStore: Send + Sync {
     /// The entry that was stored when the node started, if the record could be read.
@@ -30,7 +50,7 @@ pub trait FloorStore: Send + Sync {
     ///
     /// # Errors
     /// Any I/O error. It is fatal.
-    fn record(&self, applied: Position) -> Result<(), StoreError>;
+    fn record(&self, applied: Applied) -> Result<(), StoreError>;
 
     /// Makes the record durable, if it has changed. It does not hold up `record`.
     ///

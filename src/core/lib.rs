@@ -7,6 +7,7 @@
 //! * [`raft`]: consensus, which the replica drives in the same way.
 //! * [`founding`]: when a node without data may found a cluster.
 //! * [`kv`]: the state machine, with its keys, revisions and sessions.
+//! * [`verdict`]: whether a node may start from its data directory.
 //! * [`floor`]: keeps a restarted node from answering from an older state.
 //! * [`health`]: which members are healthy, and how many may fail.
 //! * [`watch`]: the watches of one node, and the events sent to them.
@@ -45,5 +46,6 @@ pub mod order;
 pub mod replica;
 pub mod space;
 pub mod tunnel;
+pub mod verdict;
 pub mod wal;
 pub mod wire;

@@ -1,27 +1,30 @@
-//! Recovers a node before any actor starts: opens the data directory, loads the log and the
-//! checkpoint, and reconciles the two.
+//! Recovers a node before any actor starts: reads the data directory, follows the
+//! [verdict](quorate_core::verdict) on it, and only then opens the log and the checkpoint.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_actors::lifecycle::Start;
 use quorate_actors::runtime::fatal::disk_failed;
 use quorate_config::{Config, Node};
-use quorate_core::floor::FloorStore;
 use quorate_core::kv::StateMachine;
 use quorate_core::raft::Boot;
 use quorate_core::store::{LogStore, StoreError};
-use quorate_core::types::{ClusterId, Index, Membership, NodeId, Position};
+use quorate_core::types::{ClusterId, Index, Membership, NodeId};
+use quorate_core::verdict::{LogDamage, Verdict};
 use quorate_core::wal::{Keep, Recovered};
-use quorate_store::aside::{self, Opened};
-use quorate_store::checkpoint::{CheckpointError, SledCheckpoints};
+use quorate_store::aside;
+use quorate_store::checkpoint::{CheckpointError, Loaded, SledCheckpoints};
 use quorate_store::data_dir::{DataDir, Wanted, refuse_unfinished};
 use quorate_store::disk::Disk;
+use quorate_store::evidence::{Examined, Examiner};
 use quorate_store::floor::FloorFile;
-use quorate_store::logs;
+use quorate_store::logs::{self, Unopened};
 use quorate_store::presence::Presence;
 use quorate_store::restoring;
 use quorate_store::space::FileSystem;
+use quorate_store::trial::WithoutRoom;
 
 use crate::inspector::{Files, Reread};
 use crate::open_files::{self, Share};
@@ -74,19 +77,31 @@ fn load(
     }
     let mut data = DataDir::open(&node.data_dir, &wanted)?;
     let disk = Box::new(FileSystem::of(&node.data_dir));
-    let mut opened = open_checkpoints(config, node, &data)?;
-    if let Some(hash) = opened.1.restored_history() {
+    check_engine(config, node)?;
+    let log_files = Arc::new(Disk::new(&node.data_dir));
+    let examiner = Examiner {
+        data: &data,
+        disk: Arc::clone(&log_files),
+        options: config.storage.log_options(data.log_owner()),
+        keep_bytes: settings(config, node, &data).raft.piece_bytes(),
+        cache_bytes: config.storage.sled_cache_bytes,
+        without_room: WithoutRoom::OpenOriginal,
+    };
+    let started = Instant::now();
+    let (log, checkpoint) = follow_verdict(node, &examiner)?;
+    let (checkpoints, state) = open_checkpoint(config, node, checkpoint)?;
+    let keep = Keep { after: state.applied(), bytes: examiner.keep_bytes };
+    let log = logs::open_on(examiner.disk, &config.storage.log, examiner.options, keep, log);
+    let (mut log_store, recovered) = log.map_err(|error| damaged(node, &error))?;
+    let boot = begin(node, &mut data, first, &mut *log_store, recovered, &state)?;
+    report(&boot, started);
+    if let Some(hash) = state.restored_history() {
         data.set_restored_history(hash)?;
     }
     let mut settings = settings(config, node, &data);
     // The history omits times only to allow a downgrade to 0.3.0, which is impossible after a
     // restore.
     settings.queues.history_times |= data.required_level() >= quorate_core::levels::V0_4;
-    let keep = Keep { after: opened.1.applied(), bytes: settings.raft.piece_bytes() };
-    let log_files = Arc::new(Disk::new(&node.data_dir));
-    let (log_store, boot) =
-        recover(config, node, &mut data, first, &mut opened, (&log_files, keep))?;
-    let (checkpoints, state) = opened;
     let values = checkpoints.values();
     values.halt_with(disk_failed);
     let checkpoints = Box::new(checkpoints.beside_other_work());
@@ -125,118 +140,103 @@ fn refuse_beside_a_restore(config: &Config) -> Result<(), Error> {
     Ok(refused?)
 }
 
-/// Opens the checkpoint and loads its state. A damaged checkpoint is moved aside, since the leader
-/// can send the state again.
-fn open_checkpoints(config: &Config, node: &Node, data: &DataDir) -> Result<Opened, Error> {
+/// Returns the log and the checkpoint to start from, after setting a damaged checkpoint aside.
+fn follow_verdict(
+    node: &Node,
+    examiner: &Examiner<'_>,
+) -> Result<(Option<Unopened>, Loaded), Error> {
     let started = Instant::now();
-    let path = node.data_dir.join("state");
-    let cache = config.storage.sled_cache_bytes;
-    let opened = match SledCheckpoints::open_with_log(&path, cache, |state| {
-        replay_applied(state, node, data);
-    }) {
-        Err(CheckpointError::Damaged { what, .. }) => {
-            let aside = aside::put(&path).map_err(|error| damaged(node, &error))?;
-            log::warn!(
-                "checkpoint: {what}. It was moved to {} and is kept there, and this node gets the state from its leader",
-                aside.display()
-            );
-            SledCheckpoints::open(&path, cache)
+    let failed = |error| damaged(node, &error);
+    let mut found = examiner.examine().map_err(failed)?;
+    if let Verdict::Repair { cause, needs_leader } = found.verdict.clone() {
+        let is_empty = found.checkpoint.as_ref().is_ok_and(|it| it.state.applied() == Index(0));
+        drop(found);
+        let path = node.data_dir.join("state");
+        if !(is_empty && aside::is_blank(&path)) {
+            set_aside(&path, &cause, needs_leader).map_err(failed)?;
         }
-        other => other,
+        if needs_leader && let Some(usable) = examiner.usable_aside() {
+            aside::take_back(&usable, &path).map_err(failed)?;
+            log::warn!("checkpoint: {} is intact, and is in use again", usable.display());
+        }
+        found = examiner.examine().map_err(failed)?;
+    }
+    let Examined { verdict, log, checkpoint, .. } = found;
+    let checkpoint = match verdict {
+        Verdict::Stop(LogDamage::Unreadable(error)) => return Err(failed(error)),
+        Verdict::Stop(damage) => return Err(stopped(node, &damage)),
+        Verdict::Repair { cause, .. } if !aside::is_blank(&node.data_dir.join("state")) => {
+            Err(cause)
+        }
+        Verdict::Start | Verdict::Repair { .. } => checkpoint,
     };
-    let (store, state) = opened.map_err(|error| match error {
-        CheckpointError::Store(error) => damaged(node, &error),
-        CheckpointError::Damaged { .. } => {
-            Error::new(ErrorKind::Disk, "disk", format!("disk error: {error}"))
-        }
-    })?;
-    let state = state.unwrap_or_default();
-    if state.applied() > Index(0) {
-        let keys = state.summary().keys;
-        let position = state.position();
+    let loaded = checkpoint.map_err(|cause| unsteady(&cause))?;
+    if loaded.state.applied() > Index(0) {
+        let keys = loaded.state.summary().keys;
+        let position = loaded.state.position();
         let took = started.elapsed().as_millis();
         log::info!("checkpoint: {keys} keys as of {position}, loaded in {took} ms");
     }
-    Ok((store, state))
+    Ok((log, loaded))
 }
 
-/// Applies the log entries after the state's index. As on node startup, a log that predates an
-/// installed snapshot is ignored.
-///
-/// # Errors
-/// Returns the log's base position if there is a gap between the state and the log.
-pub fn replay(state: &mut StateMachine, found: Recovered) -> Result<(), Position> {
-    let boot = Boot {
-        settled: found.settled,
-        hard_state: found.hard_state,
-        base: found.base,
-        unloaded: found.unloaded,
-        entries: found.entries,
-        state: state.position(),
-        state_membership: state.membership().cloned(),
-    };
-    let (boot, _) = boot.reconciled();
-    if boot.base.index > state.applied() {
-        return Err(boot.base);
+/// Replaces the checkpoint's directory with a blank one, and keeps what it held.
+fn set_aside(path: &Path, cause: &str, needs_leader: bool) -> Result<(), StoreError> {
+    if path.exists() {
+        let aside = aside::put(path)?;
+        let source = if needs_leader { "leader" } else { "log" };
+        log::warn!(
+            "checkpoint: {cause}. It was moved to {} and is kept there, and this node gets the \
+             state from its {source}",
+            aside.display()
+        );
     }
-    let from = state.applied();
-    for entry in boot.entries.iter().filter(|entry| entry.index > from) {
-        state.apply(entry);
-        state.trim_history();
-    }
-    Ok(())
+    aside::make_blank(path)
 }
 
-/// Applies the entries that the node had applied before it stopped, as far as its log can be read.
-fn replay_applied(state: &mut StateMachine, node: &Node, data: &DataDir) {
-    let floor = FloorFile::open(&node.data_dir, data.incarnation()).ok().and_then(|it| it.found());
-    let Ok(mut log) = logs::inspect(&node.data_dir, data.log_owner()) else { return };
-    if let Some(last) = log.entries.iter().position(|entry| Some(entry.position()) == floor) {
-        log.entries.truncate(last + 1);
-        _ = replay(state, log);
-    }
-}
-
-fn recover(
+fn open_checkpoint(
     config: &Config,
+    node: &Node,
+    loaded: Loaded,
+) -> Result<(SledCheckpoints, StateMachine), Error> {
+    loaded.open(config.storage.sled_cache_bytes).map_err(|error| match error {
+        CheckpointError::Store(error) => damaged(node, &error),
+        CheckpointError::Damaged { what, .. } => unsteady(&what),
+    })
+}
+
+/// The error for a checkpoint that could be read a moment ago.
+fn unsteady(cause: &str) -> Error {
+    let text = format!("disk error: the checkpoint changed while it was read: {cause}");
+    Error::new(ErrorKind::Disk, "disk", text)
+}
+
+/// Returns Raft's initial state. At a founder's first start, writes the log's first entry.
+fn begin(
     node: &Node,
     data: &mut DataDir,
     first: Membership,
-    opened: &mut Opened,
-    (files, keep): (&Arc<Disk>, Keep),
-) -> Result<(Box<dyn LogStore>, Boot), Error> {
-    let started = Instant::now();
-    // A joining node may have an empty log, but a missing log means that data was lost.
-    let had_log = logs::kept_in(&node.data_dir).is_some();
-    if is_lost(data, had_log, false) {
-        return Err(lost(node));
-    }
-    check_engine(config, node)?;
-    let options = config.storage.log_options(data.log_owner());
-    let log = logs::open_on(Arc::clone(files), &config.storage.log, options, keep);
-    let (mut log, recovered) = log.map_err(|error| damaged(node, &error))?;
+    log: &mut dyn LogStore,
+    recovered: Recovered,
+    state: &StateMachine,
+) -> Result<Boot, Error> {
     warn_of_torn_tail(&recovered);
-    if opened.1.applied() < recovered.base.index {
-        take_back(config, node, opened, recovered.base.index)?;
-    }
-    let state = &opened.1;
-    let nothing = log.last_index() == Index(0);
-    let empty = nothing && state.applied() == Index(0);
-    // A checkpoint cannot replace the log: it lacks the vote and any later acknowledged entries.
-    if is_lost(data, had_log, nothing) {
-        return Err(lost(node));
-    }
+    let empty = log.last_index() == Index(0) && state.applied() == Index(0);
     let boot = if empty && !data.joined() {
         let boot = Boot::first(first);
-        write_first(&mut *log, &boot).map_err(|error| damaged(node, &error))?;
+        write_first(log, &boot).map_err(|error| damaged(node, &error))?;
         log::info!("log: new, the first entry holds the members of the configuration");
         boot
     } else {
-        reconcile(node, &mut *log, recovered, state)?
+        reconcile(node, log, recovered, state)?
     };
     if !data.initialized() {
         data.set_initialized()?;
     }
+    Ok(boot)
+}
+
+fn report(boot: &Boot, started: Instant) {
     log::info!(
         "log: {} entries after {}, term {}, recovered in {} ms",
         boot.last().index.0 - boot.base.index.0,
@@ -244,15 +244,6 @@ fn recover(
         boot.hard_state.term,
         started.elapsed().as_millis()
     );
-    Ok((log, boot))
-}
-
-/// Tries to close a gap between the checkpoint and the log with a checkpoint that was moved aside.
-fn take_back(config: &Config, node: &Node, opened: &mut Opened, begin: Index) -> Result<(), Error> {
-    let path = node.data_dir.join("state");
-    let cache = config.storage.sled_cache_bytes;
-    let taken = aside::take_back(&path, cache, opened, begin);
-    taken.map_err(|error| damaged(node, &error))
 }
 
 /// Checks that `storage.log` names the engine of the log that is there.
@@ -275,7 +266,7 @@ fn warn_of_torn_tail(recovered: &Recovered) {
         let path = &torn.path;
         let offset = torn.offset;
         log::warn!(
-            "log: cut a torn tail of {path} at byte {offset}; nothing acknowledged was in it"
+            "log: cut a torn tail of {path} at byte {offset}; no file shows that it had been synced"
         );
     }
 }
@@ -319,21 +310,19 @@ fn reconcile(
     Ok(boot)
 }
 
-/// Whether an initialized node has lost its log. An empty log is normal only for a node that joined
-/// and has not received entries yet.
+/// What an operator does about a damaged log.
 #[must_use]
-pub fn is_lost(data: &DataDir, had_log: bool, nothing: bool) -> bool {
-    data.initialized() && (!had_log || nothing && !data.joined())
+pub fn remedy(node: NodeId, data_dir: &Path) -> String {
+    let dir = data_dir.display();
+    format!(
+        "Node {node} does not start, because it could vote on a shortened log. Keep {dir}. If the \
+         other nodes have a leader, replace this node: `quorate member replace {node}`. Otherwise \
+         restore a backup, or save what is left: `quorate recover --from {dir} --out FILE`"
+    )
 }
 
-/// The error for a node that has lost its log.
-fn lost(node: &Node) -> Error {
-    let text = format!(
-        "damaged data: the log in {} is empty, but it held entries before. Node {} does not start, because it \
-         would vote as if it had never voted. The other nodes have its data: replace this node",
-        node.data_dir.display(),
-        node.id
-    );
+fn stopped(node: &Node, damage: &dyn std::fmt::Display) -> Error {
+    let text = format!("damaged data: {damage}. {}", remedy(node.id, &node.data_dir));
     Error::new(ErrorKind::Damaged, "damaged", text)
 }
 
@@ -354,15 +343,7 @@ fn damaged(node: &Node, error: &StoreError) -> Error {
                 node.id
             ),
         ),
-        StoreError::Damaged { .. } => Error::new(
-            ErrorKind::Damaged,
-            "damaged",
-            format!(
-                "damaged data: {error}. Node {} does not start, because it could vote on a shortened log. \
-                 The other nodes have its data: keep {dir} for inspection and replace this node",
-                node.id
-            ),
-        ),
+        StoreError::Damaged { .. } => stopped(node, error),
         StoreError::Foreign { .. } => Error::new(
             ErrorKind::WrongData,
             "data_directory",

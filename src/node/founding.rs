@@ -11,15 +11,16 @@ use quorate_actors::view::first_start::FirstStart;
 use quorate_config::{Config, Node};
 use quorate_core::founding::{FIRST_TERM, Founding, founders};
 use quorate_core::types::Index;
+use quorate_core::wal::Keep;
 use quorate_store::data_dir::DataDir;
+use quorate_store::evidence::Examiner;
 use quorate_store::first_start::FirstStartFile;
-use quorate_store::logs;
 
 use crate::settings::{cluster_id, membership};
 use crate::{Error, ErrorKind};
 
 /// What a volume holds after a first start.
-const OWN_FILES: [&str; 16] = [
+const OWN_FILES: [&str; 17] = [
     "applied",
     "fixtures",
     "last-heard",
@@ -36,6 +37,7 @@ const OWN_FILES: [&str; 16] = [
     "reserve",
     "reserve-inodes",
     "state",
+    "trial",
 ];
 
 /// The first line of the `config.toml` that a node with etcd's flags saves in its directory.
@@ -62,7 +64,7 @@ pub fn discard_unused(config: &Config, node: &Node, join: &[String]) -> Result<(
     let differs = data.cluster_id() != cluster_id(&config.cluster.name, &membership(config));
     // With etcd's flags, the operator does not choose the id.
     let is_own = data.node() == node.id || !config.etcd.name.is_empty();
-    if (joins || differs) && is_own && is_unused(node, &data) {
+    if (joins || differs) && is_own && is_unused(&data) {
         log::info!("node: the earlier first start stored no data; this one starts afresh");
         data.discard().map_err(|error| failed(node, &error))?;
     }
@@ -129,17 +131,17 @@ pub fn lock_if_unused(node: &Node) -> Option<DataDir> {
             || entry.file_name() == "config.toml" && is_from_flags(&entry.path())
     };
     let has_only_ours = node.data_dir.read_dir().ok()?.all(|entry| entry.is_ok_and(is_ours));
-    (has_only_ours && data.node() == node.id && is_unused(node, &data)).then_some(data)
+    (has_only_ours && data.node() == node.id && is_unused(&data)).then_some(data)
 }
 
 /// Checks in the log that the node never took part in a cluster. The first-start file does not
 /// prove that, because an older version may have run here since it was written.
-fn is_unused(node: &Node, data: &DataDir) -> bool {
+fn is_unused(data: &DataDir) -> bool {
     if !data.initialized() {
         return true;
     }
-    logs::inspect(&node.data_dir, data.log_owner())
-        .is_ok_and(|log| log.hard_state.term == FIRST_TERM && log.base.index == Index(0))
+    let Ok(Some(log)) = Examiner::offline(data).log(Keep::default()) else { return false };
+    log.found().hard_state.term == FIRST_TERM && log.found().base.index == Index(0)
 }
 
 /// Prepares the check that a new node makes with the other founding members. Returns `None` if the

@@ -48,7 +48,7 @@ impl Inspector for Files {
     fn save_notes(&self, notes: &Notes) -> bool {
         let new = self.node.data_dir.join("last-heard.new");
         let save = || {
-            std::fs::write(&new, serde_json::to_vec(notes)?)?;
+            quorate_store::private::write(&new, &serde_json::to_vec(notes)?)?;
             std::fs::rename(&new, self.node.data_dir.join("last-heard"))
         };
         save().inspect_err(|error| log::debug!("notes: not saved: {error}")).is_ok()

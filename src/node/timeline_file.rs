@@ -31,7 +31,7 @@ pub(crate) fn save(dir: &Path, unsaved: &Unsaved) -> io::Result<bool> {
         }
         Unsaved::All(records) => {
             let new = dir.join("events.new");
-            fs::write(&new, lines(records)?)?;
+            quorate_store::private::write(&new, &lines(records)?)?;
             fs::rename(new, path).map(|()| false)
         }
     }

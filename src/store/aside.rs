@@ -1,19 +1,20 @@
 //! Checkpoints that were moved aside because they failed to open or to verify. Only an operator
 //! removes them: one may be the last copy of the state, and the failure may have been temporary.
 
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use quorate_core::kv::StateMachine;
 use quorate_core::store::StoreError;
-use quorate_core::types::Index;
 use tempfile::Builder;
 
-use super::checkpoint::SledCheckpoints;
+use super::disk::make_dir;
+use super::private;
 use super::sled_db::io_error;
 
-/// An opened checkpoint, and its state.
-pub type Opened = (SledCheckpoints, StateMachine);
+/// Marks the directory that has replaced a damaged one, until it gets a checkpoint. A damaged
+/// database can look empty too, and only that one is worth keeping.
+const BLANK: &str = "blank";
 
 /// The checkpoints that were moved aside from `path`, newest first.
 #[must_use]
@@ -67,57 +68,46 @@ fn put_within(path: &Path) -> io::Result<PathBuf> {
     Ok(aside)
 }
 
-fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
-    std::fs::rename(from, to).map_err(|error| io_error("move aside", from, &error))
+/// Whether a directory has been waiting for its first checkpoint since [`make_blank`].
+#[must_use]
+pub fn is_blank(path: &Path) -> bool {
+    path.join(BLANK).exists()
 }
 
-/// Replaces the checkpoint `poor`, which ends before index `least`, with a moved-aside checkpoint
-/// that reaches that index, if there is one. A crash in between leaves both checkpoints aside,
-/// where the next start finds them.
+/// Creates the directory that replaces one that was moved aside.
 ///
 /// # Errors
-/// If a directory cannot be renamed or removed.
-pub fn take_back(
-    path: &Path,
-    cache_bytes: u64,
-    poor: &mut Opened,
-    least: Index,
-) -> Result<(), StoreError> {
-    let candidates = found(path);
-    if candidates.is_empty() {
-        return Ok(());
+/// Any I/O error.
+pub fn make_blank(path: &Path) -> Result<(), StoreError> {
+    let made = make_dir(path).and_then(|()| private::write(&path.join(BLANK), b""));
+    made.map_err(|error| io_error("create", path, &error))
+}
+
+/// Call this before a directory gets a checkpoint.
+pub(crate) fn mark_as_used(path: &Path) -> Result<(), StoreError> {
+    match std::fs::remove_file(path.join(BLANK)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed
+            .and_then(|()| File::open(path)?.sync_all())
+            .map_err(|error| io_error("write", path, &error)),
     }
-    let place = next(path);
-    rename(path, &place)?;
-    for aside in candidates {
-        // sled must be opened at its final path.
-        rename(&aside, path)?;
-        match SledCheckpoints::open(path, cache_bytes) {
-            Ok((store, Some(state))) if state.applied() >= least => {
-                let position = state.position();
-                log::warn!(
-                    "checkpoint: {} is intact, as of {position}, and is in use again",
-                    aside.display()
-                );
-                let (replaced, old) = std::mem::replace(poor, (store, state));
-                drop(replaced);
-                if old.applied() == Index(0) {
-                    let removed = std::fs::remove_dir_all(&place);
-                    removed.map_err(|error| io_error("remove", &place, &error))?;
-                }
-                return Ok(());
-            }
-            Ok(_) => {}
-            Err(error) => log::info!("checkpoint: {} is still unusable: {error}", aside.display()),
-        }
-        rename(path, &aside)?;
+}
+
+/// Moves a checkpoint back to `path`, which must be blank or missing.
+///
+/// # Errors
+/// Any I/O error.
+pub fn take_back(aside: &Path, path: &Path) -> Result<(), StoreError> {
+    if is_blank(path) {
+        std::fs::remove_dir_all(path).map_err(|error| io_error("remove", path, &error))?;
     }
-    rename(&place, path)
+    std::fs::rename(aside, path).map_err(|error| io_error("move back", aside, &error))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::checkpoint::SledCheckpoints;
 
     #[test]
     fn what_a_mount_point_holds_moves_aside_within_it() {

@@ -37,6 +37,8 @@ const FIRST_FORMAT: u64 = 1;
 const FORMAT: u64 = quorate_core::levels::LEVEL;
 /// Ids stay below 2^53, so that every client can represent them exactly.
 const MOST: u64 = (1 << 53) - 1;
+/// Begins the comment on the first line of `peers.toml`.
+const CHECKSUM: &str = "# checksum ";
 
 /// The node that wants to open a directory.
 #[derive(Clone, Debug)]
@@ -88,7 +90,7 @@ impl DataDir {
         let lock = take(path)?;
         refuse_unfinished(path)?;
         restoring::settle(path).map_err(|error| failed("write", path, error))?;
-        Self::of(path, wanted, lock)
+        Self::of(path, wanted, lock).inspect(|_| super::private::protect_all(path))
     }
 
     /// Opens one of the directories of a restore as a new data directory.
@@ -110,6 +112,12 @@ impl DataDir {
         };
         check(path, &identity, wanted)?;
         Ok(Self { path: path.to_owned(), identity, peers: read_peers(path)?, _lock: lock })
+    }
+
+    /// Where the directory is.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     /// The cluster's id, as recorded when the directory was created.
@@ -175,6 +183,7 @@ impl DataDir {
     /// # Errors
     /// Any I/O error.
     pub fn discard(mut self) -> io::Result<()> {
+        unless_missing(std::fs::remove_file(self.path.join("applied")))?;
         self.identity.initialized = false;
         write(&self.path, "identity.toml", &toml_of(&self.identity))?;
         // The checkpoint stays: it is empty, and names no cluster.
@@ -215,7 +224,7 @@ impl DataDir {
     /// Any I/O error.
     pub fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()> {
         self.peers.insert(peer_key(node, added), incarnation);
-        write(&self.path, "peers.toml", &toml_of(&self.peers))
+        write(&self.path, "peers.toml", &with_checksum(&toml_of(&self.peers)))
     }
 
     /// The members' [common level](quorate_core::levels::Levels::common). If it cannot be read it
@@ -268,8 +277,40 @@ impl DataDir {
                 });
             }
         };
+        check_format(path, &identity)?;
+        Self::locked_to_read(path, identity)
+    }
+
+    /// Like [`look`](Self::look), but takes the owner from the log's segments, for a directory whose
+    /// identity is lost. They do not name the cluster. `None` if no segment can be read.
+    ///
+    /// # Errors
+    /// If the directory is in use.
+    pub fn look_at_log(path: &Path) -> Result<Option<Self>, DataDirError> {
+        let identity = wal::owner(&super::disk::Disk::read_only(path)).map(|owner| Identity {
+            format: FORMAT,
+            cluster: "unknown".to_owned(),
+            cluster_id: owner.cluster,
+            node: owner.node.0,
+            incarnation: owner.incarnation,
+            initialized: true,
+            joined: false,
+            restored_history: None,
+        });
+        identity.map(|identity| Self::locked_to_read(path, identity)).transpose()
+    }
+
+    fn locked_to_read(path: &Path, identity: Identity) -> Result<Self, DataDirError> {
         let lock = lock_to_read(path)?;
         Ok(Self { path: path.to_owned(), identity, peers: BTreeMap::new(), _lock: lock })
+    }
+
+    /// Reads the other members' incarnations, which [`look`](Self::look) does not.
+    ///
+    /// # Errors
+    /// If a node could not read them.
+    pub fn check_peers(&self) -> Result<(), DataDirError> {
+        read_peers(&self.path).map(drop)
     }
 
     /// The cluster's name.
@@ -369,11 +410,16 @@ fn first_identity(path: &Path, wanted: &Wanted) -> Result<Identity, DataDirError
     Ok(identity)
 }
 
-fn check(path: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), DataDirError> {
-    let path = path.display().to_string();
-    if identity.format > FORMAT {
-        return Err(DataDirError::Newer { path, format: identity.format });
+fn check_format(path: &Path, &Identity { format, .. }: &Identity) -> Result<(), DataDirError> {
+    if format > FORMAT {
+        return Err(DataDirError::Newer { path: path.display().to_string(), format });
     }
+    Ok(())
+}
+
+fn check(path: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), DataDirError> {
+    check_format(path, identity)?;
+    let path = path.display().to_string();
     if identity.node != wanted.node.0 || identity.cluster != wanted.cluster_name {
         let wanted = format!("node {} of cluster \"{}\"", wanted.node, wanted.cluster_name);
         let node = identity.node;
@@ -384,14 +430,31 @@ fn check(path: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), DataDi
 }
 
 fn read_peers(path: &Path) -> Result<BTreeMap<String, u64>, DataDirError> {
-    let text = read(&path.join("peers.toml"))?;
-    text.map_or(Ok(BTreeMap::new()), |text| parse(path, "peers.toml", &text))
+    let text = read(&path.join("peers.toml"))?.unwrap_or_default();
+    let peers = parse(path, "peers.toml", &text)?;
+    let is_cut = !text.is_empty() && !text.ends_with('\n');
+    if is_cut || text.contains(CHECKSUM) && with_checksum(&toml_of(&peers)) != text {
+        let what = "peers.toml is cut short, or its checksum is wrong".to_owned();
+        return Err(DataDirError::Damaged { path: path.display().to_string(), what });
+    }
+    Ok(peers)
+}
+
+/// With one wrong digit, a node would tell a healthy member that it has lost its disk. The checksum
+/// is a comment, which versions before 0.6.0 neither read nor write.
+fn with_checksum(lines: &str) -> String {
+    let checksum = xxhash_rust::xxh3::xxh3_64(lines.as_bytes());
+    lines.replacen('\n', &format!(" {CHECKSUM}{checksum:016x}\n"), 1)
 }
 
 fn read(path: &Path) -> Result<Option<String>, DataDirError> {
     match std::fs::read_to_string(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(DataDirError::Damaged {
+            path: path.parent().unwrap_or(path).display().to_string(),
+            what: format!("{} is not text", path.file_name().unwrap_or_default().display()),
+        }),
         Err(error) => Err(failed("read", path, error)),
     }
 }

@@ -68,8 +68,8 @@ pub enum DataDirError {
     },
     /// The directory's contents are inconsistent.
     #[error(
-        "data directory {path} is damaged: {what}. The other nodes have this node's data: keep the \
-         directory for inspection and replace the node"
+        "data directory {path} is damaged: {what}. Keep the directory. If the other nodes have a \
+         leader, replace the node. Otherwise try quorate recover"
     )]
     Damaged {
         /// The directory.

@@ -2,15 +2,15 @@
 //!
 //! Two slots are written in turn, so a write that a power failure tears leaves one intact. Their
 //! checksum covers the directory's incarnation, so a file that was copied from elsewhere counts as
-//! missing.
+//! missing. Versions before 0.6.0 read and write only the first three words of a slot.
 
 use std::fs::{File, OpenOptions};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_core::floor::FloorStore;
+use quorate_core::floor::{Applied, FloorStore, Source};
 use quorate_core::store::StoreError;
 use quorate_core::types::{Index, Position, Term};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -18,10 +18,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::sled_db::io_error;
 
 /// The distance between the slots: one disk sector.
-const SLOT: u64 = 512;
+const SLOT: usize = 512;
+/// The file's length.
+const LENGTH: usize = SLOT + size_of::<Slot>();
 
-/// A slot's words: term, index and checksum.
-type Slot = [[u8; 8]; 3];
+/// A slot's words: term, index, checksum, and a hash of that checksum and the [`Source`].
+type Slot = [[u8; 8]; 4];
 
 /// The open file.
 pub struct FloorFile {
@@ -46,22 +48,19 @@ impl FloorFile {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false).mode(0o600);
         let file = options.open(&path).map_err(failed)?;
-        if file.metadata().map_err(failed)?.len() < SLOT + size_of::<Slot>() as u64 {
+        let length = file.metadata().map_err(failed)?.len();
+        let zeros = [0; LENGTH];
+        if let Some(missing @ [_, ..]) = zeros.get(usize::try_from(length).unwrap_or(LENGTH)..) {
             // Takes the space now, so that a full disk does not fail a later write.
-            file.write_all_at(Slot::default().as_flattened(), SLOT).map_err(failed)?;
+            file.write_all_at(missing, length).map_err(failed)?;
             File::open(dir).and_then(|directory| directory.sync_all()).map_err(failed)?;
         }
-        let read = |place: u64| {
-            let mut slot = Slot::default();
-            file.read_exact_at(slot.as_flattened_mut(), place * SLOT).map_err(failed)?;
-            Ok(decode(slot, incarnation))
-        };
-        let first = read(0)?;
-        let second = read(1)?;
+        let [first, second] = slots(&file, incarnation).map_err(failed)?;
+        let found = first.max(second).map(|applied| applied.entry);
         // What the last process wrote may not be durable yet, so the first sync is not skipped.
         let synced = AtomicU64::new(u64::MAX);
         let writes = AtomicU64::new(u64::from(first > second));
-        Ok(Self { path, file, incarnation, found: first.max(second), writes, synced })
+        Ok(Self { path, file, incarnation, found, writes, synced })
     }
 }
 
@@ -70,10 +69,10 @@ impl FloorStore for FloorFile {
         self.found
     }
 
-    fn record(&self, applied: Position) -> Result<(), StoreError> {
+    fn record(&self, applied: Applied) -> Result<(), StoreError> {
         let writes = self.writes.load(Ordering::Relaxed);
         let slot = encode(applied, self.incarnation);
-        let written = self.file.write_all_at(slot.as_flattened(), writes % 2 * SLOT);
+        let written = self.file.write_all_at(slot.as_flattened(), writes % 2 * SLOT as u64);
         self.writes.store(writes + 1, Ordering::Release);
         written.map_err(|error| io_error("write", &self.path, &error))
     }
@@ -87,16 +86,40 @@ impl FloorStore for FloorFile {
     }
 }
 
-fn encode(Position { term, index }: Position, incarnation: u64) -> Slot {
-    let words = [term.0, index.0].map(u64::to_le_bytes);
-    let checksum = xxh3_64_with_seed(words.as_flattened(), incarnation);
-    [words[0], words[1], checksum.to_le_bytes()]
+/// Reads the record in a data directory, and changes nothing.
+pub(crate) fn read(dir: &Path, incarnation: u64) -> Result<Option<Applied>, StoreError> {
+    let path = dir.join("applied");
+    match File::open(&path).and_then(|file| slots(&file, incarnation)) {
+        Ok([first, second]) => Ok(first.max(second)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(io_error("read", &path, &error)),
+    }
 }
 
-fn decode(slot: Slot, incarnation: u64) -> Option<Position> {
-    let [term, index, _] = slot.map(u64::from_le_bytes);
-    let position = Position { term: Term(term), index: Index(index) };
-    (encode(position, incarnation) == slot).then_some(position)
+fn slots(file: &File, incarnation: u64) -> io::Result<[Option<Applied>; 2]> {
+    let mut bytes = [0; LENGTH];
+    file.chain(io::repeat(0)).read_exact(&mut bytes)?;
+    Ok([0, SLOT].map(|at| decode(*bytes[at..].as_chunks().0.first_chunk()?, incarnation)))
+}
+
+fn encode(Applied { entry, source }: Applied, incarnation: u64) -> Slot {
+    let words = [entry.term.0, entry.index.0].map(u64::to_le_bytes);
+    let checksum = xxh3_64_with_seed(words.as_flattened(), incarnation);
+    let source = match source {
+        Source::Log => xxh3_64_with_seed(b"log", checksum),
+        Source::Snapshot => xxh3_64_with_seed(b"snapshot", checksum),
+        Source::Unknown => 0,
+    };
+    [words[0], words[1], checksum.to_le_bytes(), source.to_le_bytes()]
+}
+
+fn decode(slot: Slot, incarnation: u64) -> Option<Applied> {
+    let [term, index, ..] = slot.map(u64::from_le_bytes);
+    let entry = Position { term: Term(term), index: Index(index) };
+    let encoded = |source| encode(Applied { entry, source }, incarnation);
+    let known = [Source::Log, Source::Snapshot].into_iter().find(|it| encoded(*it) == slot);
+    let source = known.unwrap_or(Source::Unknown);
+    (encoded(source)[..3] == slot[..3]).then_some(Applied { entry, source })
 }
 
 #[cfg(test)]
@@ -107,15 +130,36 @@ mod tests {
         Position { term: Term(2), index: Index(index) }
     }
 
+    fn logged(index: u64) -> Applied {
+        Applied { entry: at(index), source: Source::Log }
+    }
+
+    #[test]
+    fn a_record_of_an_older_version_is_kept_and_has_no_source() {
+        let dir = tempfile::tempdir().unwrap();
+        let floor = FloorFile::open(dir.path(), 7).unwrap();
+        for source in [Source::Snapshot, Source::Log] {
+            floor.record(Applied { entry: at(4), source }).unwrap();
+            assert_eq!(read(dir.path(), 7), Ok(Some(Applied { entry: at(4), source })));
+        }
+        floor.file.write_all_at(encode(logged(5), 7)[..3].as_flattened(), 512).unwrap();
+        for length in [544, 536] {
+            floor.file.set_len(length).unwrap();
+            let expected = Applied { entry: at(5), source: Source::Unknown };
+            assert_eq!(read(dir.path(), 7), Ok(Some(expected)));
+            assert_eq!(FloorFile::open(dir.path(), 7).unwrap().found(), Some(at(5)));
+        }
+    }
+
     #[test]
     fn a_torn_write_leaves_the_record_before_it_however_often_the_node_restarts() {
         for writes in 2..6 {
             let dir = tempfile::tempdir().unwrap();
             let open = || FloorFile::open(dir.path(), 7).unwrap();
             assert_eq!(open().found(), None);
-            (1..=writes).for_each(|index| open().record(at(index)).unwrap());
+            (1..=writes).for_each(|index| open().record(logged(index)).unwrap());
             assert_eq!(open().found(), Some(at(writes)));
-            open().file.write_all_at(b"torn", (writes - 1) % 2 * SLOT + 9).unwrap();
+            open().file.write_all_at(b"torn", (writes - 1) % 2 * SLOT as u64 + 9).unwrap();
             assert_eq!(open().found(), Some(at(writes - 1)));
         }
     }
@@ -123,7 +167,7 @@ mod tests {
     #[test]
     fn the_file_of_another_directory_counts_as_missing() {
         let dir = tempfile::tempdir().unwrap();
-        FloorFile::open(dir.path(), 7).unwrap().record(at(5)).unwrap();
+        FloorFile::open(dir.path(), 7).unwrap().record(logged(5)).unwrap();
         assert_eq!(FloorFile::open(dir.path(), 8).unwrap().found(), None);
     }
 }

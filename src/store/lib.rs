@@ -2,7 +2,7 @@
 //!
 //! [`logs`] opens the log, which is kept either in segment files ([`quorate_core::wal`] on top of
 //! [`disk`]) or in sled ([`sled_log`]). [`checkpoint`] stores the state, and [`values`] its
-//! large values.
+//! large values. [`evidence`] reads all of them before a start changes any.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
@@ -11,13 +11,16 @@ pub mod checkpoint;
 pub mod data_dir;
 mod dir_error;
 pub mod disk;
+pub mod evidence;
 pub mod first_start;
 pub mod floor;
 mod inodes;
 pub mod locks;
 pub mod logs;
 pub mod presence;
+pub mod private;
 pub mod restoring;
+pub mod salvage;
 mod sled_db;
 mod sled_files;
 pub mod sled_log;
@@ -26,6 +29,7 @@ pub mod sync_time;
 #[cfg(test)]
 mod tests;
 pub mod token_request;
+pub mod trial;
 pub mod troubled;
 pub mod values;
 mod watermark;

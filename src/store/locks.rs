@@ -89,7 +89,7 @@ pub(super) fn await_release(db: &Path) {
 /// it for a moment: in sled's threads, or in a child process that has not called `exec` yet.
 #[must_use]
 pub fn is_locked(path: &Path) -> bool {
-    ["LOCK", "state/db", "log/db"].iter().any(|name| is_held(&path.join(name)))
+    ["LOCK", "state/db", "log/sled/db"].iter().any(|name| is_held(&path.join(name)))
 }
 
 fn is_held(path: &Path) -> bool {

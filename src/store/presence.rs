@@ -12,7 +12,7 @@ use super::disk::Disk;
 use super::values::ValueFiles;
 
 /// The names that a running node never removes or replaces.
-const LASTING: [&str; 5] = ["", "log", "log/db", "state", "state/db"];
+const LASTING: [&str; 5] = ["", "log", "log/sled/db", "state", "state/db"];
 
 /// A file's device and inode, which distinguish it from a copy under the same name.
 pub(crate) type Inode = [u64; 2];

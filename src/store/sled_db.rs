@@ -3,6 +3,7 @@
 //!
 //! * Damage shows as a panic or as missing data. Panics are caught while opening. Callers must
 //!   detect missing data themselves.
+//! * Opening a damaged database overwrites what follows the damage. `trial.rs` opens a copy first.
 //! * Files left by an interrupted start are reported as damage. `sled_files.rs` removes them.
 //! * On Linux `flush` uses `sync_file_range`, which neither flushes the disk's cache nor writes the
 //!   file's size. [`Db::sync`] therefore also calls `fdatasync` on sled's file.
@@ -14,8 +15,9 @@
 //!   The limit applies to the list of all trees and to whole tree nodes, which sled writes in one
 //!   piece when it moves or splits them. Callers must keep both below that size.
 
-use std::fs::File;
+use std::fs::{DirBuilder, File};
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -55,6 +57,8 @@ pub(super) enum NotOpened {
 impl Db {
     /// Opens or creates a database. May panic; see [`catching`].
     pub(super) fn open(path: &Path, cache_bytes: u64) -> Result<Self, NotOpened> {
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(path);
+        made.map_err(|error| NotOpened::Store(io_error("create", path, &error)))?;
         let ready = sled_files::repair(path);
         ready.map_err(|error| NotOpened::Store(io_error("read", path, &error)))?;
         let config = sled::Config::new()
@@ -70,6 +74,7 @@ impl Db {
             }
             NotOpened::of(path, error)
         })?;
+        crate::private::protect(path);
         let opened = File::open(path.join("db"));
         let file = opened.map_err(|error| NotOpened::Store(io_error("open", path, &error)))?;
         // Make the names of sled's files and of its directory durable.

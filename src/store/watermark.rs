@@ -67,8 +67,17 @@ impl Watermark {
 
     /// Opens the file; `None` if it is missing or its creation was interrupted.
     pub(super) fn open(path: &Path) -> Result<Option<Self>, StoreError> {
+        Self::open_with(path, OpenOptions::new().read(true).write(true))
+    }
+
+    /// The newest mark in the file, which may be read-only.
+    pub(super) fn read(path: &Path) -> Result<Option<Mark>, StoreError> {
+        Ok(Self::open_with(path, OpenOptions::new().read(true))?.map(|file| file.newest))
+    }
+
+    fn open_with(path: &Path, options: &OpenOptions) -> Result<Option<Self>, StoreError> {
         let failed = |error: io::Error| io_error("open", path, &error);
-        let file = match OpenOptions::new().read(true).write(true).open(path) {
+        let file = match options.open(path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(failed(error)),

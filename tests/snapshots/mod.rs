@@ -230,9 +230,8 @@ async fn a_damaged_checkpoint_is_moved_aside_and_the_state_comes_from_the_leader
     assert!(cluster.status(victim).await.unwrap().alarms.is_empty());
     // sled either reports the damage or opens the database as empty. The node detects both.
     let log = std::fs::read_to_string(cluster.log_of(victim)).unwrap();
-    let aside = log.contains("gets the state from its leader");
-    assert_eq!(aside, state.with_file_name("state.damaged-1").exists());
-    assert!(aside || log.contains("when its leader has sent it a snapshot"), "{log}");
+    assert!(log.contains("gets the state from its leader"), "{log}");
+    assert!(state.with_file_name("state.damaged-1").exists());
     let installed = log.contains("installed the snapshot");
     assert!(installed, "{log}");
 }

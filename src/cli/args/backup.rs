@@ -157,7 +157,7 @@ pub struct RecoverArgs {
     /// and running nodes of the configuration are always compared
     #[arg(long, value_name = "DIRECTORY")]
     pub compare: Vec<PathBuf>,
-    /// Write the backup even if another node has a longer log
+    /// Write the backup even if another node has a longer log, and exit 0 even if data is missing
     #[arg(long)]
     pub force: bool,
 }

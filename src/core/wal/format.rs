@@ -59,6 +59,11 @@ pub(super) fn is_spare(name: &str) -> bool {
     name.ends_with(SPARE)
 }
 
+/// The sequence number that a spare had as a segment.
+pub(super) fn spare_sequence_of(name: &str) -> Option<u64> {
+    name.strip_suffix(SPARE)?.parse().ok()
+}
+
 /// The sequence number in a segment's file name.
 pub(super) fn sequence_of(name: &str) -> Option<u64> {
     name.strip_suffix(".wal")?.parse().ok()

@@ -52,10 +52,8 @@
 //!
 //! * Trimming removes only whole segments, and keeps a segment as long as a later one truncates
 //!   entries in it.
-//! * The loss of the entire last segment is not detected, because nothing refers to it. If its file
-//!   is removed or cut inside the header, the log ends at the previous seal.
-//! * One kind of damage is mistaken for a torn tail: the last batch before a power loss is
-//!   corrupted, *and* its mark had not reached the disk.
+//! * The log alone cannot show that its end is gone: the last segment, or the last records together
+//!   with their mark. The [verdict](crate::verdict) compares it with the node's other files.
 
 mod fetch;
 mod format;
@@ -63,16 +61,19 @@ mod places;
 mod reader;
 mod recover;
 mod replay;
+mod salvage;
 mod segment;
 mod terms;
 #[cfg(test)]
 mod tests;
 mod write;
 
-use crate::types::{ClusterId, Entry, HardState, NodeId, Position, Settled, Unloaded};
+use crate::types::{ClusterId, Entry, HardState, Index, NodeId, Position, Settled, Term, Unloaded};
 
 pub use format::{decode_entry, encode_entry};
+pub use recover::{Scan, recover as scan};
 pub use replay::{Keep, Replay, Replayed};
+pub use salvage::{Salvaged, owner, salvage};
 pub use terms::Terms;
 pub use write::Wal;
 
@@ -127,6 +128,30 @@ pub struct Recovered {
     pub torn: Option<TornTail>,
 }
 
+impl Recovered {
+    /// The last entry, or `base`.
+    #[must_use]
+    pub fn last(&self) -> Position {
+        self.entries.last().map(Entry::position).or(self.unloaded.last()).unwrap_or(self.base)
+    }
+
+    /// The last entry that is no longer on disk; 0 if the log has all.
+    #[must_use]
+    pub fn trimmed(&self) -> Index {
+        Index(self.base.index.0 - self.settled.entries)
+    }
+
+    /// The term of an entry from `base` on.
+    #[must_use]
+    pub fn term_at(&self, index: Index) -> Option<Term> {
+        if index <= self.base.index {
+            return (index == self.base.index).then_some(self.base.term);
+        }
+        let loaded = self.entries.iter().find(|entry| entry.index == index);
+        loaded.map(|entry| entry.term).or_else(|| self.unloaded.term_at(index))
+    }
+}
+
 /// Reads a log as [`Wal::open`] does, and changes nothing.
 ///
 /// # Errors
@@ -138,7 +163,7 @@ pub fn inspect(
     recover::recover(fs, options, Keep::ALL).map(|found| found.recovered)
 }
 
-/// An incomplete write from when the node stopped. Nothing in it was ever acknowledged.
+/// An incomplete write from when the node stopped, unless the verdict shows otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
     /// The file.

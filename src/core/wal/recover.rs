@@ -13,8 +13,9 @@ use crate::store::StoreError;
 use crate::types::{HardState, Index, Position};
 
 /// The contents of the segments, and the position at which writing resumes.
-pub(super) struct Scan {
-    pub(super) recovered: Recovered,
+pub struct Scan {
+    /// The contents.
+    pub recovered: Recovered,
     /// The last segment, if there is one.
     pub(super) tail: Option<Tail>,
     /// The sequence number of the next new segment.
@@ -58,8 +59,12 @@ pub(super) struct Tail {
     pub(super) torn: bool,
 }
 
-/// Reads and checks all segments, and keeps the entries that `keep` selects in memory.
-pub(super) fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Scan, StoreError> {
+/// Reads and checks all segments, and keeps the entries that `keep` selects in memory. Changes
+/// nothing.
+///
+/// # Errors
+/// The same as for [`Wal::open`](super::Wal::open).
+pub fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Scan, StoreError> {
     let first = first(fs, options)?;
     let (leftovers, sequences): (Vec<u64>, Vec<u64>) =
         sequences(fs)?.into_iter().partition(|s| *s < first);

@@ -75,9 +75,22 @@ impl Wal {
         options: Options,
         keep: Keep,
     ) -> Result<(Self, Recovered), StoreError> {
+        let scan = recover(&*fs, &options, keep)?;
+        Self::resume(fs, options, scan)
+    }
+
+    /// Opens a log that has been [scanned](super::scan). This cuts a torn tail, and removes obsolete
+    /// files.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn resume(
+        fs: Arc<dyn Fs>,
+        options: Options,
+        scan: Scan,
+    ) -> Result<(Self, Recovered), StoreError> {
         fs.create_dir(format::DIR).map_err(|error| io("create", format::DIR, &error))?;
-        let Scan { recovered, tail, next_sequence, mut segments, places, terms, leftovers } =
-            recover(&*fs, &options, keep)?;
+        let Scan { recovered, tail, next_sequence, mut segments, places, terms, leftovers } = scan;
         let reopened = match (&tail, segments.last()) {
             (Some(tail), Some(extent)) => Segment::reopen(&*fs, &options, tail, extent)?,
             (_, _) => None,

@@ -2,11 +2,13 @@
 
 use super::clients::Clients;
 use super::operator::Operators;
+use quorate_core::floor::Source;
 use quorate_core::fs::Fs;
 use quorate_core::fs::memory::Faults;
 use quorate_core::raft::Input;
 use quorate_core::replica::{self, Operation};
 use quorate_core::types::NodeId;
+use quorate_core::wal::inspect;
 
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
@@ -285,12 +287,16 @@ fn strike_disk(cluster: &mut Cluster, fault: &Fault, chance: &mut Chance) {
     }
 }
 
-/// Flips a bit of synced data while the node is down. The node must detect this when it starts.
+/// Flips a bit of synced data, or removes the log's end, while the node is down. The node must detect
+/// this when it starts.
 fn rot(cluster: &mut Cluster, id: NodeId, chance: &mut Chance) {
     if !cluster.machine(id).is_up() {
         return cluster.lose_for_good(id);
     }
     cluster.crash(id, Power::Synced, 50_000);
+    if shorten_log(cluster, id) {
+        return;
+    }
     let machine = cluster.machine_mut(id);
     let names = machine.fs.list("log").unwrap_or_default();
     let files: Vec<(String, usize)> = names
@@ -309,6 +315,32 @@ fn rot(cluster: &mut Cluster, id: NodeId, chance: &mut Chance) {
     let offset = if last_batch.contains(&offset) { offset % last_batch.start } else { offset };
     let mask = 1 << chance.below(8);
     machine.rotten = machine.fs.flip(path, offset, mask);
+}
+
+/// Now and then cuts the newest segment before an entry that the file `applied` names. No file shows
+/// the loss of later entries. Returns whether it did.
+fn shorten_log(cluster: &mut Cluster, id: NodeId) -> bool {
+    let mut chance = Chance::stream(cluster.plan.seed, "shorten", id.0, cluster.now);
+    let options = cluster.machine(id).log_options(&cluster.plan.knobs);
+    let machine = cluster.machine_mut(id);
+    let names = machine.fs.list("log").unwrap_or_default();
+    let newest = names.iter().rfind(|name| name.ends_with(".wal"));
+    // Another power failure could take the record back.
+    let applied = machine.floor_file.found().filter(|_| machine.power_goes.is_none());
+    let Some((name, applied)) = newest.zip(applied).filter(|_| chance.percent(60)) else {
+        return false;
+    };
+    let path = format!("log/{name}");
+    let used = unmarked_records(&machine.fs.contents(&path).unwrap_or_default()).end;
+    let length = usize::try_from(chance.below(used as u64)).unwrap_or(0);
+    let trial = machine.fs.copy();
+    trial.cut(&path, length);
+    let is_lost = inspect(&trial, &options).is_ok_and(|log| log.last().index < applied.entry.index);
+    if is_lost && applied.source == Source::Log {
+        machine.fs.cut(&path, length);
+        machine.rotten = true;
+    }
+    machine.rotten
 }
 
 /// A fault is over.

@@ -1,11 +1,9 @@
-//! Loads the state: first the run with the whole state, merged with the later runs of changes, and
-//! then the large values.
+//! Loads the records of a state: the run with the whole state, merged with the later runs of changes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use quorate_core::kv::{Builder, LargeValues, StateMachine};
-use quorate_core::store::StoreError;
+use quorate_core::kv::{Builder, StateMachine};
 
 use super::pieces::{Part, Reader, Run, Unreadable};
 use super::{CheckpointError, SledCheckpoints, damaged, not_opened};
@@ -47,7 +45,6 @@ impl SledCheckpoints {
         self.whole = whole.bytes();
         let state = builder.finish();
         let state = state.map_err(|error| damaged(&self.db.path, error.to_string()))?;
-        self.bytes = self.db.bytes()?;
         Ok(Some(state))
     }
 
@@ -82,34 +79,16 @@ impl SledCheckpoints {
         }
     }
 
-    /// Reads the keys' current values into memory. If that fails, calls `replay` and tries again.
-    /// Returns whether `replay` was needed.
-    pub(super) fn load_values(
-        &self,
-        state: &mut StateMachine,
-        replay: impl FnOnce(&mut StateMachine),
-    ) -> Result<bool, CheckpointError> {
-        let Err(error) = self.read(state.current_values()) else { return Ok(false) };
-        let before = state.applied();
-        let has_advanced = catching(|| replay(state)).is_ok() && state.applied() > before;
-        if !has_advanced || self.read(state.current_values()).is_err() {
-            return Err(error);
-        }
-        state.history().review_losses();
-        log::warn!(
-            "checkpoint: damaged values were replaced by replaying the log up to {}",
-            state.position()
-        );
-        Ok(true)
-    }
-
-    pub(super) fn read(&self, values: LargeValues) -> Result<(), CheckpointError> {
-        values.load().map_err(|error| match error {
-            StoreError::Io { .. } => error.into(),
-            StoreError::Damaged { .. } | StoreError::Foreign { .. } => {
-                damaged(&self.db.path, error.to_string())
-            }
-        })
+    /// Goes back to the last checkpoint whose runs of changes can all be read. Writes nothing.
+    pub(super) fn forget_damaged_runs(&mut self) -> Result<(), CheckpointError> {
+        let read = |mut run: Reader| {
+            while run.record()?.is_some() {}
+            Ok::<(), Unreadable>(())
+        };
+        let changes = self.readers()?.into_iter().skip(1);
+        self.current.runs =
+            changes.map_while(|run| catching(|| read(run)).ok()?.ok()).count() as u64;
+        Ok(())
     }
 }
 

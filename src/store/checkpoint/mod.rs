@@ -28,10 +28,10 @@
 //! `sled_db.rs` lists the behaviour of sled that this code works around. sled does not report lost
 //! data, so every piece has a checksum, and the hash of the loaded state is verified.
 //!
-//! A damaged checkpoint loses no data: the caller moves it aside, and the node asks its leader for
-//! a snapshot.
+//! A node reads its checkpoint as [`Loaded`], which changes no file, and opens it after the verdict.
 
 mod eviction;
+mod loaded;
 mod loading;
 mod pieces;
 
@@ -46,7 +46,9 @@ use quorate_core::store::StoreError;
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::eviction::Evictor;
-use self::pieces::{Part, Rests, Run, Unreadable, Writer};
+pub use self::loaded::Loaded;
+pub(crate) use self::loaded::Runs;
+use self::pieces::{Part, Rests, Run, Writer};
 use super::sled_db::{Db, NotOpened, SEGMENT_BYTES, catching};
 use super::values::ValueFiles;
 
@@ -83,7 +85,7 @@ pub struct SledCheckpoints {
 }
 
 /// Identifies the current checkpoint.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Current {
     /// The generation, which is part of each tree's name; 0 if there is no checkpoint yet.
     generation: u64,
@@ -109,6 +111,7 @@ pub enum CheckpointError {
 
 impl SledCheckpoints {
     /// Opens or creates a directory, and loads the state from its checkpoint, if there is one.
+    /// This may overwrite a damaged checkpoint, so it is not for a node's start.
     ///
     /// # Errors
     /// `Damaged` if the directory should be moved aside; `Store` if the disk fails.
@@ -116,56 +119,13 @@ impl SledCheckpoints {
         path: &Path,
         cache_bytes: u64,
     ) -> Result<(Self, Option<StateMachine>), CheckpointError> {
-        Self::open_with_log(path, cache_bytes, |_| ())
-    }
-
-    /// Like [`open`](Self::open). If a key's value cannot be read, `replay` applies the committed
-    /// entries after the checkpoint. They may overwrite that key, so that only the history lacks
-    /// the value.
-    ///
-    /// # Errors
-    /// See [`open`](Self::open).
-    pub fn open_with_log(
-        path: &Path,
-        cache_bytes: u64,
-        replay: impl FnOnce(&mut StateMachine),
-    ) -> Result<(Self, Option<StateMachine>), CheckpointError> {
         opening(path, || {
-            let mut store = Self::open_db(path, cache_bytes)?;
-            let mut state = store.load()?;
-            let mut is_ahead = false;
-            if let Some(state) = &mut state {
-                is_ahead = store.load_values(state, replay)?;
-                store.has_places = has_places(state);
-                store.values.allow_waste_for(state.summary().state_bytes);
-            }
-            store.drop_others().map_err(|error| store.unreadable(Unreadable::Sled(error)))?;
-            match state.as_mut().filter(|_| is_ahead) {
-                Some(state) => {
-                    drop(state.take_changes());
-                    store.save(state.point_in_time(), None)?;
-                }
-                None => store.values.end_checkpoint(store.values.begin_checkpoint())?,
-            }
+            let empty = Loaded::empty(path)?;
+            let mut store = Self::open_db(path, cache_bytes, empty.values())?;
+            let (store, state) =
+                empty.filled_from(&mut store)?.with_values(|_| ())?.resume(store)?;
+            let state = (store.current.generation > 0).then_some(state);
             Ok((store, state))
-        })
-    }
-
-    /// Loads a state only to read its keys, as they are after `replay`. Only the keys' current
-    /// values must be readable. This writes no checkpoint and removes no file.
-    ///
-    /// # Errors
-    /// See [`open`](Self::open).
-    pub fn keys_of(
-        path: &Path,
-        cache_bytes: u64,
-        replay: impl FnOnce(&mut StateMachine),
-    ) -> Result<StateMachine, CheckpointError> {
-        opening(path, || {
-            let mut store = Self::open_db(path, cache_bytes)?;
-            let mut state = store.load()?.unwrap_or_default();
-            replay(&mut state);
-            store.read(state.current_values()).map(|()| state)
         })
     }
 
@@ -203,7 +163,11 @@ impl SledCheckpoints {
         self.evictor.enable(&self.db.db).map_err(|error| self.failed(error))
     }
 
-    fn open_db(path: &Path, cache_bytes: u64) -> Result<Self, CheckpointError> {
+    fn open_db(
+        path: &Path,
+        cache_bytes: u64,
+        values: Arc<ValueFiles>,
+    ) -> Result<Self, CheckpointError> {
         let opened = |error| not_opened(path, NotOpened::of(path, error));
         let db = Db::open(path, cache_bytes).map_err(|error| not_opened(path, error))?;
         let current = db.db.get(CURRENT).map_err(opened)?;
@@ -215,7 +179,7 @@ impl SledCheckpoints {
         Ok(Self {
             evictor,
             db,
-            values: Arc::new(ValueFiles::open(path)?),
+            values,
             values_time: Duration::ZERO,
             has_places: false,
             spare_bytes: u64::MAX,
@@ -317,6 +281,7 @@ impl SledCheckpoints {
     fn make_current(&mut self, next: Current) -> Result<(), StoreError> {
         self.values.sync()?;
         self.db.sync()?;
+        crate::aside::mark_as_used(&self.db.path)?;
         self.db.db.insert(CURRENT, next.encode()).map_err(|error| self.failed(error))?;
         self.current = next;
         self.db.sync()

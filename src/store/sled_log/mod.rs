@@ -22,6 +22,7 @@
 
 mod fetch;
 mod format;
+mod inspect;
 mod read;
 
 use std::collections::VecDeque;
@@ -32,7 +33,7 @@ use quorate_core::types::{Entry, HardState, Index, Position};
 use quorate_core::wal::{Identity, Keep, Recovered, Terms};
 
 use self::format::{Extent, META, Meta, Staged};
-use super::sled_db::{Db, NotOpened, catching};
+use super::sled_db::Db;
 use super::watermark::{Mark, Watermark};
 
 /// The size of sled's cache. It is small, because the log is rarely read after startup.
@@ -67,9 +68,7 @@ impl SledLog {
         identity: Identity,
         keep: Keep,
     ) -> Result<(Self, Recovered), StoreError> {
-        let opening = || read::open(path, CACHE_BYTES, &identity, keep);
-        let refused = |panic: String| read::refused(path, NotOpened::of_panic(path, &panic));
-        catching(opening).unwrap_or_else(|panic| Err(refused(panic)))
+        read::without_panic(path, || read::open(path, CACHE_BYTES, &identity, keep))
     }
 
     /// Whether a directory contains a sled log.

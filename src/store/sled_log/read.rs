@@ -5,7 +5,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use quorate_core::store::StoreError;
-use quorate_core::wal::{Identity, Keep, Recovered, Replay, Replayed};
+use quorate_core::wal::{Identity, Keep, Recovered, Replay, Replayed, Terms};
 
 use super::SledLog;
 use super::format::{
@@ -13,7 +13,7 @@ use super::format::{
     next_item, parse_key, parse_record,
 };
 use crate::disk::make_dir;
-use crate::sled_db::{Db, NotOpened, io_error};
+use crate::sled_db::{Db, NotOpened, catching, io_error};
 use crate::watermark::{Mark, Watermark};
 
 /// The name of sled's directory inside the log's directory.
@@ -35,22 +35,44 @@ pub(super) fn open(
     make_dir(path).map_err(|error| io_error("create", path, &error))?;
     let watermark = Watermark::open(&path.join(WATERMARK))?;
     let db = Db::open(&path.join(DATABASE), cache_bytes).map_err(|error| refused(path, error))?;
-    let get = |key| db.db.get(key).map_err(|error| refused(path, NotOpened::of(path, error)));
     let mark = watermark.as_ref().map(Watermark::newest);
+    match check(path, &db, mark, identity, keep)?.zip(watermark) {
+        Some((scan, watermark)) => scan.into_log(db, watermark),
+        None => begin(path, db, identity),
+    }
+}
+
+/// Runs `work`, and reports a panic of sled as an error.
+pub(super) fn without_panic<T>(
+    path: &Path,
+    work: impl FnOnce() -> Result<T, StoreError>,
+) -> Result<T, StoreError> {
+    catching(work).unwrap_or_else(|panic| Err(refused(path, NotOpened::of_panic(path, &panic))))
+}
+
+/// Reads all records, and compares them with the watermark; `None` if the log was never begun.
+pub(super) fn check(
+    path: &Path,
+    db: &Db,
+    mark: Option<Mark>,
+    identity: &Identity,
+    keep: Keep,
+) -> Result<Option<SledScan>, StoreError> {
+    let get = |key| db.db.get(key).map_err(|error| refused(path, NotOpened::of(path, error)));
     let Some(whose) = get(IDENTITY)? else {
         if mark.is_some_and(|mark| mark != Mark::default()) || !db.db.is_empty() {
             return Err(damaged(path, "sled has lost everything that it held"));
         }
-        return begin(path, db, identity);
+        return Ok(None);
     };
     check_identity(path, &whose, identity)?;
-    let Some(watermark) = watermark else {
+    let Some(mark) = mark else {
         return Err(damaged(path, "its watermark is missing, so lost entries cannot be detected"));
     };
     let meta = get(META)?.ok_or_else(|| damaged(path, "its metadata is missing"))?;
     let meta = Meta::decode(&meta).ok_or_else(|| damaged(path, "its metadata is unreadable"))?;
-    check_mark(path, &meta, &watermark.newest())?;
-    read(path, db, watermark, meta, keep)
+    check_mark(path, &meta, &mark)?;
+    read(path, db, mark, meta, keep).map(Some)
 }
 
 /// Converts sled's failure to open or read the log.
@@ -70,7 +92,7 @@ fn begin(path: &Path, db: Db, identity: &Identity) -> Result<(SledLog, Recovered
     batch.insert(META, meta.encode());
     db.db.apply_batch(batch).map_err(|error| db.failed("write", error))?;
     db.sync()?;
-    let (log, _) = SledScan::new(meta, Keep::ALL).into_log(db, watermark, meta)?;
+    let (log, _) = SledScan::new(meta, Keep::ALL).into_log(db, watermark)?;
     Ok((log, Recovered::default()))
 }
 
@@ -108,33 +130,24 @@ fn check_mark(path: &Path, meta: &Meta, mark: &Mark) -> Result<(), StoreError> {
     ))
 }
 
-fn read(
-    path: &Path,
-    db: Db,
-    watermark: Watermark,
-    meta: Meta,
-    keep: Keep,
-) -> Result<(SledLog, Recovered), StoreError> {
+fn read(path: &Path, db: &Db, mark: Mark, meta: Meta, keep: Keep) -> Result<SledScan, StoreError> {
     let mut found = SledScan::new(meta, keep);
     for item in db.db.scan_prefix([RECORD]) {
         let (key, piece) = item.map_err(|error| refused(path, NotOpened::of(path, error)))?;
-        let taken = found.piece(&key, &piece, &watermark.newest());
+        let taken = found.piece(&key, &piece, &mark);
         taken.map_err(|what| damaged(path, what))?;
     }
-    found.end_of_record(&watermark.newest()).map_err(|what| damaged(path, what))?;
+    found.end_of_record(&mark).map_err(|what| damaged(path, what))?;
     if found.next != meta.last + 1 || found.chain.is_some_and(|chain| chain != meta.checksum) {
         return Err(damaged(path, format!("its last record should be {}", meta.last)));
     }
-    let leftovers = std::mem::take(&mut found.leftovers);
-    let (log, recovered) = found.into_log(db, watermark, meta)?;
-    log.remove(leftovers)?;
-    Ok((log, recovered))
+    Ok(found)
 }
 
 /// The log's state after the records read so far.
-struct SledScan {
+pub(super) struct SledScan {
     log: Replay,
-    first: u64,
+    meta: Meta,
     next: u64,
     chain: Option<u64>,
     extents: VecDeque<Extent>,
@@ -148,7 +161,7 @@ impl SledScan {
     fn new(meta: Meta, keep: Keep) -> Self {
         Self {
             log: Replay::new(meta.base, keep),
-            first: meta.first,
+            meta,
             next: meta.first,
             chain: None,
             extents: VecDeque::new(),
@@ -161,7 +174,7 @@ impl SledScan {
     fn piece(&mut self, key: &[u8], piece: &sled::IVec, mark: &Mark) -> Result<(), String> {
         let parsed = parse_key(key).ok_or_else(|| "a key does not belong to the log".to_owned());
         let (number, place) = parsed?;
-        if number < self.first {
+        if number < self.meta.first {
             self.leftovers.push(key.to_vec());
             return Ok(());
         }
@@ -216,29 +229,36 @@ impl SledScan {
         }
     }
 
-    /// Returns the open log and the recovered data.
+    /// The recovered data, and the terms of all entries.
+    pub(super) fn finish(self) -> (Recovered, Terms) {
+        let Replayed { terms, base, unloaded, entries, settled } = self.log.finish();
+        let hard_state = self.meta.hard_state;
+        (Recovered { hard_state, base, unloaded, entries, settled, torn: None }, terms)
+    }
+
+    /// Returns the open log, without its trimmed records, and the recovered data.
     fn into_log(
-        self,
+        mut self,
         db: Db,
         watermark: Watermark,
-        meta: Meta,
     ) -> Result<(SledLog, Recovered), StoreError> {
         let bytes = db.bytes()?;
-        let Replayed { terms, base, unloaded, entries, settled } = self.log.finish();
-        let hard_state = meta.hard_state;
-        let recovered =
-            Recovered { hard_state, base, unloaded, entries, settled, ..Recovered::default() };
+        let meta = self.meta;
+        let extents = std::mem::take(&mut self.extents);
+        let leftovers = std::mem::take(&mut self.leftovers);
+        let (recovered, terms) = self.finish();
         let log = SledLog {
             db,
             watermark,
             meta,
-            extents: self.extents,
+            extents,
             staged: Staged::default(),
             terms,
             syncs: 0,
             bytes,
             failed: None,
         };
+        log.remove(leftovers)?;
         Ok((log, recovered))
     }
 }

@@ -98,3 +98,14 @@ fn the_log_over_real_files_comes_back() {
     assert!(segments > 2, "{segments} segments");
     assert_eq!(open().1.entries, all);
 }
+
+#[test]
+fn a_changed_digit_in_a_peers_incarnation_is_damage() {
+    let dir = TempDir::new().unwrap();
+    let mut data = DataDir::open(dir.path(), &wanted(1, "demo")).unwrap();
+    data.remember(NodeId(2), Index(0), 1234).unwrap();
+    let file = dir.path().join("peers.toml");
+    let text = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, text.replace("= 1234", "= 1235")).unwrap();
+    assert_eq!(data.check_peers().unwrap_err().exit_code(), 76);
+}

@@ -4,33 +4,33 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use quorate_core::health::names;
-use quorate_core::kv::StateMachine;
 use quorate_core::types::{Membership, NodeId, Position};
+use quorate_core::wal::Keep;
 
 use crate::cli::args::{Common, RecoverArgs};
 use crate::cli::cluster::status::{Answer, Survey};
-use crate::cli::repair::doctor::end_of_log;
+use crate::cli::repair::doctor::{offline, unusable};
 use crate::cli::shared::access;
 use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::connect;
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::store::data_dir::DataDir;
+use crate::store::salvage::Rebuilt;
 
-/// Compares the log that gave `state` with those of the named directories, and with the directories
+/// Compares the log that gave `rebuilt` with those of the named directories, and with the directories
 /// and running nodes of the configuration.
 pub(super) fn require(
     common: &Common,
     args: &RecoverArgs,
     data: &DataDir,
-    state: &StateMachine,
+    rebuilt: &Rebuilt,
 ) -> Result<(), Failed> {
-    let own = state.position();
+    let own = rebuilt.to;
     let mut compared = BTreeSet::from([data.node()]);
     let is_other = |dir: &&Path| dir.canonicalize().ok() != args.from.canonicalize().ok();
     let mut longer = Vec::new();
     for dir in args.compare.iter().map(AsRef::as_ref).filter(is_other) {
-        let other = DataDir::look(dir)
-            .map_err(|error| Failed::new(error.exit_code(), "data_directory", error.to_string()))?;
+        let other = DataDir::look(dir).map_err(|error| unusable(&error))?;
         if other.cluster_id() != data.cluster_id() {
             return Err(Failed::usage(format!("{} belongs to another cluster", dir.display())));
         }
@@ -57,7 +57,7 @@ pub(super) fn require(
         longer.extend(answers.iter().filter_map(|answer| of_node(answer, data, own)));
     }
     if longer.is_empty() {
-        let voters = state.membership().into_iter().flat_map(Membership::voters);
+        let voters = rebuilt.state.membership().into_iter().flat_map(Membership::voters);
         let others = names(voters.filter(|id| !compared.contains(id)));
         if !others.is_empty() {
             let text = format!(
@@ -85,13 +85,15 @@ fn of_directory(
     own: Position,
 ) -> Result<Option<String>, Failed> {
     let name = dir.display();
-    Ok(match end_of_log(dir, other)? {
+    let log = offline(other, |examiner| examiner.log(Keep::default()));
+    Ok(match log.map(|log| log.map(|log| log.found().last()).unwrap_or_default()) {
         Ok(end) if (end.term, end.index) > (own.term, own.index) => {
             Some(format!("the log in {name} ends at {end}"))
         }
         Ok(_) => None,
+        Err(failed) if failed.exit == exit::DISK => return Err(failed),
         Err(damage) => {
-            warn(common.json(), &format!("{name} was not compared: {damage}"));
+            warn(common.json(), &format!("{name} was not compared: {}", damage.message));
             None
         }
     })

@@ -2,19 +2,16 @@
 
 use std::path::Path;
 
-use quorate_core::kv::StateMachine;
 use quorate_core::kv::backup::Head;
 use quorate_core::types::Index;
-use quorate_core::wal::Recovered;
-use quorate_node::boot::replay;
+use quorate_core::verdict::Verdict;
 
 use crate::cli::args::{Common, RecoverArgs};
 use crate::cli::repair::backup::{begin, line, write};
-use crate::cli::repair::doctor::{Copied, inspect_log};
-use crate::cli::shared::output::{Failed, exit};
-use crate::store::aside;
-use crate::store::checkpoint::{CheckpointError, SledCheckpoints};
-use crate::store::data_dir::DataDir;
+use crate::cli::repair::doctor::{offline, unusable};
+use crate::cli::shared::output::{Failed, exit, warn};
+use crate::store::data_dir::{DataDir, DataDirError};
+use crate::store::salvage::{Rebuilt, Salvage, salvage};
 
 mod longest;
 
@@ -22,25 +19,25 @@ mod longest;
 /// that may not have been committed, because losing an acknowledged write would be worse.
 ///
 /// # Errors
-/// If the directory is in use, damaged or holds no state, or if another node has a longer log.
+/// If the directory is in use or holds no state, or if another node has a longer log. If damage has
+/// cost data, it writes the backup and then fails, so that no script restores it unnoticed.
 pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
-    let data = DataDir::look(&args.from)
-        .map_err(|error| Failed::new(error.exit_code(), "data_directory", error.to_string()))?;
+    let data = open(common, &args.from).map_err(|error| unusable(&error))?;
     let out = begin(&args.out)?;
-    let log = inspect_log(&args.from, data.log_owner())?;
-    let log =
-        log.map_err(|error| damaged(format!("damaged data: {error}. Nothing was written")))?;
-    let (state, from) = best_state(&args.from, &log)?;
-    drop(log);
-    if state.applied() == Index(0) {
-        return Err(Failed::new(exit::NO, "not_found", "there is no state in that directory"));
-    }
-    state.require_keys().map_err(|failure| Failed::new(exit::NO, "not_found", failure.message))?;
+    let found = offline(&data, salvage)?;
+    require_state(&args.from, &found)?;
     if !args.force {
-        longest::require(common, args, &data, &state)?;
+        longest::require(common, args, &data, &found.best)?;
+    }
+    damage(&found.verdict).inspect(|damage| warn(common.json(), damage));
+    let missing = missing(&found).join(", and ");
+    let Rebuilt { state, from, to, lost_keys } = found.best;
+    for key in lost_keys {
+        let name = str::from_utf8(&key).map_or_else(|_| format!("{key:?}"), |it| format!("{it:?}"));
+        warn(common.json(), &format!("the value of {name} is lost"));
     }
     let state = state.nameless();
-    let entries = state.applied().0 - from.0;
+    let entries = to.index.0 - from.0;
     let head = Head::of(&state, data.cluster(), data.cluster_id(), env!("CARGO_PKG_VERSION"));
     let to_stderr = out.is_stdout();
     write(common, (&args.out, out), state, &head)?;
@@ -51,110 +48,77 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     );
     line(to_stderr, from)?;
     let file = if to_stderr { "FILE".into() } else { args.out.to_string_lossy() };
-    line(to_stderr, format_args!("next: quorate restore {file} --config NEW.toml"))
+    line(to_stderr, format_args!("next: quorate restore {file} --config NEW.toml"))?;
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let text = format!(
+        "the backup was written, but {missing}. Another node's directory or another backup may have \
+         more"
+    );
+    if !args.force {
+        return Err(damaged(text));
+    }
+    warn(common.json(), &text);
+    Ok(())
 }
 
-/// Applies the log to the node's checkpoint, or else to one that was moved aside. Also returns the
-/// index of that checkpoint.
-fn best_state(dir: &Path, log: &Recovered) -> Result<(StateMachine, Index), Failed> {
-    let own = replayed(dir, "state", log);
-    if own.as_ref().map_or_else(|failed| failed.exit == exit::DISK, |_| true) {
-        return own;
+fn open(common: &Common, dir: &Path) -> Result<DataDir, DataDirError> {
+    match DataDir::look(dir) {
+        Err(error @ DataDirError::Damaged { .. }) => {
+            let data = DataDir::look_at_log(dir)?.ok_or(error)?;
+            warn(common.json(), "identity.toml is damaged, so the cluster's name is unknown");
+            Ok(data)
+        }
+        other => other,
     }
-    if log.base.index == Index(0) {
-        let mut state = StateMachine::default();
-        return replay(&mut state, log.clone()).map_or(own, |()| Ok((state, Index(0))));
-    }
-    let others = aside::found(&dir.join("state"));
-    let mut names = others.iter().filter_map(|path| path.file_name()?.to_str());
-    names.find_map(|name| replayed(dir, name, log).ok()).map_or(own, Ok)
 }
 
-/// Opens a copy of the checkpoint of that name, or the original if a copy fits nowhere.
-fn replayed(dir: &Path, name: &str, log: &Recovered) -> Result<(StateMachine, Index), Failed> {
-    let mut from = Ok(Index(0));
-    let mut apply = |state: &mut StateMachine| {
-        let before = state.applied();
-        from = replay(state, log.clone()).map(|()| before);
-    };
-    let original = dir.join(name);
-    let state = if original.exists() {
-        let copied = Copied::of(dir, name);
-        let path = copied.as_ref().map_or(dir, Copied::path).join(name);
-        SledCheckpoints::keys_of(&path, 64 << 20, apply).map_err(|error| {
-            let text =
-                error.to_string().replace(&*path.to_string_lossy(), &original.to_string_lossy());
-            match (error, &copied) {
-                (CheckpointError::Store(_), Err(why)) => Failed::new(
-                    exit::DISK,
-                    "disk",
-                    format!("disk error: {text}. Copying the checkpoint failed too: {why}"),
-                ),
-                _ => damaged(format!("damaged data: {text}")),
-            }
-        })?
-    } else {
-        let mut state = StateMachine::default();
-        apply(&mut state);
-        state
-    };
-    let from = from.map_err(|base| {
-        damaged(format!(
-            "{} cannot be recovered: its checkpoint holds the state up to {}, and its log begins after {base}. \
-             Try another node's directory, or restore a backup",
-            dir.display(),
-            state.position(),
-        ))
-    })?;
-    Ok((state, from))
+fn require_state(dir: &Path, found: &Salvage) -> Result<(), Failed> {
+    let not_found = |text| Failed::new(exit::NO, "not_found", text);
+    if found.best.to.index > Index(0) {
+        return found.best.state.require_keys().map_err(|failure| not_found(failure.message));
+    }
+    Err(match damage(&found.verdict) {
+        None => not_found("there is no state in that directory".to_owned()),
+        Some(damage) => damaged(format!(
+            "{} cannot be recovered: {damage}. Both a usable checkpoint and the log's first entries \
+             are missing, so nothing was written. Try another node's directory, or restore a backup",
+            dir.display()
+        )),
+    })
+}
+
+fn damage(verdict: &Verdict) -> Option<String> {
+    match verdict {
+        Verdict::Start => None,
+        Verdict::Repair { cause, .. } => Some(format!("the checkpoint is damaged: {cause}")),
+        Verdict::Stop(damage) => Some(damage.to_string()),
+    }
+}
+
+/// What the node had, and the backup lacks.
+fn missing(found: &Salvage) -> Vec<String> {
+    let Rebuilt { state, to, lost_keys, .. } = &found.best;
+    let revision = state.revision().saturating_sub(lost_keys.len() as u64);
+    let mut missing = Vec::new();
+    if to.index < found.known {
+        let more = if found.is_end_unknown { " or further" } else { "" };
+        missing.push(format!(
+            "the writes after revision {revision} are missing (entries {} to {}{more})",
+            to.index.next(),
+            found.known
+        ));
+    } else if found.is_end_unknown {
+        missing
+            .push(format!("any writes after revision {revision} (entry {}) are missing", to.index));
+    }
+    if !lost_keys.is_empty() {
+        missing.push(format!("the keys named above are missing ({} in all)", lost_keys.len()));
+    }
+    missing
 }
 
 fn damaged(text: String) -> Failed {
     Failed::new(exit::DAMAGED, "damaged", text)
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_core::types::{Entry, Payload, Position, Term};
-
-    use super::*;
-
-    fn entries(range: std::ops::RangeInclusive<u64>, term: u64) -> Vec<Entry> {
-        let entry = |index| Entry { index: Index(index), term: Term(term), payload: Payload::Noop };
-        range.map(entry).collect()
-    }
-
-    fn state(through: u64, term: u64) -> StateMachine {
-        let mut state = StateMachine::new();
-        for entry in entries(1..=through, term) {
-            state.apply(&entry);
-        }
-        state
-    }
-
-    #[test]
-    fn a_log_goes_on_where_the_checkpoint_ends() {
-        let mut state = state(5, 1);
-        let found = Recovered { entries: entries(1..=9, 1), ..Recovered::default() };
-        assert_eq!(replay(&mut state, found), Ok(()));
-        assert_eq!(state.applied(), Index(9));
-    }
-
-    /// The node crashed after the snapshot became durable, but before its log was reset.
-    #[test]
-    fn a_log_older_than_an_installed_snapshot_is_not_replayed() {
-        for last in [3, 8] {
-            let mut state = state(5, 2);
-            let found = Recovered { entries: entries(1..=last, 1), ..Recovered::default() };
-            assert_eq!(replay(&mut state, found), Ok(()));
-            assert_eq!(state.applied(), Index(5));
-        }
-    }
-
-    #[test]
-    fn a_gap_between_checkpoint_and_log_is_refused() {
-        let base = Position { index: Index(7), term: Term(1) };
-        let found = Recovered { base, entries: entries(8..=9, 1), ..Recovered::default() };
-        assert_eq!(replay(&mut state(5, 1), found), Err(base));
-    }
 }

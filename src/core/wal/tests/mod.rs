@@ -15,6 +15,7 @@ mod damage;
 mod failed_sync;
 mod fetch;
 mod model;
+mod salvage;
 mod trim;
 
 use model::Model;

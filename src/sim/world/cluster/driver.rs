@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_core::floor::Source;
 use quorate_core::raft::{self, Persist, Refusal, RoleKind};
 use quorate_core::replica::{Applied, Apply, Effects, Outcome, Proposal, look_up, recall};
 use quorate_core::store::LogStore;
@@ -358,7 +359,7 @@ impl Cluster {
     }
 
     pub(crate) fn applied(&mut self, id: NodeId, clock_ms: u64, answers: Vec<(Reply, Outcome)>) {
-        self.show_state(id);
+        self.show_state(id, Source::Log);
         for (reply, outcome) in answers {
             self.server().answer_write(id, &reply, outcome);
         }

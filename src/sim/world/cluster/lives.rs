@@ -1,13 +1,13 @@
 //! Starts and crashes of processes, their effect on the disk, and the file `applied` that gives the
 //! next start its floor.
 
-use quorate_core::floor::{Floor, SYNC_INTERVAL};
+use quorate_core::floor::{Applied, Floor, SYNC_INTERVAL, Source};
 use quorate_core::fs::memory::Faults;
 use quorate_core::levels::V0_4;
 use quorate_core::raft::Input;
 use quorate_core::replica::{Mark, Shared};
 use quorate_core::store::StoreError;
-use quorate_core::types::{NodeId, Position};
+use quorate_core::types::NodeId;
 
 use super::Cluster;
 use super::machine::Started;
@@ -19,11 +19,11 @@ use crate::world::queue::Event;
 
 /// The recent contents of the file, each with the true time of its write.
 #[derive(Debug, Default)]
-pub(crate) struct FloorFile(Vec<(u64, Position)>);
+pub(crate) struct FloorFile(Vec<(u64, Applied)>);
 
 impl FloorFile {
-    pub(crate) fn found(&self) -> Option<Position> {
-        self.0.last().map(|(_, position)| *position)
+    pub(crate) fn found(&self) -> Option<Applied> {
+        self.0.last().map(|(_, applied)| *applied)
     }
 
     /// Drops some of the writes that may not have been synced.
@@ -264,10 +264,10 @@ impl Cluster {
     }
 
     /// Publishes and records a new state, before anything is answered from it.
-    pub(crate) fn show_state(&mut self, node: NodeId) {
+    pub(crate) fn show_state(&mut self, node: NodeId, source: Source) {
         self.set_mark(node);
         let Some(process) = &self.machine(node).process else { return };
-        let record = (self.now, process.state.position());
+        let record = (self.now, Applied { entry: process.state.position(), source });
         if self.serves(node) && self.level(node) >= V0_4 {
             self.machine_mut(node).floor_file.0.push(record);
         }
@@ -275,7 +275,7 @@ impl Cluster {
 
     /// Makes a starting node apply its log up to its floor.
     pub(crate) fn replay_to_floor(&mut self, node: NodeId) {
-        self.show_state(node);
+        self.show_state(node, Source::Log);
         let Some(process) = &self.machine(node).process else { return };
         let floor = self.floor(node);
         if floor.is_reached_by(process.state.position()) {

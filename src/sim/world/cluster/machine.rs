@@ -14,7 +14,8 @@ use quorate_core::store::{LogStore, StoreError};
 use quorate_core::types::{
     ClusterId, HardState, Index, Member, Membership, Moment, NodeId, Position, Term,
 };
-use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect};
+use quorate_core::verdict::{self, Evidence, Verdict};
+use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect, scan};
 use quorate_core::watch::{Bounds, Publisher};
 
 use super::checkpoint::Checkpoint;
@@ -187,6 +188,20 @@ impl Machine {
         self.down_us = 0;
     }
 
+    /// Fills a new disk as `quorate restore` does.
+    pub(crate) fn restore(
+        &mut self,
+        state: &StateMachine,
+        knobs: &Knobs,
+    ) -> Result<(), StoreError> {
+        self.checkpoint = Some(Checkpoint::of(state, &self.files));
+        self.fresh = false;
+        let (mut wal, _) = Wal::open(Arc::new(self.fs.clone()), self.log_options(knobs))?;
+        wal.reset(state.position())?;
+        wal.save_hard_state(HardState { term: state.position().term, vote: None })?;
+        wal.sync()
+    }
+
     pub(crate) fn is_up(&self) -> bool {
         self.process.is_some()
     }
@@ -264,11 +279,7 @@ impl Machine {
     pub(crate) fn boot(&mut self, plan: &Plan, now: u64) -> Result<(Process, Started), StoreError> {
         let knobs = &plan.knobs;
         self.set_disk_faults(knobs, Faults::default());
-        let identity =
-            Identity { cluster: ClusterId(7), node: self.id, incarnation: self.incarnation };
-        let segment_bytes = knobs.segment_bytes;
-        let preallocate_bytes = knobs.preallocate_bytes;
-        let options = Options { segment_bytes, preallocate_bytes, identity };
+        let options = self.log_options(knobs);
         // The node loads only the entries that it needs, but the invariants check the whole log.
         let mut all = inspect(&self.fs, &options)?;
         let settled =
@@ -276,8 +287,10 @@ impl Machine {
         let in_pieces = plan.upkeep.loads_in_pieces;
         let bytes = if in_pieces { self.config(plan).piece_bytes() } else { usize::MAX };
         let keep = Keep { after: settled, bytes };
-        let opened = Wal::open_keeping(Arc::new(self.fs.clone()), options, keep);
-        let (mut wal, mut recovered) = opened?;
+        let found = scan(&self.fs, &options, keep)?;
+        let mut state = self.load_state();
+        self.follow_verdict(&found.recovered, &state)?;
+        let (mut wal, mut recovered) = Wal::resume(Arc::new(self.fs.clone()), options, found)?;
         if std::mem::take(&mut self.fresh) && !self.joins {
             let first = Boot::first(membership(plan.nodes));
             wal.save_hard_state(first.hard_state)?;
@@ -288,7 +301,6 @@ impl Machine {
             all = recovered.clone();
         }
         self.epoch += 1;
-        let mut state = self.load_state();
         let boot = Boot {
             hard_state: recovered.hard_state,
             base: recovered.base,
@@ -309,7 +321,7 @@ impl Machine {
         wal.sync()?;
         let started = Started { recovered: all, state: state.position(), raised, reset };
         self.trimmed = boot.base.index.0 > boot.settled.entries;
-        let floor = Floor::at_start(self.floor_file.found(), &boot);
+        let floor = Floor::at_start(self.floor_file.found().map(|it| it.entry), &boot);
         let (replica, shared) = self.replica(plan, boot, now);
         let spill_bytes = plan.storage.map_or(0, |storage| storage.spill_bytes);
         let publisher = Publisher::of(&mut state, bounds(plan), plan.upkeep.history_bytes);
@@ -349,6 +361,33 @@ impl Machine {
             rests_until: None,
         };
         Ok((process, started))
+    }
+
+    /// Fails unless the verdict lets the node start. Checkpoints are lost here, but never damaged, so
+    /// a verdict against one that exists is wrong.
+    fn follow_verdict(&self, log: &Recovered, state: &StateMachine) -> Result<(), StoreError> {
+        let evidence = Evidence {
+            is_initialized: !self.fresh,
+            has_joined: self.joins,
+            log: Ok(Some(log)),
+            checkpoint: Ok(verdict::Checkpoint::of(state, self.id)),
+            applied: self.floor_file.found(),
+        };
+        let what = match verdict::judge(&evidence) {
+            Verdict::Start => return Ok(()),
+            Verdict::Repair { .. } if self.checkpoint.is_none() => return Ok(()),
+            Verdict::Repair { cause, .. } => cause,
+            Verdict::Stop(damage) => damage.to_string(),
+        };
+        Err(StoreError::Damaged { path: "the directory".to_owned(), offset: 0, what })
+    }
+
+    /// The settings of the log on this disk.
+    pub(crate) fn log_options(&self, knobs: &Knobs) -> Options {
+        let identity =
+            Identity { cluster: ClusterId(7), node: self.id, incarnation: self.incarnation };
+        let Knobs { segment_bytes, preallocate_bytes, .. } = *knobs;
+        Options { segment_bytes, preallocate_bytes, identity }
     }
 
     fn replica(&self, plan: &Plan, boot: Boot, now: u64) -> (Replica<Host>, Arc<Shared>) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::capacity::{Capacities, Capacity, Policy};
+use quorate_core::floor::Source;
 use quorate_core::kv::{Changes, Command, StateMachine};
 use quorate_core::levels::V0_4;
 use quorate_core::raft::{Fetch, Input, Install};
@@ -218,7 +219,7 @@ impl Cluster {
         if self.ends_at(id, Point::Replaced) {
             return;
         }
-        self.show_state(id);
+        self.show_state(id, Source::Snapshot);
         self.server().answer_reads(id);
         self.server().publish(id);
         let rest = self.rest();

@@ -10,7 +10,6 @@ use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::plan::Power;
 use crate::world::World;
-use crate::world::cluster::checkpoint::Checkpoint;
 use crate::world::cluster::machine::{Machine, membership};
 use crate::world::cluster::network::Network;
 use crate::world::queue::{Event, Queue};
@@ -80,8 +79,7 @@ impl World {
             let mut machine = Machine::new(&self.cluster.plan, id);
             machine.epoch = epoch;
             if let Some(state) = restored.filter(|_| !machine.joins) {
-                machine.checkpoint = Some(Checkpoint::of(state, &machine.files));
-                machine.fresh = false;
+                machine.restore(state, &self.cluster.plan.knobs).expect("a new disk does not fail");
             }
             self.cluster.machines.insert(id, machine);
         }

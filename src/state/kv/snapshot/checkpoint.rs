@@ -83,6 +83,18 @@ impl StateMachine {
         self.data.map().iter().map(|(_, item)| &item.value).collect()
     }
 
+    /// Loads the keys' large values, and returns the keys whose values cannot be read.
+    #[must_use]
+    pub fn unreadable_keys(&self) -> Vec<Bytes> {
+        if self.current_values().load().is_ok() {
+            return Vec::new();
+        }
+        let keys = self.data.map().iter();
+        keys.filter(|(_, item)| LargeValues::from_iter([&item.value]).load().is_err())
+            .map(|(key, _)| key.bytes())
+            .collect()
+    }
+
     fn checkpoint_form(&self) -> Form {
         if self.history().retention().is_some() { Form::Placed } else { Form::Whole }
     }

@@ -23,16 +23,9 @@ const CACHE: u64 = 4 << 20;
 pub(super) fn open(
     path: &Path,
 ) -> Result<(SledCheckpoints, Option<StateMachine>), CheckpointError> {
-    open_with_log(path, |_| ())
-}
-
-fn open_with_log(
-    path: &Path,
-    replay: fn(&mut StateMachine),
-) -> Result<(SledCheckpoints, Option<StateMachine>), CheckpointError> {
     let deadline = Instant::now() + Duration::from_secs(10);
     loop {
-        match SledCheckpoints::open_with_log(path, CACHE, replay) {
+        match SledCheckpoints::open(path, CACHE) {
             Err(CheckpointError::Store(StoreError::Io { error, .. }))
                 if error.contains("lock") && Instant::now() < deadline =>
             {

@@ -3,6 +3,8 @@
 use quorate_core::kv::{Retention, Spill, ValueStore, Writer};
 
 use super::*;
+use crate::checkpoint::{Loaded, Runs};
+use crate::trial::WithoutRoom;
 
 const MIB: u64 = 1 << 20;
 
@@ -156,14 +158,17 @@ fn a_checkpoint_writes_the_current_values_of_a_damaged_file_again() {
 fn a_lost_value_that_the_log_has_replaced_is_reported_and_can_be_spilled() {
     for harm in HARMS {
         let dir = TempDir::new().unwrap();
-        let (mut store, _) = open(dir.path()).unwrap();
+        let path = dir.path().join("state");
+        let (mut store, _) = open(&path).unwrap();
         let mut state = retaining(MIB);
         put_alike(&mut state, 1, 1_000);
         save(&mut store, &mut state);
         drop(store);
-        harm(&files(dir.path())[0]);
-        let (store, found) = open_with_log(dir.path(), |state| put_alike(state, 1, 1_000)).unwrap();
-        let mut found = found.unwrap();
+        crate::locks::await_release(&path.join("db"));
+        harm(&files(&path)[0]);
+        let loaded = Loaded::records(&path, CACHE, Runs::All, WithoutRoom::Fail).unwrap();
+        let loaded = loaded.with_values(|state| put_alike(state, 1, 1_000)).unwrap();
+        let (store, mut found) = loaded.open(CACHE).unwrap();
         Spill::new(store.values(), 0).add(found.take_replaced()).unwrap();
         assert_eq!(found.history().lost_before(), Some(found.revision()));
     }

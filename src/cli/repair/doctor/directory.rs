@@ -1,0 +1,153 @@
+//! `doctor DIRECTORY`: prints the verdict that a starting node would reach, and changes nothing.
+
+use std::path::Path;
+
+use quorate_core::store::StoreError;
+use quorate_core::types::Index;
+use quorate_core::verdict::Verdict;
+use quorate_node::boot::remedy;
+use serde_json::json;
+
+use super::findings::Findings;
+use crate::cli::args::Common;
+use crate::cli::shared::output::{Failed, exit};
+use crate::cli::shared::unfinished::Unfinished;
+use crate::store::data_dir::{DataDir, DataDirError};
+use crate::store::evidence::{Examined, Examiner};
+use crate::store::{private, trial};
+
+/// Runs `quorate doctor DIRECTORY`.
+///
+/// # Errors
+/// Exit code 76 if the directory is damaged, and 73 if a node is using it. Also any other error
+/// that would prevent a node from starting on it.
+pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
+    let mut findings = Findings::new(common);
+    let data = DataDir::look(path).map_err(|error| unusable(&error))?;
+    data.check_peers().map_err(|error| unusable(&error))?;
+    findings.note(format_args!(
+        "directory   node {} of cluster \"{}\" ({:x}), incarnation {:x}: ok",
+        data.node(),
+        data.cluster(),
+        data.cluster_id(),
+        data.incarnation()
+    ))?;
+    let found = offline(&data, |examiner| examiner.examine())?;
+    findings.note(format_args!("log         {}", describe_log(&found)))?;
+    findings.note(format_args!("checkpoint  {}", describe_checkpoint(&found)))?;
+    findings.problems.extend(problem(&data, &found)?);
+    let exposed = private::exposed(path);
+    for path in &exposed {
+        findings.note(format_args!("access      other users can read {}", path.display()))?;
+    }
+    let details = json!({
+        "node": data.node(), "cluster": data.cluster(), "cluster_id": data.cluster_id(),
+        "last_index": found.log.map_or(Index(0), |log| log.found().last().index),
+        "checkpoint_index": found.checkpoint.map_or(Index(0), |loaded| loaded.state.applied()),
+    });
+    let fine = if exposed.is_empty() {
+        "nothing is wrong with it"
+    } else {
+        "its data is whole, but not private: the next start corrects that"
+    };
+    findings.finish(details, fine, exit::DAMAGED)
+}
+
+/// The failure for a directory that cannot be opened.
+pub(crate) fn unusable(error: &DataDirError) -> Failed {
+    Failed::new(error.exit_code(), "data_directory", error.to_string())
+}
+
+/// Reads a stopped node's directory. A signal meanwhile leaves no temporary copy on the disk.
+pub(crate) fn offline<T>(
+    data: &DataDir,
+    read: impl FnOnce(&Examiner<'_>) -> Result<T, StoreError>,
+) -> Result<T, Failed> {
+    let _copies = trial::places(data.path()).map(|place| Unfinished::make(|| Ok(place)));
+    read(&Examiner::offline(data)).map_err(|error| match error {
+        StoreError::Io { .. } => Failed::new(
+            exit::DISK,
+            "disk",
+            format!("disk error: {error}. The rest was not checked"),
+        ),
+        StoreError::Damaged { .. } | StoreError::Foreign { .. } => {
+            Failed::new(exit::DAMAGED, "damaged", format!("damaged data: {error}"))
+        }
+    })
+}
+
+fn describe_log(found: &Examined) -> String {
+    let log = match (&found.verdict, &found.log) {
+        (Verdict::Stop(damage), _) => return damage.to_string(),
+        (_, None) => return "none yet".to_owned(),
+        (_, Some(log)) => log.found(),
+    };
+    let torn = log.torn.as_ref().map_or(String::new(), |torn| {
+        format!(
+            "; a torn tail at byte {} of {}, which the next start removes",
+            torn.offset, torn.path
+        )
+    });
+    format!(
+        "{} entries after {}, up to {}; term {}: ok{torn}",
+        log.last().index.0 - log.base.index.0,
+        log.base,
+        log.last(),
+        log.hard_state.term
+    )
+}
+
+fn describe_checkpoint(found: &Examined) -> String {
+    match (&found.verdict, &found.checkpoint) {
+        (Verdict::Repair { cause, .. }, _) | (_, Err(cause)) => format!("cannot be used: {cause}"),
+        (_, Ok(loaded)) if loaded.state.applied() == Index(0) => "none yet".to_owned(),
+        (_, Ok(loaded)) => {
+            let summary = loaded.state.summary();
+            format!(
+                "{} keys as of {}, revision {}, state hash {:016x}: ok",
+                summary.keys,
+                loaded.state.position(),
+                summary.revision,
+                summary.hash
+            )
+        }
+    }
+}
+
+/// What is wrong, and what to do.
+fn problem(data: &DataDir, found: &Examined) -> Result<Option<String>, Failed> {
+    let text = match &found.verdict {
+        Verdict::Start => return Ok(damaged_history(found)),
+        Verdict::Stop(damage) => format!("{damage}. {}", remedy(data.node(), data.path())),
+        Verdict::Repair { needs_leader: false, .. } => {
+            "the checkpoint is damaged: start the node, which moves it aside and rebuilds the state \
+             from its log"
+                .to_owned()
+        }
+        Verdict::Repair { needs_leader: true, .. } => {
+            match offline(data, |examiner| Ok(examiner.usable_aside()))? {
+                Some(aside) => format!(
+                    "{} holds the state: start the node, which will use it again",
+                    aside.file_name().unwrap_or_default().display()
+                ),
+                None => "the checkpoint is damaged: start the node, which moves it aside and gets \
+                         the state from its leader. If no other node has the state: try quorate \
+                         recover, or else restore a backup"
+                    .to_owned(),
+            }
+        }
+    };
+    Ok(Some(text))
+}
+
+/// Reads the old values, which a start does not.
+fn damaged_history(found: &Examined) -> Option<String> {
+    let loaded = found.checkpoint.as_ref().ok()?;
+    let history = loaded.state.history();
+    _ = history.verify_from(0);
+    let first = history.lost_before().or(loaded.is_ahead.then(|| history.oldest()))?;
+    Some(format!(
+        "old values are damaged: the node starts and has all keys, but its history begins at \
+         revision {first}. Check the disk"
+    ))
+}

@@ -1,0 +1,135 @@
+//! Builds the newest state that a data directory still gives, for `quorate recover`.
+//!
+//! The result is the state after some entry of the log, without the keys whose values are lost.
+//! Entries after a gap are left out: their outcome may depend on the missing ones.
+
+use std::cmp::Reverse;
+use std::path::Path;
+
+use bytes::Bytes;
+use quorate_core::kv::{Command, StateMachine, WriteOp};
+use quorate_core::store::StoreError;
+use quorate_core::types::{Entry, Index, Payload, Position};
+use quorate_core::verdict::{LogDamage, Verdict};
+use quorate_core::wal::{Keep, Salvaged};
+
+use crate::checkpoint::{CheckpointError, Loaded, Runs};
+use crate::evidence::{Examined, Examiner};
+use crate::sled_db::catching;
+use crate::{aside, logs};
+
+/// What a directory still gives.
+pub struct Salvage {
+    /// The verdict on the directory.
+    pub verdict: Verdict,
+    /// The last entry that the node is known to have had.
+    pub known: Index,
+    /// Whether it may have had later entries, of which nothing is left.
+    pub is_end_unknown: bool,
+    /// The best state.
+    pub best: Rebuilt,
+}
+
+/// A checkpoint with the entries after it.
+pub struct Rebuilt {
+    /// The state, without `lost_keys`.
+    pub state: StateMachine,
+    /// The last entry that the checkpoint covers.
+    pub from: Index,
+    /// The last entry of the log that the state covers.
+    pub to: Position,
+    /// The keys whose values cannot be read.
+    pub lost_keys: Vec<Bytes>,
+}
+
+/// Applies the log to the node's checkpoint. If that leaves something out, also tries the
+/// checkpoints that were set aside, and the log alone.
+///
+/// # Errors
+/// If the log is another node's, or the disk fails.
+pub fn salvage(examiner: &Examiner<'_>) -> Result<Salvage, StoreError> {
+    let Examined { verdict, log, checkpoint, applied } = examiner.examine()?;
+    drop(checkpoint);
+    let dir = examiner.data.path();
+    let entries = match &verdict {
+        Verdict::Start => {
+            examiner.log(Keep::ALL)?.iter().flat_map(|log| &log.found().entries).cloned().collect()
+        }
+        Verdict::Stop(LogDamage::Unreadable(error @ StoreError::Foreign { .. })) => {
+            return Err(error.clone());
+        }
+        Verdict::Repair { .. } | Verdict::Stop(_) => {
+            logs::salvage(dir, &examiner.options.identity)?
+        }
+    };
+    let is_end_unknown = matches!(verdict, Verdict::Stop(_));
+    let end = log.filter(|_| !is_end_unknown).map_or(entries.last(), |log| log.found().last());
+    let newest = applied.map_or(end, |applied| applied.entry.max(end));
+    let own = dir.join("state");
+    let others = aside::found(&own);
+    let mut best = Rebuilt::of(StateMachine::default(), Index(0));
+    for path in [&own].into_iter().chain(&others).map(|it| Some(it.as_path())).chain([None]) {
+        let found = rebuild(examiner, path, &entries)?;
+        best = found.filter(|found| found.rank() > best.rank()).unwrap_or(best);
+        if verdict == Verdict::Start || best.to >= newest && best.lost_keys.is_empty() {
+            break;
+        }
+    }
+    // A log that predates a snapshot may be longer than the state, but is of no use.
+    let is_obsolete = verdict == Verdict::Start && best.from == best.to.index;
+    let known = if is_obsolete { best.to } else { newest.max(best.to) }.index;
+    Ok(Salvage { verdict, known, is_end_unknown, best })
+}
+
+/// Applies the entries to the checkpoint in `path`, or to an empty state. `None` if nothing of the
+/// checkpoint can be used.
+fn rebuild(
+    examiner: &Examiner<'_>,
+    path: Option<&Path>,
+    entries: &Salvaged,
+) -> Result<Option<Rebuilt>, StoreError> {
+    let load =
+        |path| Loaded::records(path, examiner.cache_bytes, Runs::Readable, examiner.without_room);
+    let mut usable = usize::MAX;
+    loop {
+        let mut state = match path.map(load) {
+            None => StateMachine::default(),
+            Some(Ok(loaded)) => loaded.state,
+            Some(Err(CheckpointError::Damaged { .. })) => return Ok(None),
+            Some(Err(CheckpointError::Store(error))) => return Err(error),
+        };
+        let from = state.position();
+        let mut done = 0;
+        let replayed = catching(|| {
+            for entry in entries.after(from).take(usable) {
+                state.apply(entry);
+                state.trim_history();
+                done += 1;
+            }
+        });
+        if replayed.is_ok() {
+            let rebuilt = catching(|| Rebuilt::of(state, from.index)).ok();
+            return Ok(rebuilt.filter(|it| it.state.current_values().load().is_ok()));
+        }
+        // An entry needed a lost value, and is half applied. Begin again, and stop before it.
+        usable = done;
+    }
+}
+
+impl Rebuilt {
+    fn of(mut state: StateMachine, from: Index) -> Self {
+        let to = state.position();
+        let lost_keys = state.unreadable_keys();
+        for key in &lost_keys {
+            let op = WriteOp::Delete { key: key.clone(), return_previous: false };
+            let command = Command::Write { session: 0, id: 0, acked: 0, value_bytes: 0, op };
+            let payload = Payload::Command(command.encode());
+            state.apply(&Entry { term: to.term, index: state.applied().next(), payload });
+        }
+        Self { state, from, to, lost_keys }
+    }
+
+    fn rank(&self) -> (Position, Reverse<usize>) {
+        (self.to, Reverse(self.lost_keys.len()))
+    }
+}

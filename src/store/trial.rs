@@ -1,0 +1,147 @@
+//! A temporary copy of a sled database, to find out what the original holds.
+//!
+//! sled cannot only read. When it opens a database, it overwrites everything after the first record
+//! that it cannot read (`advance_snapshot` in `sled-0.34.7:src/pagecache/snapshot.rs`). So it gets
+//! the original only after the [verdict](quorate_core::verdict).
+
+use std::fs::{DirBuilder, File};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use quorate_core::store::StoreError;
+
+use crate::locks::await_release;
+use crate::presence::inode;
+use crate::sled_db::{SEGMENT_BYTES, io_error};
+use crate::{inodes, private};
+
+/// The space that a copy leaves free: sled completes a segment in it, and one in the original.
+const SPARE_BYTES: u64 = 3 * SEGMENT_BYTES as u64;
+/// The inodes that must be free, for the copy's files and for the rest of a start.
+const SPARE_INODES: u64 = 32;
+
+/// What happens if no disk has room for a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WithoutRoom {
+    /// It is an error.
+    Fail,
+    /// sled gets the original. A node must be able to start on a full disk, to delete data.
+    OpenOriginal,
+}
+
+/// A database that sled may open. Close it before this is dropped, which removes the copy.
+#[derive(Debug)]
+pub(crate) struct Trial {
+    pub(crate) path: PathBuf,
+    is_copy: bool,
+}
+
+/// Where the copy of one of a data directory's databases may be, in order of preference. The names
+/// are fixed, so that the next holder of the directory's lock removes what a killed process left.
+#[must_use]
+pub fn places(data_dir: &Path) -> [PathBuf; 2] {
+    let [device, number] = inode(data_dir).unwrap_or_default();
+    [data_dir.join("trial"), std::env::temp_dir().join(format!("quorate-trial-{device}-{number}"))]
+}
+
+impl Trial {
+    /// Copies a database of a locked data directory. There can be only one copy at a time.
+    pub(crate) fn of(
+        data_dir: &Path,
+        original: &Path,
+        without_room: WithoutRoom,
+    ) -> Result<Self, StoreError> {
+        let failed = |error| io_error("read", original, &error);
+        let files = files(original).map_err(failed)?;
+        let bytes = files.iter().map(|(_, bytes)| bytes).sum::<u64>() + SPARE_BYTES;
+        let places = places(data_dir);
+        places.iter().for_each(|place| drop(std::fs::remove_dir_all(place)));
+        for trial in places.into_iter().filter_map(|place| Self::begin(place, bytes)) {
+            match files.iter().try_for_each(|(name, _)| trial.copy(original, name)) {
+                Err(error) if is_full(&error) => {}
+                copied => return copied.map(|()| trial).map_err(failed),
+            }
+        }
+        let text = format!(
+            "there is no room for a copy: set TMPDIR to a directory with {} MiB free",
+            bytes.div_ceil(1 << 20)
+        );
+        if without_room == WithoutRoom::Fail {
+            return Err(io_error("check", original, &io::Error::other(text)));
+        }
+        log::warn!("disk: {} is opened before it is checked, because {text}", original.display());
+        Ok(Self { path: original.to_owned(), is_copy: false })
+    }
+
+    fn begin(path: PathBuf, bytes: u64) -> Option<Self> {
+        let make = |path: &Path| DirBuilder::new().mode(0o700).create(path).ok();
+        make(&path)?;
+        let trial = Self { path, is_copy: true };
+        make(&trial.path.join("blobs"))?;
+        let disk = rustix::fs::statvfs(&trial.path).ok()?;
+        let has_inodes = inodes::count(&trial.path).is_none_or(|it| it.free >= SPARE_INODES);
+        (has_inodes && disk.f_bavail.saturating_mul(disk.f_frsize) >= bytes).then_some(trial)
+    }
+
+    fn copy(&self, original: &Path, name: &Path) -> io::Result<()> {
+        // Unwritten pages count towards a cgroup's memory limit, and sled syncs the file anyway.
+        const SYNC_EVERY: u64 = 16 << 20;
+        let from = File::open(original.join(name))?;
+        let mut to = private::create_new(&self.path.join(name))?;
+        while io::copy(&mut (&from).take(SYNC_EVERY), &mut to)? == SYNC_EVERY {
+            to.sync_data()?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Trial {
+    fn drop(&mut self) {
+        if self.is_copy {
+            drop(std::fs::remove_dir_all(&self.path));
+        } else {
+            await_release(&self.path.join("db"));
+        }
+    }
+}
+
+/// The names and sizes of sled's own files.
+fn files(database: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
+    let mut files = Vec::new();
+    for folder in ["", "blobs"].map(Path::new) {
+        let entries = match std::fs::read_dir(database.join(folder)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            entries => entries?,
+        };
+        for entry in entries {
+            let name = folder.join(entry?.file_name());
+            let found = database.join(&name).metadata()?;
+            files.extend(found.is_file().then_some((name, found.len())));
+        }
+    }
+    Ok(files)
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_has_sleds_files_replaces_a_leftover_and_goes_away() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in ["state/db", "state/blobs/7", "state/values/1", "trial/snap.1"] {
+            let path = dir.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, name).unwrap();
+        }
+        let trial = Trial::of(dir.path(), &dir.path().join("state"), WithoutRoom::Fail).unwrap();
+        assert_eq!(files(&trial.path).unwrap(), [("db".into(), 8), ("blobs/7".into(), 13)]);
+        drop(trial);
+        assert!(places(dir.path()).iter().all(|place| !place.exists()));
+    }
+}
