@@ -18,7 +18,8 @@ pub fn without_scheme(address: &str) -> (Option<bool>, &str) {
 }
 
 /// Parses an entry of `cluster.peers`.
-pub(super) fn peer_in(entry: &str) -> Option<(NodeId, &str)> {
+#[must_use]
+pub fn peer_in(entry: &str) -> Option<(NodeId, &str)> {
     let (id, address) = entry.split_once('=')?;
     let id = id.parse::<std::num::NonZeroU16>().ok()?;
     address_of(address).is_ok().then_some((NodeId(id.get().into()), address))

@@ -35,7 +35,7 @@ mod secrets;
 mod tests;
 pub mod this_machine;
 
-pub use addresses::without_scheme;
+pub use addresses::{peer_in, without_scheme};
 use check::Check;
 pub use environment::environment;
 pub use hosts::host_fault;
@@ -243,7 +243,7 @@ impl Tls {
 impl Cluster {
     /// The id and the peer address of each member in `cluster.peers`.
     pub fn other_peers(&self) -> impl Iterator<Item = (NodeId, &str)> {
-        self.peers.iter().filter_map(|entry| addresses::peer_in(entry))
+        self.peers.iter().filter_map(|entry| peer_in(entry))
     }
 }
 

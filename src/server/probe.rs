@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use quorate_actors::view::leadership::KnownLeader;
+use quorate_core::types::{ClusterId, Index, Membership};
 use quorate_core::wire::client::{Failure, Status};
 use tokio::sync::watch;
 
@@ -52,6 +53,18 @@ impl Probe {
     #[must_use]
     pub fn leaders(&self) -> Option<watch::Receiver<KnownLeader>> {
         Some(self.0.get()?.actors.gateway.view.leadership.subscribe())
+    }
+
+    /// The cluster's id, the last index in this node's log, and the members at that index. `None`
+    /// also if the node has lost its data directory, where nothing may be saved then.
+    #[must_use]
+    pub fn membership(&self) -> Option<(ClusterId, Index, Membership)> {
+        let Parts { actors, settings, .. } = self.0.get()?;
+        let view = &actors.gateway.view;
+        (!view.shared.is_directory_lost()).then(|| {
+            let raft = view.lock();
+            (settings.cluster_id, raft.last_index, raft.membership.clone())
+        })
     }
 
     /// This node's status.

@@ -231,6 +231,8 @@ async fn commands_and_plain_http_stay_in_the_store_of_the_given_node() {
     }
     let status = ask("status");
     assert_eq!(status.err.matches("another store").count(), 2, "{}", status.text());
+    let doctor = ask("doctor");
+    assert_eq!(doctor.text().matches("keep the data directories of both").count(), 2, "{doctor:?}");
     let head = format!("PUT /v1/kv/order HTTP/1.1\r\nHost: {follower}\r\nConnection: close\r\n");
     let mut stream = std::net::TcpStream::connect(follower).unwrap();
     write!(stream, "{head}Content-Length: 1\r\n\r\n2").unwrap();

@@ -128,6 +128,10 @@ pub struct RestoreArgs {
     /// the same `data_dir`]
     #[arg(long, value_parser = node_id)]
     pub id: Option<u64>,
+    /// Make the configuration's one node a cluster by itself, although it had peers. Use this on
+    /// one machine only
+    #[arg(long)]
+    pub single_node: bool,
     /// Raise the revision by exactly this much [default: to the Unix time in microseconds, which is
     /// above the old cluster's revisions]
     #[arg(long, group = "revision")]

@@ -8,10 +8,12 @@
 //! | `key` | a revision, and `t` for a removal | a `KeyValue` |
 //! | `meta` | `scheduledCompactRev`, `finishedCompactRev` | a revision |
 //! | `lease` | the id | the id and the time to live |
+//! | `members` | the id | a member, as JSON |
 //! | `auth`, `authUsers`, `authRoles` | a setting or a name | see `users.rs` |
 //! | `quorate` | `own` | what a node adds for `quorate restore`; etcd ignores it |
 
 mod bolt;
+mod members;
 mod read;
 mod scan;
 mod stored;

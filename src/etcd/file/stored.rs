@@ -5,6 +5,7 @@ use prost::Message;
 use quorate_core::kv::Access;
 use quorate_core::kv::backup::Head;
 use quorate_core::kv::copy::{HIGHEST_REVISION, Version};
+use quorate_core::types::Membership;
 use serde::{Deserialize, Serialize};
 
 use crate::messages::KeyValue;
@@ -25,6 +26,9 @@ pub struct Own {
     /// Each lease's time to live in milliseconds, which etcd has in seconds.
     pub(super) leases: Vec<(u64, u64)>,
     pub(super) keys_hash: u64,
+    /// The members. Versions before 0.6.0 did not record them.
+    #[serde(default)]
+    pub(super) members: Option<Membership>,
 }
 
 /// `etcd:server/lease/leasepb/lease.proto`

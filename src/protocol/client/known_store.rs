@@ -11,8 +11,9 @@ use std::collections::BTreeMap;
 use super::{Home, Verdict};
 use crate::wire::client::Introduction;
 
-const OTHER_STORE: &str = "the node has another store than the nodes at the given addresses, so \
-                           this advertised address leads to another cluster from here";
+/// The reason for not using an advertised address at which another store answers.
+pub const OTHER_STORE: &str = "the node has another store than the nodes at the given addresses, \
+                               so this advertised address leads to another cluster from here";
 const UNCONFIRMED: &str =
     "no node at the given addresses confirms that this advertised address leads to its store";
 

@@ -58,6 +58,7 @@ use route::Route;
 
 pub use dialing::{Dial, Learning};
 pub use home::{Home, Verdict};
+pub use known_store::OTHER_STORE;
 pub use watching::{Watcher, WatcherAction};
 
 mod book;

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use crate::etcd::{Gateway, b64, quorate};
 
+mod restores;
 mod tls;
 
 /// A folder with a link named `etcd`, in which all commands run.

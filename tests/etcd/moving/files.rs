@@ -1,14 +1,33 @@
 //! Restoring from etcd's files, and restoring a node's snapshots into etcd.
 
+use std::process::Command;
+
 use bytes::Bytes;
 use quorate_core::raft::Random;
 use quorate_etcd::file::EtcdFile;
-use quorate_harness::{Setup, run_with_input, wait_until};
+use quorate_harness::{Setup, run, run_with_input, wait_until};
 use serde_json::json;
 
 use super::etcd::Etcd;
 use super::{add_users, assert_same, contents, everything, fill, log_in, put, restored, revision};
 use crate::etcd::{Gateway, b64, quorate, start};
+
+#[test]
+#[ignore = "needs etcd and etcdctl"]
+fn flags_that_name_no_other_member_do_not_restore_one_of_several_etcd_members() {
+    let etcd = Etcd::start(2);
+    etcd.snapshot(&[]);
+    let dir = etcd.dir.path();
+    let quorate = |line: &str| run(Command::new(quorate()).current_dir(dir).args(line.split(' ')));
+    let flags = format!("etcd --print-config --listen-client-urls=http://{}", etcd.addresses[0]);
+    for list in ["", " --initial-cluster=default=http://localhost:2380"] {
+        std::fs::write(dir.join("config.toml"), quorate(&format!("{flags}{list}")).success())
+            .unwrap();
+        let refused = quorate("restore snapshot.db --after-loss");
+        assert!(refused.code == Some(78) && refused.err.contains("n2 at 127."), "{refused:?}");
+    }
+    quorate("restore snapshot.db --after-loss --single-node").success();
+}
 
 #[test]
 #[ignore = "needs etcd and etcdctl"]

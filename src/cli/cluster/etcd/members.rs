@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_actors::lifecycle::is_announced;
-use quorate_core::types::{ClusterId, NodeId};
+use quorate_core::types::{ClusterId, Membership, NodeId};
 use quorate_core::wire::client::MemberInfo;
 use serde::Deserialize;
 use ureq::Agent;
@@ -14,9 +14,11 @@ use ureq::Agent;
 use super::addresses::{Url, preferred};
 use super::given::Given;
 use super::refused;
+use super::saved::restorable;
 use crate::cli::shared::config_file::LOCAL_CONFIG;
 use crate::cli::shared::connect::refusal::plain;
 use crate::cli::shared::output::{Failed, exit};
+use crate::config::peer_in;
 use crate::store::data_dir::DataDir;
 use crate::store::first_start::FirstStartFile;
 
@@ -31,7 +33,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(super) struct Place {
     pub(super) cluster: String,
     pub(super) id: NodeId,
-    /// `cluster.peers`, for a node that founds a cluster.
+    /// `cluster.peers`: the other nodes that found a cluster with this one.
     pub(super) peers: Vec<String>,
     /// The id and the client addresses of the cluster that a new node joins.
     pub(super) joins: Option<ClusterId>,
@@ -66,13 +68,27 @@ impl Place {
             owner.map_err(|it| Failed::new(it.exit_code(), "data_directory", it.to_string()))?;
         let has_begun = !FirstStartFile::of(data_dir).exists() && data_dir.join("log").exists();
         let Some((cluster, id)) = owner.filter(|_| has_begun) else { return Ok(None) };
-        // Keep the saved lists of other nodes. Without them, the file that is saved next would
-        // found or restore a cluster of one node.
+        // The saved lists apply until the node has read the members from its log.
         let saved = std::fs::read_to_string(data_dir.join(LOCAL_CONFIG)).unwrap_or_default();
         let saved: toml::Table = saved.parse().unwrap_or_default();
         let list = |key: &str| saved.get("cluster")?.get(key)?.clone().try_into().ok();
-        let [peers, join] = ["peers", "join"].map(|key| list(key).unwrap_or_default());
+        let [mut peers, join]: [Vec<String>; 2] =
+            ["peers", "join"].map(|key| list(key).unwrap_or_default());
+        // A member that was added with a malformed address must not keep this node from starting.
+        peers.retain(|entry| peer_in(entry).is_some_and(|(other, _)| other != id));
         Ok(Some(Self { peers, join, ..Self::new(cluster, id) }))
+    }
+
+    /// This node's place among these members. If a restore would leave it out, it can only join.
+    pub(super) fn among(&self, membership: &Membership) -> Self {
+        let mut place = Self::new(self.cluster.clone(), self.id);
+        let members = restorable(membership);
+        let others = members.iter().filter(|it| it.id != self.id);
+        match members.iter().any(|it| it.id == self.id) {
+            true => place.peers = others.map(|it| format!("{}={}", it.id, it.peer)).collect(),
+            false => place.join = others.map(|it| it.client.clone()).collect(),
+        }
+        place
     }
 
     /// The place of a founding node. Ids follow the order of the names, so all founders agree on
@@ -151,6 +167,11 @@ struct List {
     cluster: String,
     cluster_id: ClusterId,
     members: Vec<MemberInfo>,
+}
+
+/// The cluster of the node at a peer URL, if it answers.
+pub(crate) fn cluster_at(agent: &Agent, url: &str) -> Option<ClusterId> {
+    ask(agent, &Url::parse("initial-cluster", url).ok()?).ok().map(|list| list.cluster_id)
 }
 
 fn ask(agent: &Agent, url: &Url) -> Result<List, String> {

@@ -10,6 +10,7 @@ mod fixtures;
 mod flags;
 mod given;
 mod members;
+pub(crate) mod saved;
 mod security;
 mod settings;
 mod table;
@@ -21,43 +22,16 @@ mod yaml;
 use std::ffi::OsString;
 use std::path::Path;
 
-use quorate_core::types::ClusterId;
-
 use self::given::Given;
+pub(crate) use self::members::cluster_at;
+pub(super) use self::saved::FromFlags;
 use self::translation::Translation;
 use super::node::{self, Launch, NodeLog};
 use crate::cli::args::{Common, NodeArgs};
 use crate::cli::shared::config_file::LOCAL_CONFIG;
-use crate::cli::shared::out_file::OutFile;
 use crate::cli::shared::output::{Failed, exit, print_bytes, print_line, warn};
 use crate::config::{Config, Warning, keys};
-
-/// What a node gets from etcd's flags, in addition to its configuration.
-pub(super) struct FromFlags {
-    /// The cluster that a new member joins.
-    pub(super) joins: Option<ClusterId>,
-    text: String,
-}
-
-impl FromFlags {
-    /// Saves the configuration for the other commands. A failure is not fatal, because a node on a
-    /// full disk must still start.
-    pub(super) fn save(&self, data_dir: &Path) {
-        let path = data_dir.join(LOCAL_CONFIG);
-        if std::fs::read_to_string(&path).is_ok_and(|saved| saved == self.text) {
-            return;
-        }
-        if path.exists() && !quorate_node::founding::is_from_flags(&path) {
-            return log::warn!(
-                "node: {} was not generated from etcd's flags, so it is not overwritten",
-                path.display()
-            );
-        }
-        if let Err(error) = OutFile::replace(&path, self.text.as_bytes()) {
-            log::warn!("node: cannot save {} for other commands: {error}", path.display());
-        }
-    }
-}
+use crate::store::data_dir::refuse_unfinished;
 
 /// Rewrites the arguments of a program named `etcd`, or of `quorate etcd`, to
 /// `quorate etcd -- FLAGS`. None of the flags is Quorate's own option, although some have the same
@@ -93,6 +67,8 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     let mut notes = table::judge(&given)?;
     if !prints {
         refuse_etcds_data(&given)?;
+        // Otherwise a member that once joined would first try to join again.
+        refuse_unfinished(&translation::data_dir(&given)?).map_err(quorate_node::Error::from)?;
     }
     let translation = Translation::of(&given, prints, &mut notes)?;
     let text = translation.text();
@@ -107,8 +83,8 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     node::log_warnings(&warnings);
     // A reload reads the saved file.
     let common = Common { config: Some(translation.data_dir.join(LOCAL_CONFIG)), ..common.clone() };
-    let etcd = Some(FromFlags { joins: translation.place.joins, text });
-    let launch = Launch { config, id: translation.place.id, log, signals, etcd };
+    let id = translation.place.id;
+    let launch = Launch { config, id, log, signals, etcd: Some(FromFlags::new(translation)) };
     node::serve(&common, &NodeArgs::default(), launch)
 }
 

@@ -14,7 +14,7 @@ use crate::config::keys::{Kind, find};
 const REQUEST_OVERHEAD: u64 = 512 << 10;
 
 /// The sections of a configuration.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Settings(pub(super) Table);
 
 impl Settings {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use quorate_core::types::{ClusterId, Index, Membership};
 use quorate_net::tls::{Files, Keyring, Pair, Role};
-use quorate_node::founding::FROM_FLAGS;
 use toml::{Table, Value};
 use ureq::Agent;
 use ureq::tls::TlsConfig;
@@ -12,6 +12,7 @@ use ureq::tls::TlsConfig;
 use super::addresses::{Listening, Url, preferred, urls};
 use super::given::Given;
 use super::members::{self, Place};
+use super::saved::{self, Origin};
 use super::security::{self, Side};
 use super::settings::{self, Settings};
 use super::{fixtures, refused};
@@ -28,6 +29,9 @@ pub(super) struct Translation {
     pub(super) place: Place,
     settings: Settings,
     addresses: Addresses,
+    origin: Origin,
+    /// The peer addresses of the other members in `--initial-cluster`.
+    named: Vec<String>,
 }
 
 struct Addresses {
@@ -121,7 +125,8 @@ impl Translation {
         let mut settings = Settings::default();
         settings::translate(given, &mut settings, notes)?;
         security::translate(given, sides.each_ref().map(Option::as_ref), &mut settings)?;
-        let place = match stored {
+        let is_listed = prints && stored.is_none() && !listed.is_empty();
+        let mut place = match stored {
             Some(place) => place,
             None => first_place(given, &listed, &addresses.peer, sides[1].as_ref())?,
         };
@@ -139,18 +144,35 @@ impl Translation {
             }
         }
         settings.set("etcd.name", name);
-        let mut translation = Self { data_dir, place, settings, addresses };
-        translation.add_cluster_and_node();
-        Ok(translation)
+        // This node may have moved to the original address of another member.
+        place.peers.retain(|other| !other.ends_with(&format!("={}", addresses.peer.address())));
+        let origin = if is_listed { Origin::Listed } else { Origin::Unconfirmed };
+        let others = listed.iter().filter(|(other, _)| *other != name);
+        let named = others.map(|(_, url)| url.address()).collect();
+        Ok(Self { data_dir, place, settings, addresses, origin, named })
     }
 
-    fn add_cluster_and_node(&mut self) {
-        let Self { data_dir, place, settings, addresses } = self;
-        let Addresses { clients, peers, probes, client, peer } = addresses;
+    /// The configuration that the node starts with.
+    pub(super) fn text(&self) -> String {
+        self.text_at(&self.place, &self.addresses.peer.address(), &self.origin)
+    }
+
+    /// The configuration with the members that the node knew when its log ended at `index`.
+    pub(super) fn text_with(&self, cluster: ClusterId, index: Index, all: &Membership) -> String {
+        let place = self.place.among(all);
+        // The members' files give one cluster only if they spell each address the same way.
+        let own = all.member(place.id).filter(|_| !place.peers.is_empty());
+        let peer = own.map_or_else(|| self.addresses.peer.address(), |own| own.peer.clone());
+        let members = saved::describe(&saved::restorable(all));
+        self.text_at(&place, &peer, &Origin::Followed { cluster, index, members })
+    }
+
+    fn text_at(&self, place: &Place, peer: &str, origin: &Origin) -> String {
+        let Self { data_dir, addresses, named, .. } = self;
+        let Addresses { clients, peers, probes, client, .. } = addresses;
+        let mut settings = self.settings.clone();
         settings.set("cluster.name", &*place.cluster);
         settings.list("cluster.join", place.join.clone());
-        // This node may have moved to the original address of another member.
-        place.peers.retain(|other| !other.ends_with(&format!("={}", peer.address())));
         settings.list("cluster.peers", place.peers.clone());
         if !place.peers.is_empty() {
             settings.set("cluster.first_start_wait_ms", FIRST_START_WAIT_MS);
@@ -163,17 +185,14 @@ impl Translation {
             ("client", clients.own().address().into()),
             ("client_advertise", client.address().into()),
             ("peer", peers.own().address().into()),
-            ("peer_advertise", peer.address().into()),
+            ("peer_advertise", peer.into()),
             ("data_dir", (*data_dir.to_string_lossy()).into()),
             // The flags name each address, so none is exposed by accident.
             ("insecure_listen", true.into()),
         ];
         let node: Table = node.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         settings.0.insert("node".to_owned(), vec![node].into());
-    }
-
-    pub(super) fn text(&self) -> String {
-        format!("{FROM_FLAGS}\n\n{}", self.settings.0)
+        format!("{}\n\n{}", saved::heading(origin, named), settings.0)
     }
 }
 

@@ -98,7 +98,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     let (joins, reread) = match &etcd {
         Some(etcd) => {
             founding::discard_unused(&config, node, &[])?;
-            (etcd.joins, None)
+            (etcd.joins(), None)
         }
         None => {
             access::prepare_node(&config, &common.trust)?;
@@ -108,7 +108,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     raise_open_files_limit();
     allocator::begin();
     let mut start = boot::prepare(&config, node, joins, Share::All, reread)?;
-    etcd.iter().for_each(|etcd| etcd.save(&node.data_dir));
+    etcd.iter().for_each(FromFlags::save);
     allocator::fit(start.settings.room.memory_bytes);
     reloads.serve(common.clone(), config.clone(), id, log, tls.clone()).map_err(no_signals)?;
     start.settings.tls = tls;
@@ -126,7 +126,11 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     let probe = Probe::default();
     let stop = systemd::report_until(&probe, stop.started());
     let run = quorate_server::run::run(start, first_start, listeners, &probe, stop);
-    Ok(system.block_on(run).map_err(quorate_node::Error::from)?)
+    let ended = match etcd {
+        Some(etcd) => system.block_on(etcd.follow_during(&probe, run)),
+        None => system.block_on(run),
+    };
+    Ok(ended.map_err(quorate_node::Error::from)?)
 }
 
 /// The id of the cluster that the node joins, if it is new and does not found one.

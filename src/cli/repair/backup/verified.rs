@@ -6,6 +6,7 @@ use std::path::Path;
 
 use quorate_core::kv::backup::{Head, Reader};
 use quorate_core::kv::{Outline, Record, StateMachine};
+use quorate_core::types::Membership;
 
 use super::etcd::{Input, Snapshot, bytes_bar};
 use super::input::{Opened, open};
@@ -64,6 +65,14 @@ impl<'a> Verified<'a> {
         };
         let (head, outline) = copied.map_err(|error| not_read(path, error))?;
         Ok((verified(head, contents), outline))
+    }
+
+    /// The old cluster's members, given the `state` that was read. It is empty if they are unknown.
+    pub(crate) fn membership(&self, state: &Outline) -> Membership {
+        match &self.contents {
+            Contents::Etcd(snapshot) => snapshot.file.membership(),
+            _ => state.membership().cloned().unwrap_or_default(),
+        }
     }
 
     /// Whether the file's format holds a history.

@@ -1,11 +1,12 @@
 //! `doctor` for a cluster: its health, with what to do about each fault.
 
+use quorate_core::client::OTHER_STORE;
 use quorate_core::health::{Condition, MemberHealth, Verdict, alarms, quorum};
 use quorate_core::wire::client::{MemberInfo, Status};
 
 use super::findings::Findings;
 use super::metrics::Scrapes;
-use super::moved;
+use super::{moved, strangers};
 use crate::cli::args::Common;
 use crate::cli::cluster::status::{Answer, Survey, admitted, as_json, role};
 use crate::cli::shared::config_file::found_config;
@@ -31,8 +32,15 @@ const MTU: &str = "if small messages arrive and large ones do not, check the MTU
 /// # Errors
 /// Exit code 69 without a leader or a quorum, and 1 for any other problem.
 pub async fn cluster(common: &Common) -> Result<(), Failed> {
-    let survey = Survey::take(common).await?;
+    let mut survey = Survey::take(common).await?;
     admitted(&survey.answers)?;
+    if survey.health.split.is_none()
+        && let Some(split) = strangers::find(common, &survey).await
+    {
+        survey.health.split = Some(split);
+        survey.health.verdict = Verdict::Split;
+        survey.health.may_lose = None;
+    }
     let mut findings = Findings::new(common);
     notes(&survey).iter().try_for_each(|line| findings.note(line))?;
     let scrapes = Scrapes::take(&survey).await;
@@ -108,6 +116,13 @@ async fn problems(
 fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<String> {
     let MemberInfo { id, client, peer, .. } = &it.member;
     let own = survey.report_of(*id);
+    let mut answers = survey.answers.iter().filter(|answer| answer.address == *client);
+    if answers.any(|answer| answer.status.as_ref().is_err_and(|why| why == OTHER_STORE)) {
+        return Some(format!(
+            "n{id}'s address {client} leads to another cluster from here: check that address, and \
+             keep the data directories of both clusters"
+        ));
+    }
     let start = format!(
         "n{id} at {client} does not answer: start it (quorate node --id {id}), or read in its log why it exits"
     );

@@ -6,6 +6,7 @@ mod directory;
 mod findings;
 mod metrics;
 mod moved;
+mod strangers;
 
 pub use cluster::cluster;
 pub use directory::directory;

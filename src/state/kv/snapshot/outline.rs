@@ -46,6 +46,12 @@ impl Outline {
         outline
     }
 
+    /// See [`StateMachine::membership`].
+    #[must_use]
+    pub fn membership(&self) -> Option<&Membership> {
+        self.state.membership()
+    }
+
     /// The tokens and users.
     #[must_use]
     pub fn access(&self) -> &Access {

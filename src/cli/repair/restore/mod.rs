@@ -12,7 +12,9 @@ use quorate_core::wal::Keep;
 use quorate_node::founding::lock_if_unused;
 use quorate_node::settings::{cluster_id, membership, quota_bytes};
 
+use self::members::Evidence;
 use crate::cli::args::{Common, RestoreArgs};
+use crate::cli::cluster::etcd::saved::describe;
 use crate::cli::repair::backup::Source;
 use crate::cli::repair::backup::etcd::Snapshot;
 use crate::cli::repair::backup::verified::Verified;
@@ -24,15 +26,17 @@ use crate::store::data_dir::{DataDir, DataDirError, Wanted};
 use crate::store::logs;
 use crate::store::restoring::{self, Restoring};
 
+mod members;
+
 /// The size of sled's cache. A restore never reads what it has written.
 const CACHE_BYTES: u64 = 8 << 20;
 
 /// Runs `quorate restore`.
 ///
 /// # Errors
-/// If the backup is damaged, a data directory is not empty, or a write fails.
+/// If the backup is damaged, the members are in doubt, a data directory is not empty, or a write fails.
 pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
-    let config = load(common)?;
+    let config = new_config(common, args)?;
     let mut nodes = targets(&config, args.id)?;
     let again = nodes.iter().any(|node| restoring::is_marked(&node.data_dir));
     if !again {
@@ -43,6 +47,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let history_bytes = if asked == Some(0) { config.storage.history_bytes } else { 0 };
     let source = Source::new(&args.file, &args.identity, args.to.clone());
     let (backup, state) = Verified::read(common, &source, first_dir, history_bytes)?;
+    check_members(common, args, &config, &backup, &state)?;
     let jump = jump(asked, state.summary().revision)?;
     if let Some(snapshot) = backup.of_etcd() {
         check_etcds(common, args, &config, snapshot, &state)?;
@@ -72,6 +77,8 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
         let dir = node.data_dir.display();
         print_line(format_args!("n{}: {keys} keys in {dir}, revision {revision}", node.id))?;
     }
+    let members = describe(&membership(&config).members);
+    print_line(format_args!("the members of the new cluster {:016x}: {members}", cluster.0))?;
     if history.is_some() {
         print_line(format_args!("the history begins at revision {}", state.oldest_revision()))?;
     }
@@ -83,6 +90,37 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
         warn_of_wrong_clock(common, revision);
     }
     print_line("start the nodes: they are a new cluster, and the old one's sessions are gone")
+}
+
+/// The configuration of the new cluster.
+fn new_config(common: &Common, args: &RestoreArgs) -> Result<Config, Failed> {
+    let mut config = load(common)?;
+    if args.single_node {
+        if config.nodes.len() > 1 {
+            return Err(Failed::usage(format!(
+                "--single-node needs a configuration with one [[node]]: remove the others from {}",
+                config.name()
+            )));
+        }
+        config.cluster.peers.clear();
+    }
+    Ok(config)
+}
+
+fn check_members(
+    common: &Common,
+    args: &RestoreArgs,
+    config: &Config,
+    backup: &Verified<'_>,
+    state: &Outline,
+) -> Result<(), Failed> {
+    let old = backup.membership(state);
+    let evidence = Evidence::new(config, common.config_file(), &backup.head, old);
+    if !args.single_node {
+        evidence.check()?;
+    }
+    evidence.warning().iter().for_each(|text| warn(common.json(), text));
+    Ok(())
 }
 
 /// Checks that a file from etcd fits, and that the operator has chosen whether to keep its revision.

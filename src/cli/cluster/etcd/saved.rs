@@ -1,0 +1,169 @@
+//! The `config.toml` that a node with etcd's flags keeps in its data directory, for other commands.
+//!
+//! Its list of members follows the cluster's, because `restore` founds a cluster from it. Comments
+//! at its top say where that list comes from. They are not keys, so older versions read the file.
+
+use std::convert::Infallible;
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_core::types::{ClusterId, Index, Member, MemberRole, Membership};
+use quorate_node::founding::{FROM_FLAGS, is_from_flags};
+use quorate_server::run::Probe;
+
+use super::translation::Translation;
+use crate::cli::shared::config_file::LOCAL_CONFIG;
+use crate::cli::shared::out_file::OutFile;
+
+const INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+const LISTED: &str = "# The members are those of --initial-cluster.";
+const FOLLOWED: &str = "# The members of cluster ";
+const ALSO_NAMED: &str = "# --initial-cluster names a peer at ";
+
+/// Where a configuration's list of members comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A person wrote it.
+    Written,
+    /// `--print-config` took it from `--initial-cluster`.
+    Listed,
+    /// A running node saved it when its log ended at `index`. `members` is from [`describe`].
+    Followed { cluster: ClusterId, index: Index, members: String },
+    /// It is a default, or left from an earlier start. Version 0.5.0 made only such lists.
+    Unconfirmed,
+}
+
+impl Origin {
+    pub(crate) fn of(file: &Path) -> Self {
+        let text = read(file);
+        let mut lines = text.lines();
+        match (lines.next(), lines.next().unwrap_or_default()) {
+            (Some(FROM_FLAGS), LISTED) => Self::Listed,
+            (Some(FROM_FLAGS), line) => Self::followed(line).unwrap_or(Self::Unconfirmed),
+            _ => Self::Written,
+        }
+    }
+
+    fn followed(line: &str) -> Option<Self> {
+        let (cluster, rest) = line.strip_prefix(FOLLOWED)?.split_once(" at entry ")?;
+        let (index, members) = rest.split_once(": ")?;
+        Some(Self::Followed {
+            cluster: ClusterId(u64::from_str_radix(cluster, 16).ok()?),
+            index: Index(index.parse().ok()?),
+            members: members.to_owned(),
+        })
+    }
+}
+
+/// The comments at the top of the file. `named` has the other peers of `--initial-cluster`.
+pub(super) fn heading(origin: &Origin, named: &[String]) -> String {
+    let mut lines = vec![FROM_FLAGS.to_owned()];
+    match origin {
+        Origin::Listed => lines.push(LISTED.to_owned()),
+        Origin::Followed { cluster, index, members } => {
+            lines.push(format!("{FOLLOWED}{:016x} at entry {}: {members}", cluster.0, index.0));
+            lines.extend(named.iter().map(|peer| format!("{ALSO_NAMED}{peer}")));
+        }
+        Origin::Written | Origin::Unconfirmed => {}
+    }
+    lines.join("\n")
+}
+
+/// The other peer addresses in the flags of the node that has saved this file.
+pub(crate) fn named_peers(file: &Path) -> Vec<String> {
+    read(file).lines().filter_map(|line| line.strip_prefix(ALSO_NAMED)).map(Into::into).collect()
+}
+
+/// Reading a pipe a second time could block forever.
+fn read(file: &Path) -> String {
+    file.is_file().then(|| std::fs::read_to_string(file).ok()).flatten().unwrap_or_default()
+}
+
+/// The members that a restore brings back: the voters, and the learners that have started and will
+/// be promoted automatically. A member that never ran could cost the new cluster its quorum.
+pub(crate) fn restorable(membership: &Membership) -> Vec<Member> {
+    let counts = |member: &&Member| match member.role {
+        MemberRole::Voter => true,
+        MemberRole::Learner => member.client != member.peer,
+        MemberRole::Standby | MemberRole::Leaving => false,
+    };
+    membership.members.iter().filter(counts).cloned().collect()
+}
+
+/// Lists members with their peer addresses.
+pub(crate) fn describe(members: &[Member]) -> String {
+    let each: Vec<_> = members.iter().map(|it| format!("n{} at {}", it.id, it.peer)).collect();
+    each.join(", ")
+}
+
+/// What a node gets from etcd's flags, in addition to its configuration.
+pub(in crate::cli::cluster) struct FromFlags {
+    translation: Translation,
+    /// The membership in the file; `None` until the node knows one.
+    saved: Option<Membership>,
+}
+
+impl FromFlags {
+    pub(super) fn new(translation: Translation) -> Self {
+        Self { translation, saved: None }
+    }
+
+    /// The cluster that a new member joins.
+    pub(in crate::cli::cluster) fn joins(&self) -> Option<ClusterId> {
+        self.translation.place.joins
+    }
+
+    /// Saves the configuration that the node starts with.
+    pub(in crate::cli::cluster) fn save(&self) {
+        self.write(&self.translation.text());
+    }
+
+    /// Runs a node, and saves each change of its cluster's members.
+    pub(in crate::cli::cluster) async fn follow_during<T>(
+        mut self,
+        probe: &Probe,
+        node: impl Future<Output = T>,
+    ) -> T {
+        let ended = tokio::select! {
+            ended = node => ended,
+            never = self.follow(probe) => match never {},
+        };
+        self.update(probe);
+        ended
+    }
+
+    async fn follow(&mut self, probe: &Probe) -> Infallible {
+        loop {
+            tokio::time::sleep(if self.update(probe) { INTERVAL } else { RETRY_INTERVAL }).await;
+        }
+    }
+
+    /// Returns false if the file could not be written.
+    fn update(&mut self, probe: &Probe) -> bool {
+        let Some((cluster, index, membership)) = probe.membership() else { return true };
+        if membership.members.is_empty() || self.saved.as_ref() == Some(&membership) {
+            return true;
+        }
+        let is_done = self.write(&self.translation.text_with(cluster, index, &membership));
+        self.saved = is_done.then_some(membership);
+        is_done
+    }
+
+    /// Returns false after a failure. That is not fatal: a node on a full disk must still run.
+    fn write(&self, text: &str) -> bool {
+        let path = self.translation.data_dir.join(LOCAL_CONFIG);
+        let name = path.display();
+        // The file is not synced, so a power cut may leave it empty.
+        if path.metadata().is_ok_and(|file| file.len() > 0) && !is_from_flags(&path) {
+            log::warn!(
+                "node: {name} was not generated from etcd's flags, so it is not overwritten"
+            );
+            return true;
+        }
+        OutFile::replace(&path, text.as_bytes())
+            .inspect_err(|error| log::warn!("node: cannot save {name} for other commands: {error}"))
+            .is_ok()
+    }
+}
