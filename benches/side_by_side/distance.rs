@@ -7,6 +7,7 @@ use crate::etcd_cluster::EtcdCluster;
 use crate::servers::Servers;
 use crate::stores::{Store, wire_load};
 use crate::table::{LOADS, Load, median};
+use crate::targets::Target;
 use crate::{json_of, quorate};
 
 const ROUND_TRIPS_MS: [u64; 3] = [30, 80, 150];
@@ -25,9 +26,9 @@ pub(crate) async fn compare(rounds: u64, seconds: u64) -> io::Result<()> {
         for (store, mut servers) in [(Store::Quorate, ours), (Store::Etcd, theirs)] {
             // These puts wait for the first election, and write the keys that are read.
             json_of(Store::Etcd.load(&servers, LOADS[3], 3, true));
-            servers.choose_leader().await?;
+            store.direct(&mut servers, Target::Leader).await?;
             let at_leader = cells(&servers, rounds, seconds);
-            servers.choose_follower().await?;
+            store.direct(&mut servers, Target::Follower).await?;
             let at_follower = cells(&servers, rounds, seconds);
             println!("| {ms} ms | {} | {at_leader} | {at_follower} |", store.name());
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::servers::Servers;
 use crate::stores::{BOTH, Store, wire_load};
 use crate::table::{LOADS, Load, Runs, Sample, ratio};
+use crate::targets::Target;
 use crate::threads::{self, Costs};
 use crate::wire::{PAGE_ENTRIES, Watchers, fill_list};
 use crate::{Plan, json_of, sample_of};
@@ -71,7 +72,7 @@ impl Row {
         servers: &mut Servers,
         seconds: u64,
     ) -> io::Result<()> {
-        let leader = servers.choose_leader().await?;
+        let leader = store.direct(servers, Target::Leader).await?;
         let mut watchers = None;
         if self.load.operation == EVENTS.operation {
             watchers = Some(Watchers::open(&servers.endpoints[0], self.load).await?);
@@ -136,7 +137,7 @@ pub(crate) async fn start(store: Store) -> io::Result<Servers> {
     // The Go program writes the keys before its first gets.
     let gets = Client::Go.loads().find(|load| load.operation == "get").expect("gets are measured");
     json_of(Store::Etcd.load(&servers, gets, 1, true));
-    servers.choose_leader().await?;
+    store.direct(&mut servers, Target::Leader).await?;
     Ok(servers)
 }
 

@@ -14,6 +14,7 @@ use crate::objects::Objects;
 use crate::quorate;
 use crate::servers::Servers;
 use crate::stores::Store;
+use crate::targets::Target;
 use crate::wire::Gateway;
 
 const PATIENCE: Duration = Duration::from_secs(1_800);
@@ -64,7 +65,7 @@ pub(crate) async fn run(store: Store, nodes: u64, megabytes: u64, seconds: u64) 
     let quota = if store == Store::Etcd { 3 * bytes } else { bytes + bytes / 4 + (64 << 20) };
     let mut servers = start(store, nodes, Some(quota)).await?;
     println!("| {}, {nodes} x {megabytes} MB | |\n|---|---|", store.name());
-    servers.choose_leader().await?;
+    store.direct(&mut servers, Target::Leader).await?;
     let node = Grpc::at(&servers.endpoints[0]).await;
     let objects = timed("the first load", Objects::create(&node, bytes)).await;
     let seen = objects.update(&servers.endpoints[0], Duration::from_secs(seconds)).await;

@@ -5,6 +5,7 @@ use std::io;
 use crate::servers::Servers;
 use crate::stores::{Store, wire_load};
 use crate::table::{LOADS, Load, Runs, Sample, ratio};
+use crate::targets::Target;
 use crate::wire::fill_list;
 use crate::{Plan, json_of, sample};
 
@@ -32,7 +33,7 @@ pub(crate) async fn compare(rounds: u64, seconds: u64, megabytes: u64) -> io::Re
         for puts in PUTS {
             let mut runs = Runs::default();
             for _ in 0..rounds {
-                servers.choose_leader().await?;
+                store.direct(&mut servers, Target::Leader).await?;
                 measure_round(&servers, puts, seconds, &mut runs);
             }
             print_row(store, puts, &runs);
@@ -55,7 +56,7 @@ async fn start(store: Store, megabytes: u64) -> io::Result<Servers> {
     fill_list(&servers.endpoints[0], entries, VALUE_BYTES).await?;
     // Run a warm-up load. Work left over from writing the list would otherwise slow the first run
     // without lists.
-    servers.choose_leader().await?;
+    store.direct(&mut servers, Target::Leader).await?;
     json_of(wire_load("gRPC", &servers, PUTS[0], 1 + megabytes / 200));
     Ok(servers)
 }

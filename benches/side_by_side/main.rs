@@ -5,6 +5,7 @@
 //! $ apt-get install etcd-server golang-go golang-etcd-server-dev libzookeeper-java default-jre-headless redis-server
 //! $ cargo bench --features jemalloc --bench side_by_side                       # 5 rounds of 5 seconds
 //! $ cargo bench --features jemalloc --bench side_by_side -- 1 2 --json out.json
+//! $ cargo bench --features jemalloc --bench side_by_side -- targets 3 2        # where each store is fastest
 //! $ cargo bench --features jemalloc --bench side_by_side -- etcd-api 3 2       # etcd's clients on both
 //! $ cargo bench --features jemalloc --bench side_by_side -- distance 1 3       # nodes 30 to 150 ms apart
 //! $ cargo bench --features jemalloc --bench side_by_side -- lists 3 5 1000     # puts beside lists of 1,000 MB
@@ -14,9 +15,10 @@
 //! $ cargo bench --features jemalloc --bench side_by_side -- large 3 4000 330   # nodes, MB, seconds; also large-etcd
 //! ```
 //!
-//! In each round, all stores run and are loaded one at a time. etcd's load comes from a program
-//! that uses its Go client (`etcd_load/`) and mimics its own load tool. Quorate's comes from
-//! `quorate bench`, and the others' over plain sockets (`wire/`). Data goes under `TMPDIR`.
+//! In each round, all stores run and are loaded one at a time, each at its leader. etcd's load
+//! comes from a program that uses its Go client (`etcd_load/`) and mimics its own load tool.
+//! Quorate's comes from `quorate bench`, and the others' over plain sockets (`wire/`). Data goes
+//! under `TMPDIR`.
 //!
 //! | variable | names |
 //! |---|---|
@@ -39,6 +41,7 @@ mod process;
 mod servers;
 mod stores;
 mod table;
+mod targets;
 mod threads;
 mod wire;
 
@@ -51,6 +54,7 @@ use serde_json::Value;
 use servers::{Servers, Used};
 use stores::Store;
 use table::{LOADS, LONG, LONG_SECONDS, Load, Runs, Sample};
+use targets::Target;
 use wire::Ask;
 
 /// The number of keys, each 8 bytes long.
@@ -90,6 +94,7 @@ async fn main() -> io::Result<()> {
     }
     match mode {
         Some("etcd-api") => etcd_api::compare(number(1), number(2)).await,
+        Some("targets") => targets::compare(number(1), number(2)).await,
         Some("distance") => distance::compare(number(1), number(2)).await,
         Some("lists") => lists::compare(number(1), number(2), given(3).unwrap_or(1_000)).await,
         Some("baseline") => baseline::compare(number(1), number(2)).await,
@@ -107,12 +112,7 @@ async fn main() -> io::Result<()> {
 
 async fn compare_all(words: &[String], rounds: u64, seconds: u64) -> io::Result<()> {
     let json = words.iter().skip_while(|word| *word != "--json").nth(1);
-    let mut stores = Store::ALL.to_vec();
-    stores.retain(|store| {
-        let missing = store.missing();
-        missing.iter().for_each(|how| println!("without {}: {how}", store.name()));
-        missing.is_none()
-    });
+    let stores = installed(&Store::ALL);
     let mut all: Vec<(Load, Runs)> =
         LOADS.into_iter().map(|load| (load, Runs::default())).collect();
     for round in 1..=rounds {
@@ -127,6 +127,16 @@ async fn compare_all(words: &[String], rounds: u64, seconds: u64) -> io::Result<
         Some(path) => std::fs::write(path, table::report(&all).to_string()),
         None => Ok(()),
     }
+}
+
+/// Those of the stores that can run here. Prints how to install the others.
+fn installed(stores: &[Store]) -> Vec<Store> {
+    let can_run = |store: &Store| {
+        let missing = store.missing();
+        missing.iter().for_each(|how| println!("without {}: {how}", store.name()));
+        missing.is_none()
+    };
+    stores.iter().copied().filter(can_run).collect()
 }
 
 /// Compares etcd's memory with Quorate's, for both default sizes of the history.
@@ -153,21 +163,26 @@ fn print_verdicts(verdicts: Vec<(bool, String)>) {
 async fn measure_round(stores: &[Store], all: &mut [(Load, Runs)], seconds: u64) -> io::Result<()> {
     let mut running = vec![];
     for store in stores {
-        let servers = store.start().await?;
-        // This first run also creates all keys.
-        let heat = if *store == Store::ZooKeeper { HEAT_SECONDS } else { 1 };
-        for load in LOADS.into_iter().filter(|load| load.outstanding == 256 && store.answers(*load))
-        {
-            json_of(store.load(&servers, load, heat, true));
-        }
-        running.push((*store, servers));
+        running.push((*store, start_warm(*store).await?));
     }
     for (load, runs) in all {
-        for (store, servers) in running.iter().filter(|(store, _)| store.answers(*load)) {
+        for (store, servers) in running.iter_mut().filter(|(store, _)| store.answers(*load)) {
+            // An earlier load may have caused an election.
+            store.direct(servers, Target::Leader).await?;
             runs.add(store.name(), loaded(*store, servers, *load, seconds, false));
         }
     }
     Ok(())
+}
+
+/// Starts a store and warms it up, which also creates all keys.
+async fn start_warm(store: Store) -> io::Result<Servers> {
+    let servers = store.start().await?;
+    let heat = if store == Store::ZooKeeper { HEAT_SECONDS } else { 1 };
+    for load in LOADS.into_iter().filter(|load| load.outstanding == 256 && store.answers(*load)) {
+        json_of(store.load(&servers, load, heat, true));
+    }
+    Ok(servers)
 }
 
 /// Warms up for a second, then measures.

@@ -11,7 +11,6 @@ use tempfile::TempDir;
 use crate::delay::relay_to;
 use crate::etcd_cluster::EtcdCluster;
 use crate::process::{Ended, used};
-use crate::wire::Gateway;
 
 /// The processes of one store.
 pub(crate) struct Servers {
@@ -19,7 +18,7 @@ pub(crate) struct Servers {
     pub(crate) endpoints: Vec<String>,
     /// The address of each process, in the order of `pids`.
     pub(crate) addresses: Vec<String>,
-    pids: Vec<u32>,
+    pub(crate) pids: Vec<u32>,
     processes: Processes,
 }
 
@@ -148,21 +147,6 @@ impl Servers {
         let pids = children.iter().map(|child| child.0.id()).collect();
         let processes = Processes::Others { _children: children, _directory: directory };
         Self { addresses: endpoints.clone(), endpoints, pids, processes }
-    }
-
-    /// Directs the load to the node that leads now, and returns its process ID. The store must
-    /// serve etcd's API.
-    pub(crate) async fn choose_leader(&mut self) -> io::Result<u32> {
-        let leader = Gateway::leader(&self.addresses).await?;
-        self.endpoints = vec![self.addresses[leader].clone()];
-        Ok(self.pids[leader])
-    }
-
-    /// Directs the load to a node that does not lead.
-    pub(crate) async fn choose_follower(&mut self) -> io::Result<()> {
-        let leader = Gateway::leader(&self.addresses).await?;
-        self.endpoints = vec![self.addresses[(leader + 1) % self.addresses.len()].clone()];
-        Ok(())
     }
 
     pub(crate) fn used(&self) -> Used {

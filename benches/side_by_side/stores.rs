@@ -9,7 +9,8 @@ use crate::etcd_cluster::EtcdCluster;
 use crate::process::{places, spawn};
 use crate::servers::Servers;
 use crate::table::Load;
-use crate::wire::{Nats, ZooKeeper, fill};
+use crate::targets::Target;
+use crate::wire::{Gateway, Nats, ZooKeeper, fill};
 use crate::{KEYS, quorate};
 
 /// The jar from Debian's `libzookeeper-java`. Its manifest lists its dependencies.
@@ -75,16 +76,30 @@ impl Store {
         Err(io::Error::other(format!("{} is missing: {how}", self.name())))
     }
 
-    /// Starts the store and prepares it for the load.
+    /// Starts the store and prepares it for a load at its leader.
     pub(crate) async fn start(self) -> io::Result<Servers> {
-        match self {
-            Self::Quorate => Ok(Servers::quorate(&quorate(), "").await),
-            Self::Etcd => Ok(Servers::etcd(EtcdCluster::of(3, None)?)),
-            Self::ZooKeeper => zookeeper().await,
-            Self::Nats => nats().await,
-            Self::Valkey => redis("valkey-server", 3),
-            Self::Redis => redis("redis-server", 1),
-        }
+        let mut servers = match self {
+            Self::Quorate => Servers::quorate(&quorate(), "").await,
+            Self::Etcd => Servers::etcd(EtcdCluster::of(3, None)?),
+            Self::ZooKeeper => zookeeper().await?,
+            Self::Nats => nats()?,
+            Self::Valkey => redis("valkey-server", 3)?,
+            Self::Redis => redis("redis-server", 1)?,
+        };
+        self.direct(&mut servers, Target::Leader).await?;
+        Ok(servers)
+    }
+
+    /// Directs the load to `target`, and returns the ID of the process that leads now.
+    pub(crate) async fn direct(self, servers: &mut Servers, target: Target) -> io::Result<u32> {
+        let leader = match self {
+            Self::Quorate | Self::Etcd => Gateway::leader(&servers.addresses).await?,
+            Self::ZooKeeper => ZooKeeper::leader(&servers.addresses).await?,
+            Self::Nats => Nats::bucket(&servers.addresses[0]).await?,
+            Self::Valkey | Self::Redis => 0,
+        };
+        servers.endpoints = target.among(&servers.addresses, leader);
+        Ok(servers.pids[leader])
     }
 
     /// The command that loads the store for `seconds` and prints the result. `first` means that the
@@ -189,14 +204,12 @@ async fn zookeeper() -> io::Result<Servers> {
         java.args(["-Xmx1g", "-Dzookeeper.jmx.log4j.disable=true", "-cp", ZOOKEEPER, server]);
         children.push(spawn(java.arg(config)));
     }
-    let mut servers = Servers::of(clients.clone(), children, directory);
-    // Connect to the leader, which is fastest here as for the other stores.
-    servers.endpoints = vec![ZooKeeper::leader(clients).await?];
-    fill::<ZooKeeper>(&servers.endpoints[0]).await?;
+    let servers = Servers::of(clients.clone(), children, directory);
+    fill::<ZooKeeper>(&clients[ZooKeeper::leader(clients).await?]).await?;
     Ok(servers)
 }
 
-async fn nats() -> io::Result<Servers> {
+fn nats() -> io::Result<Servers> {
     let (addresses, directory) = places(2)?;
     let [clients, peers] = &addresses[..] else { unreachable!("two kinds") };
     let routes: Vec<String> = peers.iter().map(|peer| format!("\"nats://{peer}\"")).collect();
@@ -214,9 +227,7 @@ async fn nats() -> io::Result<Servers> {
         std::fs::write(&config, text)?;
         children.push(spawn(Command::new("nats-server").arg("-c").arg(config)));
     }
-    let mut servers = Servers::of(clients.clone(), children, directory);
-    servers.endpoints = vec![clients[Nats::bucket(&clients[0]).await?].clone()];
-    Ok(servers)
+    Ok(Servers::of(clients.clone(), children, directory))
 }
 
 /// Starts a primary and its replicas.
@@ -235,7 +246,5 @@ fn redis(program: &str, count: usize) -> io::Result<Servers> {
         }
         children.push(spawn(&mut server));
     }
-    let mut servers = Servers::of(clients, children, directory);
-    servers.endpoints.truncate(1);
-    Ok(servers)
+    Ok(Servers::of(clients, children, directory))
 }

@@ -115,9 +115,10 @@ pub(crate) async fn fill<S: Speaks>(address: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Runs the load and returns the result in the format of `quorate bench --json`.
+/// Runs the load and returns the result in the format of `quorate bench --json`. The connections
+/// take turns among `addresses`, which are separated by commas.
 pub(crate) async fn load<S: Speaks>(
-    address: &str,
+    addresses: &str,
     what: Ask,
     connections: usize,
     outstanding: usize,
@@ -126,8 +127,9 @@ pub(crate) async fn load<S: Speaks>(
     let (cpu, _) = used(std::process::id());
     let until = Instant::now() + length;
     let depth = outstanding / connections;
+    let addresses = addresses.split(',').cycle().take(connections);
     let all =
-        (1..).zip(0..connections).map(|(seed, _)| drive::<S>(address, what, depth, seed, until));
+        (1..).zip(addresses).map(|(seed, address)| drive::<S>(address, what, depth, seed, until));
     let took = try_join_all(all).await?.concat();
     Ok(result(took, length, used(std::process::id()).0 - cpu))
 }

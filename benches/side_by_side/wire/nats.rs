@@ -57,7 +57,8 @@ impl Nats {
         }
     }
 
-    /// Creates the bucket once the servers are ready. Returns the zero-based index of its leader.
+    /// Creates the bucket once the servers are ready, unless it exists. Returns the zero-based
+    /// index of its leader.
     pub(crate) async fn bucket(address: &str) -> io::Result<usize> {
         for _ in 0..100 {
             if let Ok(Ok(leader)) = timeout(Duration::from_secs(2), Self::try_bucket(address)).await

@@ -116,10 +116,10 @@ impl Speaks for ZooKeeper {
 }
 
 impl ZooKeeper {
-    /// Waits for a leader that accepts sessions, and returns its address.
-    pub(crate) async fn leader(addresses: &[String]) -> io::Result<String> {
+    /// Waits for a leader that accepts sessions, and returns the position of its address.
+    pub(crate) async fn leader(addresses: &[String]) -> io::Result<usize> {
         for _ in 0..300 {
-            for address in addresses {
+            for (position, address) in addresses.iter().enumerate() {
                 let Ok(mut line) = Line::to(address).await else { continue };
                 line.out.extend(b"srvr");
                 line.flush().await?;
@@ -129,7 +129,7 @@ impl ZooKeeper {
                     && said.contains("Mode: leader");
                 let Ok(mut line) = Line::to(address).await else { continue };
                 if leads && Self::default().hello(&mut line).await.is_ok() {
-                    return Ok(address.clone());
+                    return Ok(position);
                 }
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
