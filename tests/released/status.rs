@@ -39,7 +39,7 @@ fn released_lines_keep_their_places_and_searches_find_no_new_line() {
 }
 
 #[test]
-fn the_way_back_closes_with_the_first_quota_and_stays_closed_without_it() {
+fn the_way_back_to_0_4_0_closes_with_the_first_quota_and_stays_closed_without_it() {
     let mut cluster = setup().start();
     // The first write of a new store gets a time, which 0.3.0 cannot read.
     cluster.quorate(&["put", "key", "value"]).success();
@@ -48,16 +48,16 @@ fn the_way_back_closes_with_the_first_quota_and_stays_closed_without_it() {
     status_with(&cluster, &["way back  unknown: no answer from node 3"]);
     cluster.start_node(3);
     cluster.quorate(&split("quota set tenant/ 1MiB")).success();
-    status_with(&cluster, &["way back  closed"]);
+    status_with(&cluster, &["way back  open to 0.5.0, until"]);
     cluster.quorate(&split("quota remove tenant/")).success();
     let identity = |id| cluster.dir.path().join(format!("n{id}/identity.toml"));
     let is_marked = |id| std::fs::read_to_string(identity(id)).unwrap().contains("format = 4");
     wait_until("marked directories", || (1..=3).all(is_marked));
     cluster.quorate(&["snapshot"]).success();
     cluster.restart_all();
-    status_with(&cluster, &["way back  closed", "safe to stop one of nodes 1, 2, 3"]);
+    status_with(&cluster, &["way back  open to 0.5.0, until", "safe to stop one of nodes 1, 2, 3"]);
     let status: Value = serde_json::from_str(&cluster.quorate(&["status", "--json"]).out).unwrap();
-    assert_eq!(status["way_back"], json!({"state": "closed"}));
+    assert_eq!(status["way_back"], json!({"state": "open", "to": "0.5.0", "is_held": false}));
 }
 
 #[test]

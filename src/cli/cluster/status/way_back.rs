@@ -7,9 +7,9 @@ use serde::Serialize;
 use super::level::level_of;
 use super::{Survey, nodes};
 
-/// The first version of each level below this program's.
-const OLDER_VERSIONS: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
-const _: () = assert!(OLDER_VERSIONS.len() as u64 == LEVEL);
+/// The first version of each level that a release before this program has.
+const OLDER_VERSIONS: [&str; 5] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
+const _: () = assert!(OLDER_VERSIONS.len() as u64 >= LEVEL);
 
 /// The `way_back` object of `status --json`.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -110,8 +110,10 @@ mod tests {
             // The old node may have applied an entry of level 3 that the others still lack.
             ([Needs(1), Needs(1), Old(3)], open("0.4.0", true)),
             ([Needs(3), Needs(3), silent], Some(WayBack::Unknown { silent: vec![NodeId(3)] })),
-            ([Needs(3), Needs(4), silent], Some(WayBack::Closed)),
-            ([Needs(3), Needs(4), Old(3)], Some(WayBack::Closed)),
+            ([Needs(3), Needs(4), Needs(4)], open("0.5.0", false)),
+            ([Needs(3), Needs(4), Old(3)], open("0.5.0", false)),
+            ([Needs(4), Needs(5), silent], Some(WayBack::Closed)),
+            ([Needs(4), Needs(5), Old(3)], Some(WayBack::Closed)),
         ] {
             assert_eq!(WayBack::for_members(&members, true), expected);
         }
