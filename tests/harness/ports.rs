@@ -10,6 +10,10 @@ use std::sync::{Mutex, PoisonError};
 /// before the node that it was chosen for has started.
 const PORTS: Range<u16> = 10_000..32_000;
 
+/// The ports of the members in `tests/released/0.5.0.tar.xz`. They are never given out, because
+/// etcd's flags cannot override the addresses in those members' logs.
+const ARCHIVED: Range<u16> = 23_791..23_804;
+
 /// Ports are reserved in blocks of this size.
 const BLOCK: u16 = 32;
 
@@ -60,6 +64,7 @@ impl Reserved {
         let order = RandomState::new();
         let mut starts: Vec<u16> =
             (PORTS.start..=PORTS.end - length).step_by(BLOCK.into()).collect();
+        starts.retain(|first| first + length <= ARCHIVED.start || *first >= ARCHIVED.end);
         starts.sort_by_cached_key(|first| order.hash_one(first));
         let (ports, markers) = starts
             .into_iter()

@@ -19,6 +19,7 @@ use quorate_harness::Cluster;
 mod version_0_2_0;
 mod version_0_3_0;
 mod version_0_4_0;
+mod version_0_5_0;
 
 const SOON: Duration = Duration::from_secs(20);
 

@@ -8,11 +8,16 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_core::wire::client::{Append, LeaseOp, Op, Success};
+use quorate_etcd::messages::{RangeRequest, RangeResponse};
 use quorate_harness::bare::Socket;
+use quorate_harness::grpc::{Grpc, RANGE, all_keys};
+use quorate_harness::json::b64;
 use quorate_harness::{Cluster, Setup, wait_for};
-use serde_json::Value;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
+mod etcd_flags;
 mod etcd_load;
 mod status;
 mod top;
@@ -20,6 +25,7 @@ mod upgrades;
 mod version_0_2_0;
 mod version_0_3_0;
 mod version_0_4_0;
+mod version_0_5_0;
 
 /// Describes one archived cluster.
 struct Stored {
@@ -63,7 +69,8 @@ fn path(path: &Path) -> &str {
 
 /// Prepares a cluster on copies of the archived data, without starting it. The log has the members'
 /// old addresses, so the configuration overrides them.
-fn on_copies(version: &str, name: &str, log: &str) -> Cluster {
+fn on_copies(version: &str, name: &str, folder: &str) -> Cluster {
+    let log = if folder == "sled" { "sled" } else { "segments" };
     let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
     let cluster = Setup::new(program, 3).more(&format!("log = \"{log}\"\n")).prepare();
     let mut text = std::fs::read_to_string(&cluster.config).unwrap();
@@ -77,12 +84,26 @@ fn on_copies(version: &str, name: &str, log: &str) -> Cluster {
     }
     std::fs::write(&cluster.config, text).unwrap();
     let copies = TempDir::new_in(cluster.dir.path()).unwrap();
-    unpack(version, log, copies.path());
+    unpack(version, folder, copies.path());
     for id in cluster.ids() {
-        let copy = copies.path().join(log).join(format!("n{id}"));
+        let copy = copies.path().join(folder).join(format!("n{id}"));
         std::fs::rename(copy, cluster.data_dir(id)).unwrap();
     }
     cluster
+}
+
+/// The number and the digest of all keys at a revision; 0 is the newest. They are read by gRPC,
+/// because an unoptimized node needs many seconds for so much JSON.
+async fn digest(address: &str, revision: i64) -> Value {
+    let node = Grpc::at(address).await;
+    let call = node.start(RANGE, &RangeRequest { revision, ..all_keys() });
+    let keys = call.only::<RangeResponse>().await.unwrap().kvs;
+    let mut digest = Sha256::new();
+    for it in &keys {
+        let numbers = format!("{} {} {}", it.create_revision, it.mod_revision, it.version);
+        digest.update(format!("{} {} {numbers}\n", b64(&it.key), b64(&it.value)));
+    }
+    json!({"count": keys.len(), "sha256": format!("{:x}", digest.finalize())})
 }
 
 /// All keys and values that were stored, as `quorate export` prints them.
@@ -167,7 +188,6 @@ async fn a_cluster_whose_log_is_in_sled_goes_on_with_what_0_1_0_stored() {
     a_cluster_goes_on_with(&SLED).await;
 }
 
-/// Extracts a backup from the archive into `dir` and returns its path.
 #[tokio::test]
 async fn a_small_store_of_an_older_version_records_times_only_with_start_times() {
     let mut cluster = on_copies("0.1.0", "bb", SEGMENTS.log);
@@ -188,6 +208,7 @@ async fn a_small_store_of_an_older_version_records_times_only_with_start_times()
     wait_for("time of a write", Duration::from_secs(30), is_recorded).await;
 }
 
+/// Extracts a backup from the archive into `dir` and returns its path.
 fn backup(stored: &Stored, dir: &TempDir) -> PathBuf {
     let name = format!("{}.backup", stored.log);
     unpack("0.1.0", &name, dir.path());

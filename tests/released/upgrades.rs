@@ -7,7 +7,7 @@ use quorate_core::levels::LEVEL;
 use quorate_harness::disk::Shim;
 use quorate_harness::json::Gateway;
 use quorate_harness::load::Load;
-use quorate_harness::{Cluster, Setup, run, wait_for};
+use quorate_harness::{Cluster, Setup, free_addresses, run, split, wait_for};
 use serde_json::{Value, json};
 
 use super::etcd_load::{EtcdLoad, lock_and_unlock};
@@ -15,10 +15,11 @@ use super::path;
 use super::status::status_with;
 
 /// The released commits. A commit's position is its level.
-const COMMITS: [&str; 4] = ["764dd5a", "e00ce1b", "327b7e1", "d37b82d"];
+const COMMITS: [&str; 5] = ["764dd5a", "e00ce1b", "327b7e1", "d37b82d", "20ec8794"];
 /// Stands for this version, whose level may be that of the last release.
 pub(super) const TODAY: usize = COMMITS.len();
 pub(super) const VERSION_0_4_0: usize = 3;
+pub(super) const VERSION_0_5_0: usize = 4;
 /// The level of the first version with etcd's API.
 const WITH_ETCD: usize = 2;
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -83,6 +84,17 @@ impl Upgrade {
     async fn replace(&mut self, id: u64, level: usize) {
         self.stop(id).await;
         self.resume(id, level).await;
+    }
+
+    async fn write_under_leaders(&self, leaders: [u64; 2]) {
+        for leader in leaders {
+            if self.cluster.leader().await != leader {
+                self.cluster
+                    .quorate(&["leader", "transfer", "--to", &leader.to_string()])
+                    .success();
+            }
+            self.check_level().await;
+        }
     }
 
     async fn check_level(&self) {
@@ -175,18 +187,60 @@ async fn no_write_fails_in_upgrading_0_4_0_under_leaders_of_both_versions() {
     let mut upgrade = Upgrade::start(VERSION_0_4_0).await;
     upgrade.replace(1, TODAY).await;
     upgrade.replace(2, TODAY).await;
-    for leader in [3, 2] {
-        if upgrade.cluster.leader().await != leader {
-            upgrade.cluster.quorate(&["leader", "transfer", "--to", &leader.to_string()]).success();
-        }
-        upgrade.check_level().await;
-    }
+    upgrade.write_under_leaders([3, 2]).await;
     status_with(&upgrade.cluster, &["way back  open to 0.4.0, while a member runs"]);
     upgrade.cluster.quorate(&["snapshot"]).success();
     upgrade.replace(2, VERSION_0_4_0).await;
     upgrade.replace(2, TODAY).await;
     upgrade.replace(3, TODAY).await;
     upgrade.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries that tests/released/build makes"]
+async fn no_write_fails_in_upgrading_0_5_0_and_going_back_with_a_quota() {
+    let mut upgrade = Upgrade::start(VERSION_0_5_0).await;
+    upgrade.replace(1, TODAY).await;
+    upgrade.replace(2, TODAY).await;
+    upgrade.write_under_leaders([3, 2]).await;
+    upgrade.replace(3, TODAY).await;
+    upgrade.cluster.quorate(&["quota", "set", "tenant/", "1MiB"]).success();
+    upgrade.cluster.quorate(&["snapshot"]).success();
+    status_with(&upgrade.cluster, &["way back  open to 0.5.0, until"]);
+    for id in 1..=3 {
+        upgrade.replace(id, VERSION_0_5_0).await;
+    }
+    assert!(upgrade.cluster.quorate(&["quota", "list"]).success().contains("tenant/"));
+    // Files that only this version writes are out of date now, and must not look like damage.
+    upgrade.cluster.quorate(&["snapshot"]).success();
+    for id in 1..=3 {
+        upgrade.replace(id, TODAY).await;
+    }
+    upgrade.finish().await;
+}
+
+#[tokio::test]
+#[ignore = "needs the binaries that tests/released/build makes"]
+async fn the_commands_of_0_5_0_and_of_this_version_work_with_the_others_nodes() {
+    for [commands, nodes] in [[VERSION_0_5_0, TODAY], [TODAY, VERSION_0_5_0]] {
+        let mut cluster = Setup::new(&binary(commands), 1).prepare();
+        cluster.start_node_with(1, &binary(nodes));
+        cluster.leader().await;
+        let backup = cluster.dir.path().join("all.backup");
+        let [peer, client] = free_addresses(2).try_into().unwrap();
+        let add = format!("member add 2 --standby --peer {peer} --client {client}");
+        let lines = ["put a/1 kept", "quota set a/ 1MiB", "status", "du", "top", "events"];
+        for line in lines.into_iter().chain([&add, "member remove 2 --yes", "snapshot"]) {
+            cluster.quorate(&split(line)).success();
+        }
+        cluster.quorate(&["backup", "save", path(&backup)]).success();
+        cluster.kill(1);
+        cluster.wipe(1);
+        cluster.quorate(&["restore", path(&backup)]).success();
+        cluster.start_node_with(1, &binary(nodes));
+        cluster.leader().await;
+        assert_eq!(cluster.quorate(&["get", "a/1"]).trimmed().success(), "kept");
+    }
 }
 
 #[tokio::test]

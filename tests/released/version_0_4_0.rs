@@ -3,36 +3,19 @@
 
 use std::path::Path;
 
-use quorate_etcd::messages::{RangeRequest, RangeResponse};
-use quorate_harness::grpc::{Grpc, RANGE, all_keys};
-use quorate_harness::json::{Gateway, b64};
+use quorate_harness::json::Gateway;
 use quorate_harness::{Cluster, Setup};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
-use super::{move_members, on_copies, path, unpack_all};
+use super::{digest, move_members, on_copies, path, unpack_all};
 
 const VERSION: &str = "0.4.0";
-
-/// The number and the digest of all keys at a revision; 0 is the newest. They are read by gRPC,
-/// because an unoptimized node needs many seconds for so much JSON.
-async fn digest(cluster: &Cluster, id: u64, revision: i64) -> Value {
-    let node = Grpc::at(cluster.endpoint(id)).await;
-    let call = node.start(RANGE, &RangeRequest { revision, ..all_keys() });
-    let keys = call.only::<RangeResponse>().await.unwrap().kvs;
-    let mut digest = Sha256::new();
-    for it in &keys {
-        let numbers = format!("{} {} {}", it.create_revision, it.mod_revision, it.version);
-        digest.update(format!("{} {} {numbers}\n", b64(&it.key), b64(&it.value)));
-    }
-    json!({"count": keys.len(), "sha256": format!("{:x}", digest.finalize())})
-}
 
 async fn assert_keys_and_lease(cluster: &Cluster, id: u64, expected: &Value) {
     let node = Gateway::at(cluster.endpoint(id));
     node.wait_until_healthy();
-    assert_eq!(digest(cluster, id, 0).await, expected["keys"]);
+    assert_eq!(digest(cluster.endpoint(id), 0).await, expected["keys"]);
     let leases = node.ok("/lease/leases", &json!({}));
     let leases: Vec<_> = leases["leases"].as_array().unwrap().iter().map(|it| &it["ID"]).collect();
     assert_eq!(json!(leases), expected["leases"]);
@@ -40,9 +23,9 @@ async fn assert_keys_and_lease(cluster: &Cluster, id: u64, expected: &Value) {
 
 async fn assert_everything(cluster: &Cluster, id: u64, expected: &Value) {
     assert_keys_and_lease(cluster, id, expected).await;
-    assert_eq!(digest(cluster, id, 30).await, expected["keys at revision 30"]);
+    assert_eq!(digest(cluster.endpoint(id), 30).await, expected["keys at revision 30"]);
     let revision = expected["revision before the delete"].as_i64().unwrap();
-    let before = digest(cluster, id, revision).await;
+    let before = digest(cluster.endpoint(id), revision).await;
     assert_eq!(before, expected["keys at the revision before the delete"]);
 }
 

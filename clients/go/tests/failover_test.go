@@ -159,3 +159,11 @@ func TestAProgramForTheReleasedModule(t *testing.T) {
 		"quorate: the session has forgotten the reply: false\nwrites: 2\n")
 	check(t, err)
 }
+
+func TestAProgramForTheReleasedModuleThatRequiresProtection(t *testing.T) {
+	t.Parallel()
+	node := start(t, 1, "").endpoints[0]
+	output, err := exec.Command(program(t, "QUORATE_0_5_PROGRAM"), node, startEtcd(t).endpoints[0]).Output()
+	equal(t, "output", string(output), "unprotected: false, keys: 1\nunprotected: true, keys: 0\n")
+	check(t, err)
+}
