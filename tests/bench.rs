@@ -189,6 +189,41 @@ async fn an_impossible_measurement_is_refused_with_a_reason() {
 }
 
 #[tokio::test]
+async fn a_key_that_the_benchmark_did_not_create_is_never_overwritten() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    for (words, key, value) in [
+        ("get --key-bytes 8 --prefill", "b/000042", "mine"),
+        ("put --key-bytes 4", "1234", "mine"),
+        ("append --key-bytes 5", "b0000", "mine"),
+        ("mixed", "bench/0000009999", ""),
+        ("cas", "bench/0000000001", "=="),
+        ("txn", "bench/0000009999+", "mine"),
+        ("watch --watchers 1", "bench-watch/7", "my value"),
+    ] {
+        let written = client.put(key, value).await.unwrap().revision;
+        let output = cluster.quorate(&split(&format!("bench {words} --seconds 1")));
+        assert!(output.code == Some(2) && output.err.contains(key), "{words}: {}", output.err);
+        assert_eq!(client.delete(key).await.unwrap().revision, written + 1, "{words}");
+    }
+}
+
+#[tokio::test]
+async fn the_benchmark_runs_again_over_its_own_keys_and_beside_others() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    for key in ["b/000020", "b/00001", "b/00000x", "b/000001+", "bench-watch/01"] {
+        client.put(key, "mine").await.unwrap();
+    }
+    for words in ["append --value-bytes 3", "put"] {
+        bench(&cluster, &format!("{words} --keys 20 --key-bytes 8"));
+        cluster.quorate(&split("bench watch --watchers 1 --seconds 1")).success();
+    }
+    bench(&cluster, "get --keys 21 --key-bytes 8");
+    bench(&cluster, "put --keys 21 --key-bytes 9");
+}
+
+#[tokio::test]
 async fn nodes_without_metrics_are_unknown() {
     let cluster = Cluster::start(quorate(), 1, "[metrics]\nenabled = false\n");
     cluster.leader().await;

@@ -10,6 +10,7 @@ mod compare;
 mod keys;
 mod load;
 mod machine;
+mod ownership;
 mod record;
 mod report;
 mod schedule;
@@ -38,7 +39,7 @@ use servers::{Nodes, Readings, Servers};
 use settings::Settings;
 use workload::Workload;
 
-/// A fixed seed, so that every run uses the same keys and arrival times.
+/// A fixed seed, so that every run uses the same keys, values and arrival times.
 const SEED: u64 = 7;
 /// How often the progress bar is updated.
 const BAR_STEP: Duration = Duration::from_millis(200);
@@ -47,7 +48,7 @@ const BAR_STEP: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// If the arguments are invalid, the run to compare with had other settings, no client can connect,
-/// or no request succeeds.
+/// a key of the run belongs to a user, or no request succeeds.
 pub async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Failed> {
     if args.what == BenchWhat::Watch {
         return watch::bench(common, args).await;
@@ -78,7 +79,7 @@ pub async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Failed> {
         .print(common, earlier.as_ref())
 }
 
-/// Connects all clients, and checks the key and value sizes against the cluster's limits.
+/// Connects all clients, and checks the run against the cluster's limits and keys.
 async fn connect(common: &Common, settings: &Settings) -> Result<Vec<Client>, Failed> {
     // Opening a session needs a quorum, and stale reads do not.
     let sessionless = settings.what == BenchWhat::Get
@@ -94,6 +95,9 @@ async fn connect(common: &Common, settings: &Settings) -> Result<Vec<Client>, Fa
     }
     if let Some(first) = clients.first() {
         settings.fit(&first.connection().await?.limits)?;
+        if settings.writes_at_all() {
+            ownership::check(first, settings).await?;
+        }
     }
     Ok(clients)
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::cli::args::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, word};
 use crate::cli::shared::output::Failed;
 
-/// Key prefixes that keep the benchmark from overwriting real data. The first that fits is used.
+/// Key prefixes that keep the benchmark away from real data. The first that fits is used.
 const PREFIXES: [&str; 4] = ["bench/", "b/", "b", ""];
 
 /// The size at which `append` resets a value. Appending to longer values costs more, and the load
@@ -114,6 +114,13 @@ impl Settings {
     /// Whether some of the requests are reads.
     pub(super) fn reads_at_all(&self) -> bool {
         self.what == BenchWhat::Get || self.what == BenchWhat::Mixed && self.reads > 0
+    }
+
+    /// Whether the run writes any key.
+    pub(super) fn writes_at_all(&self) -> bool {
+        let only_reads =
+            self.what == BenchWhat::Get || self.what == BenchWhat::Mixed && self.reads == 100;
+        self.prefill || !only_reads
     }
 
     /// The settings that affect the result, as JSON. Those that do not apply are null.

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use futures_util::stream::select_all;
 use hdrhistogram::Histogram;
-use quorate_client::{Client, Error, Events, Watch, Watched, Watching};
+use quorate_client::{Client, Error, Events, KeyRange, Watch, Watched, Watching};
 use serde_json::json;
 
+use super::ownership::check_range;
 use super::record::{float, histogram, latency_json};
 use super::report::times;
 use super::servers::{Nodes, Readings, Servers};
@@ -20,6 +21,8 @@ use crate::process::cpu_seconds;
 
 /// The prefix of the keys that are written and watched.
 const PREFIX: &str = "bench-watch/";
+/// What follows the write's number in a value.
+const PADDING: u8 = b'x';
 /// The most watches that share a connection; a node's limit is 128 by default.
 const SHARED: usize = 100;
 /// The default number of writes per second.
@@ -54,6 +57,7 @@ pub(super) async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Faile
     }
     let watching = begin(&clients, watchers).await?;
     let writer = builder(common)?.connect().await?;
+    check_keys(&writer, args.keys.max(1)).await?;
     let members = Nodes::of(&writer).await?;
     let now = Instant::now();
     let tally = Tally {
@@ -101,6 +105,22 @@ pub(super) async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Faile
     Err(Failed::new(exit::INTERNAL, "missing", text))
 }
 
+/// Refuses to overwrite a key whose value is not a write's number and its padding.
+async fn check_keys(writer: &Client, keys: u64) -> Result<(), Failed> {
+    let is_written = |key: &[u8]| {
+        let name = String::from_utf8_lossy(key.get(PREFIX.len()..).unwrap_or_default());
+        name.parse::<u64>().is_ok_and(|number| number < keys && number.to_string() == name)
+    };
+    let is_own = |value: &[u8]| {
+        value.split_first_chunk().is_some_and(|(number, rest)| {
+            u32::try_from(u64::from_be_bytes(*number)).is_ok()
+                && rest.iter().all(|it| *it == PADDING)
+        })
+    };
+    let advice = "Move that key to another prefix first";
+    check_range(writer, KeyRange::prefix(PREFIX), is_written, is_own, advice).await
+}
+
 async fn begin(clients: &[Client], watchers: usize) -> Result<Vec<Watching>, Failed> {
     let watch = || Watch::of(Watched::Prefix(PREFIX.into()));
     let all = clients.iter().cycle().take(watchers).map(|client| client.watch(watch()));
@@ -119,7 +139,7 @@ async fn write(writer: &Client, args: &BenchArgs, rate: u64, tally: &Tally) -> R
         ticks.tick().await;
         let number = in_flight.len() as u64;
         let mut value = number.to_be_bytes().to_vec();
-        value.resize(args.value_bytes, b'x');
+        value.resize(args.value_bytes, PADDING);
         tally.sent.borrow_mut().push(Instant::now());
         let key = format!("{PREFIX}{}", number % args.keys.max(1));
         let put =

@@ -13,6 +13,9 @@ use super::record::Ended;
 use super::settings::{APPENDED_BYTES, Settings};
 use crate::cli::args::BenchWhat;
 
+/// What `txn` adds to a key to name the second key that it writes.
+pub(super) const SECOND_KEY: &[u8] = b"+";
+
 /// The details of a request that are needed to interpret its reply.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Asked {
@@ -34,12 +37,10 @@ pub(super) struct Workload {
 
 impl Workload {
     pub(super) fn new(settings: &Settings, seed: u64) -> Self {
-        let mut value = vec![0; settings.value_bytes];
-        SmallRng::seed_from_u64(seed).fill_bytes(&mut value);
         Self {
             settings: settings.clone(),
             keys: Keys::new(settings, seed),
-            value: value.into(),
+            value: value(settings.value_bytes, seed).into(),
             revisions: HashMap::new(),
         }
     }
@@ -100,7 +101,7 @@ impl Workload {
             BenchWhat::Txn => {
                 // No condition refers to the second key, so writing it causes no conflicts.
                 let key = self.keys.bytes(number);
-                let other = [&key[..], b"+"].concat();
+                let other = [&key[..], SECOND_KEY].concat();
                 Txn::new()
                     .if_mod_revision(key.clone(), self.revision(number))
                     .put(key.clone(), self.value.clone())
@@ -148,6 +149,13 @@ impl Workload {
             Ok(_) => Ended::Done,
         }
     }
+}
+
+/// The value that a run writes. A shorter value is the start of a longer one.
+pub(super) fn value(bytes: usize, seed: u64) -> Vec<u8> {
+    let mut value = vec![0; bytes];
+    SmallRng::seed_from_u64(seed).fill_bytes(&mut value);
+    value
 }
 
 #[cfg(test)]
