@@ -20,6 +20,15 @@ const READS = new Set([
   "status",
   "tokens",
 ]);
+/** Sessions keep no record of these, so `resolve` would wrongly report them as not executed. */
+export const OPERATOR_COMMANDS = new Set([
+  "add_member",
+  "move_member",
+  "promote_member",
+  "remove_member",
+  "snapshot",
+  "transfer_leadership",
+]);
 const ignore = () => {};
 
 export class Call {

@@ -1,5 +1,6 @@
 // How the calls of a session end when they get no answer: as unknown, or as not executed.
 
+import { OPERATOR_COMMANDS } from "./call.js";
 import { NotExecuted, Unknown, errorFrom } from "./errors.js";
 import { Outbox } from "./outbox.js";
 
@@ -55,7 +56,8 @@ export class Calls extends Outbox {
    * @param {string} reason
    */
   #unknown(call, reason) {
-    return new Unknown(this.session ?? 0, call.id, reason);
+    const session = OPERATOR_COMMANDS.has(call.name) ? 0 : this.session;
+    return new Unknown(session ?? 0, call.id, reason);
   }
 
   /**

@@ -205,6 +205,7 @@ export class Store {
    * @returns {Promise<Arguments | null>} its result, or null if it will never be executed
    */
   async resolve({ session, id }, options) {
+    if (session === 0) throw new Unknown(0, id, "no session has recorded the outcome");
     const { state, reply } = await this.call("resolve", { session, id }, options);
     if (state === "forgotten") {
       throw new Unknown(session, id, "the cluster has forgotten the write's outcome");

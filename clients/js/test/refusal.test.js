@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { connect } from "../src/index.js";
-import { setUp } from "./support.js";
+import { connect, Unknown } from "../src/index.js";
+import { mockNode, setUp } from "./support.js";
 
 for (const nodes of [1, 3]) {
   test(`a leader of ${nodes} at its limit of connections is quoted`, async (t) => {
@@ -26,4 +26,20 @@ test("out of space is final and holds back no delete", { timeout: 60_000 }, asyn
   await assert.rejects(fill, { code: "overloaded", message: /out of space/ });
   await db.delete("0");
   assert.equal(await db.get("0"), null);
+});
+
+test("an operator's command in doubt is never reported as not executed", async (t) => {
+  const codes = ["unknown_outcome", "bad_request"];
+  const address = await mockNode(t, (op) => {
+    if (op.resolve) return { ok: { state: "not_executed" } };
+    return op.remove_member && { error: { code: codes.shift(), message: "no" } };
+  });
+  const db = await connect(address);
+  try {
+    const error = await db.call("remove_member", { id: 3 }).catch((thrown) => thrown);
+    assert.ok(error instanceof Unknown);
+    await assert.rejects(db.resolve(error), Unknown);
+  } finally {
+    await db.close();
+  }
 });

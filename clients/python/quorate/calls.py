@@ -32,6 +32,17 @@ READS = frozenset(
     }
 )
 """Operations that may be sent any number of times."""
+OPERATOR_COMMANDS = frozenset(
+    {
+        "add_member",
+        "promote_member",
+        "remove_member",
+        "move_member",
+        "transfer_leadership",
+        "snapshot",
+    }
+)
+"""Sessions keep no record of these, so `resolve` would wrongly report them as not executed."""
 URGENT = frozenset({"ping", "lease_keep_alive"})
 """Operations that skip the queue, so that a busy client keeps its session and its leases."""
 MAX_SENT = 1_024
@@ -97,6 +108,13 @@ class Call:
     was_interrupted: bool = False
     """It was open when a connection ended."""
     stale: Staleness | None = None
+
+    def unknown(self, number: int, reason: str) -> Unknown:
+        """Return the error for an unknown outcome. It names only a session that can resolve it."""
+        unknown = Unknown(0 if self.name in OPERATOR_COMMANDS else self.session, number, reason)
+        unknown.operation = self.name
+        unknown.key = key_in(self.encoded)
+        return unknown
 
 
 def new_call(name: str, arguments: Arguments, answer: Answer, deadline: float) -> Call:
@@ -225,11 +243,11 @@ class Calls:
         return [*self._sent.values(), *self._queue, *self._delayed]
 
     def _unknown(self, call: Call, reason: str) -> Unknown:
+        unknown = call.unknown(call.id, reason)
+        if call.name in OPERATOR_COMMANDS:
+            return unknown
         if call.session and call.session == self.number:
             self._unresolved.add(call.id)
-        unknown = Unknown(call.session, call.id, reason)
-        unknown.operation = call.name
-        unknown.key = key_in(call.encoded)
         if call.name not in HOUSEKEEPING:
             # A copy, because the raised error keeps the caller's frames alive.
             self._doubts[call.session, call.id] = Doubt(copy.copy(unknown), call.result)

@@ -281,6 +281,8 @@ class Client:
         Return its result if it was, and `None` if it was not and never will be.
         Raise `NotExecuted` if it was refused, and `Unknown` if the cluster has forgotten it.
         """
+        if not unknown.session:
+            raise Unknown(0, unknown.id, "no session has recorded the outcome")
         result = self._session.late_result(unknown)
         if result is not None:
             self._forget(unknown)

@@ -28,6 +28,21 @@ async def test_a_sessionless_write_in_doubt_is_not_sent_again(code):
     assert names.count("increment") == 1
 
 
+async def test_an_operators_command_in_doubt_is_never_reported_as_not_executed():
+    codes = ["unknown_outcome", "bad_request"]
+
+    def answer(name, _):
+        if name == "resolve":
+            return {"ok": {"state": "not_executed"}}
+        return error(codes.pop(0)) if name == "remove_member" else None
+
+    async with fake_node(answer) as address, quorate.connect(address) as db:
+        with pytest.raises(quorate.Unknown) as raised:
+            await db.call("remove_member", {"id": 3})
+        with pytest.raises(quorate.Unknown):
+            await db.resolve(raised.value)
+
+
 async def test_a_write_reported_as_not_executed_is_never_sent_again():
     names = []
 

@@ -17,7 +17,7 @@ from ..clock import now
 from ..errors import NotExecuted, QuorateError, Unknown
 from ..tasks import CLEANUP_SECONDS
 from ..threads import new_signal
-from ..wire import Arguments, Result, key_in
+from ..wire import Arguments, Result
 
 T = TypeVar("T")
 
@@ -73,10 +73,7 @@ class BlockingAnswer:
         error = NotExecuted("timeout", STUCK) if is_alive else background.gone()
         if not (call.is_write and number):
             return error
-        unknown = Unknown(call.session, number, error.message)
-        unknown.operation = call.name
-        unknown.key = key_in(call.encoded)
-        return unknown
+        return call.unknown(number, error.message)
 
     def __await__(self) -> Generator[Any, None, Result]:
         yield from ()
