@@ -5,6 +5,7 @@ use quorate_core::gateway::{ReadRoute, WriteRoute};
 use quorate_core::kv::copy::{Stage, takes_no_writes};
 use quorate_core::kv::{Command, ReadOp, WriteOp};
 use quorate_core::order::Place;
+use quorate_core::replica::Operation;
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{Admin, Failure, LeaseOp, Op};
 use quorate_core::wire::forward::Request;
@@ -14,7 +15,7 @@ use crate::access::audit;
 use crate::census::Activity;
 use crate::forward::Call;
 use crate::messages::reply::Reply;
-use crate::messages::{Dispatch, PassOn, Question, Submit};
+use crate::messages::{self, Dispatch, PassOn, Question, Submit};
 
 /// The requests of one client that arrived together. Each is answered through its [`Reply`], also
 /// if it is refused. Nothing happens before [`Batch::send`].
@@ -174,17 +175,33 @@ impl<'a> Batch<'a> {
 
     /// Adds an operator's command.
     pub(super) fn admin(&mut self, admin: Admin, reply: Reply) {
-        let op = Op::Admin(admin.clone());
-        let admitted = self.client.admit(|admission| admission.other(&op));
-        self.client.count(|| Activity::named(op.name()));
-        let reply = reply.audited(Some(self.client.act(&format!("{}{admin}", op.name()))));
-        match (admitted, self.client.way().admin_route(&admin)) {
-            (Err(failure), _) => reply.fail(failure),
-            (Ok(()), WriteRoute::Direct) => self.requests.push((Request::Admin(admin), reply)),
-            (Ok(()), WriteRoute::Tunnel | WriteRoute::Forwarder) => {
+        let Some(reply) = self.admit_admin(&admin, "", reply) else { return };
+        match self.client.way().admin_route(&admin) {
+            WriteRoute::Direct => self.requests.push((Request::Admin(admin), reply)),
+            WriteRoute::Tunnel | WriteRoute::Forwarder => {
                 self.calls.push((Call::Admin(admin), reply));
             }
         }
+    }
+
+    /// Starts a forced command at once, on this node: a forwarded one has no place for the flag.
+    pub(super) fn force(&self, admin: Admin, reply: Reply) {
+        let Some(reply) = self.admit_admin(&admin, " --force", reply) else { return };
+        let what = Operation::from(admin).forced();
+        self.client.gateway.local.raft.do_send(messages::Command { what, reply });
+    }
+
+    /// Counts and audits an operator's command. Returns its reply, unless the command is refused.
+    fn admit_admin(&self, admin: &Admin, flags: &str, reply: Reply) -> Option<Reply> {
+        let op = Op::Admin(admin.clone());
+        let admitted = self.client.admit(|admission| admission.other(&op));
+        self.client.count(|| Activity::named(op.name()));
+        let reply = reply.audited(Some(self.client.act(&format!("{}{admin}{flags}", op.name()))));
+        if let Err(failure) = admitted {
+            reply.fail(failure);
+            return None;
+        }
+        Some(reply)
     }
 
     /// Asks for this node's status. A relayed websocket gets the leader's, as if it had gone there.

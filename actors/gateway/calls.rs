@@ -117,6 +117,11 @@ impl Client {
         self.send(|batch, reply| batch.admin(admin, reply)).await.result
     }
 
+    /// Changes the members even if that may end the quorum. A follower only names the leader.
+    pub async fn force(&self, admin: Admin) -> OpResult {
+        self.send(|batch, reply| batch.force(admin, reply)).await.result
+    }
+
     /// This node's status. It needs no leader.
     pub async fn status(&self) -> Result<Status, Failure> {
         self.may(&Op::Status).await?;

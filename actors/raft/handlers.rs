@@ -96,8 +96,9 @@ impl Handler<CountWaiting> for RaftActor {
 
 impl Handler<Introduced> for RaftActor {
     type Result = ();
-    fn handle(&mut self, Introduced { peer, address }: Introduced, _: &mut Self::Context) {
+    fn handle(&mut self, Introduced { peer, address }: Introduced, ctx: &mut Self::Context) {
         self.below.peers.introduced(peer, &address);
+        self.absorb(raft::Input::Advertised { node: peer, address }.into(), ctx);
     }
 }
 

@@ -61,9 +61,16 @@ pub struct RaftActor {
 
 impl RaftActor {
     /// Creates the actor for a recovered node.
-    pub(crate) fn new(node: raft::Node, below: Below, metrics: Metrics, pace: Arc<Pace>) -> Self {
+    pub(crate) fn new(
+        mut node: raft::Node,
+        below: Below,
+        metrics: Metrics,
+        pace: Arc<Pace>,
+    ) -> Self {
         let dialler = &below.peers.factory.dialler;
         let (settings, view) = (&dialler.settings, Arc::clone(&dialler.view));
+        let address = settings.peer_advertise.clone();
+        node.step(view.clock.now(), raft::Input::Advertised { node: settings.id, address });
         let config = replica::Config {
             history_bytes: settings.queues.history_bytes as u64,
             starts_times: settings.queues.history_times,

@@ -29,10 +29,11 @@ pub enum Error {
         message: String,
     },
     /// A write was sent, and was executed either once or not at all. Use
-    /// [`Client::resolve`](crate::Client::resolve) to settle it.
+    /// [`Client::resolve`](crate::Client::resolve) to settle it. For an operator's command, look at
+    /// the members or the leader instead.
     #[error("outcome unknown (session {session}, id {id}): {reason}")]
     Unknown {
-        /// The write's session, or 0 for a sessionless client.
+        /// The write's session, or 0 for a sessionless client or an operator's command.
         session: u64,
         /// The write's request id in that session.
         id: u64,

@@ -314,15 +314,15 @@ impl Client {
     #[must_use = "await the future to get the outcome"]
     pub fn submit(&self, op: Op, deadline: Option<Duration>) -> Pending {
         let (reply, outcome) = oneshot::channel();
-        let is_write = op.is_write();
+        let has_effect = op.has_effect();
         let refusal = self.send(op, deadline, Reply::one(reply)).err().map(|(_, error)| error);
-        Pending { outcome, refusal, is_write }
+        Pending { outcome, refusal, has_effect }
     }
 
     /// Like [`Client::submit`], but appends the outcome to a queue, identified by `tag`. Each
     /// submitted call appears in the queue exactly once.
     pub fn submit_to(&self, outcomes: &Outcomes, tag: u64, op: Op, deadline: Option<Duration>) {
-        let reply = outcomes.reply(tag, op.is_write());
+        let reply = outcomes.reply(tag, op.has_effect());
         if let Err((reply, error)) = self.send(op, deadline, reply) {
             reply.refuse(error);
         }
@@ -386,7 +386,7 @@ impl Client {
 pub struct Pending {
     outcome: oneshot::Receiver<Outcome>,
     refusal: Option<Error>,
-    is_write: bool,
+    has_effect: bool,
 }
 
 impl Future for Pending {
@@ -396,8 +396,8 @@ impl Future for Pending {
         if let Some(error) = self.refusal.take() {
             return Poll::Ready(Err(error));
         }
-        let is_write = self.is_write;
+        let has_effect = self.has_effect;
         let outcome = ready!(Pin::new(&mut self.outcome).poll(context));
-        Poll::Ready(outcome.map_or_else(|_| Err(stopped(is_write)), result))
+        Poll::Ready(outcome.map_or_else(|_| Err(stopped(has_effect)), result))
     }
 }

@@ -38,7 +38,10 @@ pub enum ReplaceError {
     #[error(transparent)]
     Removing(Error),
     /// The old member is removed. Call [`Client::add_member`] to finish.
-    #[error("the member is removed, and not added again (peer {peer}, client {client}): {error}")]
+    #[error(
+        "the member is removed, and {}not added again (peer {peer}, client {client}): {error}",
+        if error.is_certain() { "" } else { "perhaps " }
+    )]
     Adding {
         /// The new member's address for other nodes.
         peer: String,
@@ -61,9 +64,9 @@ pub struct Transferred {
 
 /// Members and leadership. Each change returns the members afterwards.
 ///
-/// Unlike writes, these calls have no record in the session. A change that fails at its deadline or
-/// during a failover may have been made nevertheless: look at [`members`](Self::members). The leader
-/// refuses a change with `bad_request` while another is under way.
+/// Unlike writes, these calls have no record in the session. So after [`Error::Unknown`], look at
+/// [`members`](Self::members) instead of resolving it. Any other error means that the change was not
+/// made. The leader refuses a change with `bad_request` while another is under way.
 impl Client {
     /// Adds a node, which becomes a voter once it has caught up. Start it afterwards, with an empty
     /// data directory and `cluster.join`. Other nodes reach it at `peer`, and clients at `client`.
@@ -121,7 +124,8 @@ impl Client {
     /// Records new addresses for a member that keeps its data.
     ///
     /// # Errors
-    /// See [`add_member`](Self::add_member).
+    /// See [`add_member`](Self::add_member). Also `bad_request` if the member does not advertise
+    /// the new peer address, and either leads or is needed for a quorum.
     pub async fn move_member(&self, id: NodeId, to: Addresses) -> Result<Vec<MemberInfo>, Error> {
         self.change(Admin::MoveMember { id, peer: to.peer, client: to.client }).await
     }
@@ -188,23 +192,29 @@ impl Client {
     /// the most up-to-date voter.
     ///
     /// # Errors
-    /// See [`Client::call`]. The leader refuses if `to` is not a voter, or does not take over.
+    /// See [`Client::call`]. The leader refuses if `to` is not a voter. The outcome is unknown if
+    /// no successor is seen to take over in time.
     pub async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<Transferred, Error> {
         let old_term = self.status().await?.term;
         let transfer = Admin::TransferLeadership { to: to.unwrap_or(NodeId(0)) };
         self.call(Op::Admin(transfer), None).await?;
+        // The transfer was executed, so no later error may say that nothing was done.
+        self.await_successor(old_term, to).await.ok_or_else(|| {
+            let reason = "the leader has handed over, and no new leader answers".to_owned();
+            Error::Unknown { session: 0, id: 0, reason }
+        })
+    }
+
+    async fn await_successor(&self, old_term: u64, to: Option<NodeId>) -> Option<Transferred> {
         let began = Instant::now();
         loop {
-            let status = self.status().await?;
+            let status = self.status().await.ok()?;
             let is_late = began.elapsed() >= self.deadline();
             match status.leader {
                 Some(leader) if status.term > old_term || Some(leader.id) == to || is_late => {
-                    return Ok(Transferred { leader, term: status.term });
+                    return Some(Transferred { leader, term: status.term });
                 }
-                None if is_late => {
-                    let text = "the leader has stepped down, and no other is elected yet";
-                    return Err(Error::refused(ErrorCode::NoLeader, text));
-                }
+                None if is_late => return None,
                 Some(_) | None => sleep(ELECTION_PAUSE).await,
             }
         }

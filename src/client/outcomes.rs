@@ -39,8 +39,8 @@ impl Outcomes {
         self.receiver.recv_many(into, most).await
     }
 
-    pub(crate) fn reply(&self, tag: u64, is_write: bool) -> Reply {
-        Reply(Some(To::Queue { tag, is_write, queue: self.sender.clone() }))
+    pub(crate) fn reply(&self, tag: u64, has_effect: bool) -> Reply {
+        Reply(Some(To::Queue { tag, has_effect, queue: self.sender.clone() }))
     }
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Reply(Option<To>);
 #[derive(Debug)]
 enum To {
     One(oneshot::Sender<Outcome>),
-    Queue { tag: u64, is_write: bool, queue: mpsc::UnboundedSender<Tagged> },
+    Queue { tag: u64, has_effect: bool, queue: mpsc::UnboundedSender<Tagged> },
 }
 
 impl Reply {
@@ -78,8 +78,8 @@ impl Reply {
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        if let Some(To::Queue { tag, is_write, queue }) = self.0.take() {
-            drop(queue.send((tag, Err(stopped(is_write)))));
+        if let Some(To::Queue { tag, has_effect, queue }) = self.0.take() {
+            drop(queue.send((tag, Err(stopped(has_effect)))));
         }
     }
 }

@@ -122,6 +122,10 @@ pub enum ChangeRefusal {
     NotCaughtUp(NodeId),
     /// Fewer than a quorum of the new voters are reachable.
     WouldLoseQuorum,
+    /// The quorum needs this voter, which does not advertise its new peer address.
+    WouldCutVoter(NodeId),
+    /// This node leads, and does not advertise its new peer address.
+    WouldCutLeader(NodeId),
     /// The id is not between 1 and 65,535.
     BadId,
 }
@@ -148,6 +152,18 @@ impl fmt::Display for ChangeRefusal {
             ChangeRefusal::WouldLoseQuorum => f.write_str(
                 "fewer than a quorum of the voters after the change are reachable now, so nothing \
                  could be written any more",
+            ),
+            ChangeRefusal::WouldCutVoter(id) => write!(
+                f,
+                "node {id} does not advertise that peer address, and no quorum is reachable \
+                 without it. Check the id, and start the other voters first. --force skips this \
+                 check"
+            ),
+            ChangeRefusal::WouldCutLeader(id) => write!(
+                f,
+                "node {id} leads and does not advertise that peer address, so it would lose its \
+                 quorum. Check the id, and run `quorate leader transfer` first. --force skips this \
+                 check"
             ),
             ChangeRefusal::BadId => f.write_str("a node's id is from 1 to 65535"),
         }

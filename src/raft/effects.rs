@@ -61,6 +61,13 @@ pub enum Input {
         /// The peer.
         peer: NodeId,
     },
+    /// This node, or a peer that has connected, names the address at which other nodes reach it.
+    Advertised {
+        /// The node.
+        node: NodeId,
+        /// Its peer address, from its own configuration.
+        address: String,
+    },
     /// The process is about to stop: give up leadership and answer all pending requests.
     StepDown,
     /// Reads that may use the read lease. Without a valid read lease they are handled like `Read`.

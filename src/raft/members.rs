@@ -61,7 +61,10 @@ impl Node {
                 return Err(Refusal::Change(ChangeRefusal::NotCaughtUp(*id)));
             }
         }
-        // `force` skips this check: the unreachable members may be the ones to remove.
+        // `force` skips these checks: the unreachable members may be the ones to remove.
+        if !force {
+            self.check_links(now, &new).map_err(Refusal::Change)?;
+        }
         if !force && new.is_joint() {
             self.check_reachability(now, &new, changes).map_err(Refusal::Change)?;
         }
@@ -83,7 +86,6 @@ impl Node {
     ) -> Result<(), ChangeRefusal> {
         let enough = self.caught_up_from();
         let timeout = self.config.election_timeout;
-        let own = self.config.id;
         let heard = |progress: &Progress| takes_part(progress, now, timeout);
         for change in changes {
             let ready = |progress: &Progress| heard(progress) && caught_up(progress, enough);
@@ -93,11 +95,52 @@ impl Node {
                 return Err(ChangeRefusal::NotCaughtUp(*id));
             }
         }
-        let reachable = |id: NodeId| id == own || self.progress_of(id).is_some_and(heard);
-        if new.completed().reached(|id| u8::from(reachable(id))) == 0 {
+        if !new.completed().reached(|id| self.is_reachable(now, id)) {
             return Err(ChangeRefusal::WouldLoseQuorum);
         }
         Ok(())
+    }
+
+    /// Checks that the change can be committed even if its new peer addresses are wrong. Each node
+    /// dials a new address as soon as it has the entry, and a correction would need a quorum too.
+    fn check_links(&self, now: Moment, new: &Membership) -> Result<(), ChangeRefusal> {
+        let own = self.config.id;
+        let cut = self.cut_off_by(new);
+        let Some(voter) = cut.iter().find(|id| new.votes(**id)) else { return Ok(()) };
+        // A single voter needs no link.
+        if new.reached(|id| id == own) {
+            return Ok(());
+        }
+        if !new.reached(|id| self.is_reachable(now, id) && !cut.contains(&id)) {
+            return Err(ChangeRefusal::WouldCutVoter(*voter));
+        }
+        // Followers reply on connections that they dial, so all replies would go astray.
+        if cut.contains(&own) {
+            return Err(ChangeRefusal::WouldCutLeader(own));
+        }
+        Ok(())
+    }
+
+    /// The members that get a new peer address which they do not advertise themselves.
+    fn cut_off_by(&self, new: &Membership) -> Vec<NodeId> {
+        let cut = new.members.iter().filter(|member| {
+            self.membership.member(member.id).is_some_and(|old| old.peer != member.peer)
+                && self.advertised.get(&member.id) != Some(&member.peer)
+        });
+        cut.map(|member| member.id).collect()
+    }
+
+    /// Records a member's own word on its address. Other nodes are ignored, which bounds the map.
+    pub(super) fn note_advertised(&mut self, node: NodeId, address: String) {
+        if node == self.config.id || self.membership.member(node).is_some() {
+            self.advertised.insert(node, address);
+        }
+    }
+
+    /// Whether a member would help this leader to commit an entry now.
+    fn is_reachable(&self, now: Moment, id: NodeId) -> bool {
+        let timeout = self.config.election_timeout;
+        id == self.config.id || self.progress_of(id).is_some_and(|it| takes_part(it, now, timeout))
     }
 
     /// The index that a member must have to count as caught up. It may lack a fixed number of
@@ -122,11 +165,17 @@ impl Node {
     /// Appends a membership, which is in effect from here on.
     fn append_membership(&mut self, now: Moment, new: Membership, ticket: Option<Ticket>) {
         let joint = new.is_joint();
+        let cut = self.cut_off_by(&new);
         let entry = self.append_own(Payload::Membership(new));
         self.adopt_membership();
         self.reconcile_progress(now);
         let Role::Leader(leader) = &mut self.role else { return };
         leader.uncommitted_bytes += entry.weight();
+        for (id, progress) in &mut leader.progress {
+            if cut.contains(id) || cut.contains(&self.config.id) {
+                progress.cut_at = entry.index;
+            }
+        }
         // A joint membership is only the first step, so the request waits for the second.
         match ticket {
             Some(ticket) if joint => leader.change = Some(ticket),
@@ -252,7 +301,7 @@ impl Node {
 /// Whether a member answers and stores entries. Heartbeat replies alone do not help to commit.
 fn takes_part(progress: &Progress, now: Moment, timeout: Duration) -> bool {
     let is_heard = progress.connected && now.since(progress.last_contact) < timeout;
-    is_heard && !progress.keeping_up.is_overdue()
+    is_heard && !progress.keeping_up.is_overdue() && progress.match_index >= progress.cut_at
 }
 
 /// Whether a member has acknowledged all entries up to `enough`. It must have acknowledged

@@ -62,6 +62,8 @@ pub struct Node {
     pub(super) election_deadline: Moment,
     /// Whether each peer is connected. Tracked in every role, because a new leader needs it.
     pub(super) connected: BTreeMap<NodeId, bool>,
+    /// The latest [`Input::Advertised`] of each member.
+    pub(super) advertised: BTreeMap<NodeId, String>,
     pub(super) out: Outbox,
     pub(super) disk: Disk,
     pub(super) applying: Applying,
@@ -147,6 +149,7 @@ impl Node {
             congestion: Congestion::default(),
             election_deadline: now,
             connected: BTreeMap::new(),
+            advertised: BTreeMap::new(),
             out: Outbox::default(),
             disk: Disk::new(boot.hard_state, log.last().index, now),
             applying: Applying::at(state),
@@ -185,6 +188,7 @@ impl Node {
             Input::Connected { peer } => self.peer_connected(peer),
             Input::Disconnected { peer } => self.peer_disconnected(peer),
             Input::Silenced { peer } => self.peer_silenced(now, peer),
+            Input::Advertised { node, address } => self.note_advertised(node, address),
             Input::StepDown => self.step_down_as_asked(now),
             Input::LeaseRead(tickets) => self.lease_read(now, tickets),
             Input::ChangeMembers { ticket, changes, force } => {

@@ -80,6 +80,13 @@ pub enum Fact<'a> {
         /// The node.
         node: NodeId,
     },
+    /// A leader has accepted, without force, a peer address that the member does not advertise.
+    MovedBlindly {
+        /// The member.
+        node: NodeId,
+        /// The leader's status just before.
+        leader: &'a Status,
+    },
     /// A node received a client's request.
     Asked {
         /// The node.

@@ -334,6 +334,7 @@ impl Known {
             | Fact::Weighed { .. }
             | Fact::StoreRestored { .. }
             | Fact::Version { .. }
+            | Fact::MovedBlindly { .. }
             | Fact::TooNew { .. }
             | Fact::Clock { .. }
             | Fact::Asked { .. }

@@ -408,6 +408,7 @@ fn mark(fact: &Fact<'_>) -> u64 {
         }
         Fact::WatchEnded { client, token, .. } => join(24, *client, *token),
         Fact::Replaced { node } => join(20, node.0, 0),
+        Fact::MovedBlindly { node, leader } => join(78, node.0, leader.id.0),
         Fact::Version { node, level } => join(32, node.0, *level),
         Fact::TooNew { session, id } => join(33, 0, session ^ id),
         Fact::QuotaSet { node, quota_bytes, .. } => join(74, node.0, *quota_bytes),

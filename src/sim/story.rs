@@ -70,6 +70,7 @@ fn subject(fact: &Fact<'_>) -> String {
         | Fact::Started { node, .. }
         | Fact::Stopped { node, .. }
         | Fact::Version { node, .. }
+        | Fact::MovedBlindly { node, .. }
         | Fact::Clock { node, .. }
         | Fact::Asked { node, .. }
         | Fact::Ordered { node, .. }
@@ -140,6 +141,7 @@ fn fact_words(fact: &Fact<'_>) -> String {
             format!("history from revision {oldest}, {size} bytes of data")
         }
         Fact::Ticked { .. } => "does its periodic work".to_owned(),
+        Fact::MovedBlindly { .. } => "gets an address that it does not advertise".to_owned(),
         Fact::Replaced { .. } => "gets a new, empty disk".to_owned(),
         Fact::Asked { ticket, command, lease, .. } => {
             let what = match (command, lease) {

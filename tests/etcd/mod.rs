@@ -26,7 +26,7 @@ mod locks;
 mod long_history;
 mod long_work;
 mod maintenance;
-mod members;
+pub(crate) mod members;
 mod memory;
 mod monitoring;
 mod moving;

@@ -15,6 +15,7 @@ mod founding;
 mod health;
 mod priorities;
 mod removed;
+mod slips;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))

@@ -52,6 +52,9 @@ pub enum MemberCommand {
         /// The node's new address for clients, as host:port
         #[arg(long, value_parser = address)]
         client: Option<String>,
+        /// Proceed even if the cluster would lose its quorum should the address be wrong
+        #[arg(long)]
+        force: bool,
     },
 }
 

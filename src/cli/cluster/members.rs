@@ -6,19 +6,22 @@
 use std::time::Duration;
 
 use comfy_table::{Table, presets::NOTHING};
-use quorate_client::{Addresses, Client, Leader, Safety};
+use quorate_client::{Addresses, Client, Error, Failure, Leader, Safety};
 use quorate_core::health::{Condition, Health, Verdict, quorum};
-use quorate_core::types::NodeId;
+use quorate_core::replica::refusals::is_change_refusal;
+use quorate_core::types::{ChangeRefusal, NodeId};
 use quorate_core::wire::client::{Admin, MemberInfo, Op};
 use serde_json::json;
+use ureq::http::Method;
 
 use crate::cli::args::{AddArgs, Common, LeaderCommand, MemberCommand, ReplaceArgs};
 use crate::cli::cluster::status::{Survey, ask_endpoints, filter_by_name};
 use crate::cli::shared::config_file::load;
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
+use crate::cli::shared::connect::http::{Nodes, percent};
 use crate::cli::shared::connect::{client, short};
-use crate::cli::shared::output::{Failed, exit, print_line};
+use crate::cli::shared::output::{Failed, exit, print_line, without_all_clear};
 use crate::cli::shared::say::say;
 
 /// Runs `quorate members`.
@@ -94,17 +97,58 @@ pub async fn member(common: &Common, command: &MemberCommand) -> Result<(), Fail
         MemberCommand::List => members(common).await,
         MemberCommand::Add(add) => self::add(common, &client, add).await,
         MemberCommand::Promote { id, force } => {
-            changed(common, &client.promote_member(NodeId(*id), safety(*force)).await?).await
+            let members = client.promote_member(NodeId(*id), safety(*force)).await;
+            changed(common, &members.map_err(of_change)?).await
         }
         MemberCommand::Remove { id, force, yes } => {
             remove(common, &client, NodeId(*id), *force, *yes).await
         }
         MemberCommand::Replace(replace) => self::replace(common, &client, replace).await,
-        MemberCommand::Set { id, peer, client: address } => {
+        MemberCommand::Set { id, peer, client: address, force } => {
             let to = Addresses { peer: peer.clone(), client: address.clone() };
-            changed(common, &client.move_member(NodeId(*id), to).await?).await
+            changed(common, &set(common, &client, NodeId(*id), &to, *force).await?).await
         }
     }
+}
+
+/// Uses force only after a refusal. An older leader neither refuses nor knows the forced request.
+async fn set(
+    common: &Common,
+    client: &Client,
+    id: NodeId,
+    to: &Addresses,
+    force: bool,
+) -> Result<Vec<MemberInfo>, Failed> {
+    match client.move_member(id, to.clone()).await {
+        Err(error) if force && would_cut(&error, id) => set_by_force(common, id, to),
+        moved => moved.map_err(of_change),
+    }
+}
+
+fn would_cut(error: &Error, id: NodeId) -> bool {
+    let Error::NotExecuted { code, message, .. } = error else { return false };
+    let causes = [ChangeRefusal::WouldCutVoter(id), ChangeRefusal::WouldCutLeader(id)];
+    causes.into_iter().any(|why| is_change_refusal(&Failure::new(*code, message), why))
+}
+
+fn set_by_force(common: &Common, id: NodeId, to: &Addresses) -> Result<Vec<MemberInfo>, Failed> {
+    let mut query = format!("/v1/members/force?id={id}");
+    for (name, address) in [("peer", &to.peer), ("client", &to.client)] {
+        query.extend(address.iter().map(|it| format!("&{name}={}", percent(it.as_bytes()))));
+    }
+    let answer = Nodes::new(common)?.change(Method::PUT, &query)?;
+    serde_json::from_value(answer["members"].clone())
+        .map_err(|error| Failed::new(exit::INTERNAL, "internal", error.to_string()))
+}
+
+fn of_change(error: Error) -> Failed {
+    of_command(error, "quorate members")
+}
+
+/// The failure of an operator's command, whose effect the command `check` shows.
+fn of_command(error: Error, check: &str) -> Failed {
+    let Error::Unknown { reason, .. } = error else { return error.into() };
+    Failed::unknown_change(&reason, &format!("run `{check}` once the cluster has a leader"))
 }
 
 async fn for_changes(common: &Common) -> Result<Client, Failed> {
@@ -129,9 +173,10 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     let health = Survey::take_now(common).await?.health;
     let before = count_voters(&newest_members(client.members().await?, &health));
     let members = match standby {
-        true => client.add_standby(id, peer, address).await?,
-        false => client.add_member(id, peer, address).await?,
+        true => client.add_standby(id, peer, address).await,
+        false => client.add_member(id, peer, address).await,
     };
+    let members = members.map_err(of_change)?;
     if common.json() {
         return changed(common, &members).await;
     }
@@ -149,7 +194,7 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
             "start it with an empty data directory and cluster.join (or --join); it becomes a voter once it has caught up"
         ));
     }
-    client.await_voter(id, Duration::from_secs(600)).await?;
+    client.await_voter(id, Duration::from_secs(600)).await.map_err(|it| only_added(it, id))?;
     printed?;
     let health = Survey::take_now(common).await?.health;
     print_line(format_args!("n{id} is a voter: {}", tolerance(before + 1, &health)))?;
@@ -170,7 +215,7 @@ async fn remove(
 ) -> Result<(), Failed> {
     preview(common, id).await?;
     confirm(&format!("remove n{id}?"), yes)?;
-    changed(common, &client.remove_member(id, safety(force)).await?).await
+    changed(common, &client.remove_member(id, safety(force)).await.map_err(of_change)?).await
 }
 
 /// Removes a node that lost its disk, and adds it back as a new member. This does not call
@@ -197,7 +242,7 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
         &format!("replace n{id}? Its data directory must be empty when it starts again."),
         args.yes,
     )?;
-    client.remove_member(id, safety(args.force)).await?;
+    client.remove_member(id, safety(args.force)).await.map_err(of_change)?;
     let line = add_line(id, &peer, &address);
     if !common.json() {
         say(format_args!(
@@ -205,7 +250,7 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
         ));
     }
     let added = client.add_member(id, peer, address).await;
-    let members = added.map_err(|error| only_removed(error.into(), id, &line))?;
+    let members = added.map_err(|error| only_removed(of_change(error), id, &line))?;
     if !common.json() {
         print_line(format_args!(
             "n{id} is a new member now. Start it with an empty data directory: quorate node --id {id} --join {}",
@@ -222,8 +267,17 @@ fn add_line(id: NodeId, peer: &str, client: &str) -> String {
 
 /// Extends a failure's message when a replacement removed the node but could not add it back.
 fn only_removed(mut failed: Failed, id: NodeId, line: &str) -> Failed {
-    failed.message =
-        format!("{}. n{id} is removed, and not added again: run {line}", failed.message);
+    let added =
+        if failed.exit == exit::UNKNOWN { "if it is not listed" } else { "not added again" };
+    failed.message = format!("{}. n{id} is removed, and {added}: run {line}", failed.message);
+    failed
+}
+
+/// The failure of the wait that follows an addition. It must not say that nothing was done.
+fn only_added(error: Error, id: NodeId) -> Failed {
+    let mut failed = Failed::from(error);
+    let cause = without_all_clear(&failed.message);
+    failed.message = format!("n{id} was added, but was not seen to become a voter: {cause}");
     failed
 }
 
@@ -287,12 +341,12 @@ async fn transfer(common: &Common, to: Option<NodeId>) -> Result<(), Failed> {
     let client = for_changes(common).await?;
     let mut failed = match client.transfer_leadership(to).await {
         Ok(new) => return print_leader(common, &new.leader, new.term),
-        Err(error) => Failed::from(error),
+        Err(error) => of_command(error, "quorate leader"),
     };
     let members = client.with_deadline(Duration::from_millis(common.timeout_ms)).members().await;
     let members = members.unwrap_or_default();
     let is_unknown = |to: &NodeId| !members.is_empty() && members.iter().all(|it| it.id != *to);
-    if let Some(to) = to.filter(is_unknown) {
+    if let Some(to) = to.filter(|to| failed.exit != exit::UNKNOWN && is_unknown(to)) {
         failed.message = format!("there is no node {to}: `quorate members` lists them");
     }
     Err(failed)
@@ -314,12 +368,14 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
     let mut last = String::from("no endpoint belongs to the cluster");
     // A failure to print must not prevent checkpoints on the remaining nodes.
     let mut printed = Ok(());
+    let mut is_in_doubt = false;
     // Keep only one disk busy at a time.
     for (address, client) in connect_to_each(common).await? {
         let asked = match client {
             Ok(client) => {
                 let time = Some(Duration::from_secs(60));
                 let answer = client.call(Op::Admin(Admin::Snapshot), time).await;
+                is_in_doubt |= answer.as_ref().is_err_and(|error| !error.is_certain());
                 answer.map(drop).map_err(|error| error.to_string())
             }
             Err(error) => Err(error),
@@ -338,6 +394,9 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
                 failed.push(address);
             }
         }
+    }
+    if done.is_empty() && is_in_doubt {
+        return Err(Failed::unknown_change("no checkpoint is confirmed", "it is safe to repeat"));
     }
     if done.is_empty() {
         return Err(Failed::new(
@@ -364,7 +423,7 @@ async fn connect_to_each(common: &Common) -> Result<Vec<(String, Result<Client, 
         let builder = client().endpoint(&address).pinned(true).short_lived(true).deadline(deadline);
         let connecting = async {
             let client = builder.connect().await?;
-            Ok::<_, quorate_client::Error>((client.connection().await?.cluster, client))
+            Ok::<_, Error>((client.connection().await?.cluster, client))
         };
         (address, tokio::spawn(connecting))
     };

@@ -22,7 +22,7 @@ pub mod exit {
     pub const NO: i32 = 1;
     /// Wrong usage.
     pub const USAGE: i32 = 2;
-    /// A write may or may not have been executed.
+    /// A write or an operator's change may or may not have been executed.
     pub const UNKNOWN: i32 = 64;
     /// The data directory belongs to another node or cluster.
     pub const WRONG_DATA_DIRECTORY: i32 = 65;
@@ -71,6 +71,15 @@ impl Failed {
     /// Wrong usage.
     pub fn usage(message: impl Into<String>) -> Self {
         Self::new(exit::USAGE, "usage", message)
+    }
+
+    /// An operator's change that was sent, and has no definite answer.
+    #[must_use]
+    pub fn unknown_change(reason: &str, advice: &str) -> Self {
+        let reason = without_all_clear(reason);
+        let text =
+            format!("outcome unknown: {reason}. The change may or may not be made: {advice}");
+        Self::new(exit::UNKNOWN, "unknown_outcome", text)
     }
 
     /// A failure to read or write a file.
@@ -157,6 +166,7 @@ impl From<quorate_client::Error> for Failed {
                     0 => "read the key before you write again".to_owned(),
                     _ => format!("run `quorate session resolve {session}:{id}` to find out"),
                 };
+                let reason = without_all_clear(&reason);
                 let message = format!(
                     "outcome unknown: {reason}. The write may or may not have happened: {ask}"
                 );
@@ -164,6 +174,14 @@ impl From<quorate_client::Error> for Failed {
             }
         }
     }
+}
+
+/// Removes a refusal's words that nothing happened. They hold only for the last attempt, and would
+/// mislead after an earlier one that may have been executed.
+pub(crate) fn without_all_clear(reason: &str) -> String {
+    let words =
+        ["nothing was done, ", ": nothing was done", ". Nothing was done", "nothing was changed: "];
+    words.iter().fold(reason.to_owned(), |text, words| text.replace(words, ""))
 }
 
 /// Writes a warning to stderr, as a line of JSON if requested.

@@ -40,6 +40,17 @@ pub enum Operation {
     Checkpoint,
 }
 
+impl Operation {
+    /// The same operation, without the checks that protect the quorum.
+    #[must_use]
+    pub fn forced(mut self) -> Self {
+        if let Self::ChangeMembers { force, .. } = &mut self {
+            *force = true;
+        }
+        self
+    }
+}
+
 impl From<Admin> for Operation {
     fn from(admin: Admin) -> Self {
         let (changes, force) = match admin {

@@ -46,11 +46,10 @@ pub(super) fn of_raft(refusal: Refusal, own: NodeId) -> Failure {
             "there is no voter to hand leadership to that is connected and up to date: see status"
                 .to_owned(),
         ),
+        // The request to campaign cannot be taken back, and a slow target may yet receive it.
         Refusal::TransferFailed => (
-            ErrorCode::Overloaded,
-            format!(
-                "no other node took over leadership in time, so node {own} still leads: try again"
-            ),
+            ErrorCode::UnknownOutcome,
+            format!("the successor of node {own} has not taken over in time, but still may"),
         ),
     };
     Failure::new(code, message)
@@ -96,6 +95,11 @@ pub fn leaving() -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_transfer_that_may_still_happen_is_not_called_refused() {
+        assert_eq!(of_raft(Refusal::TransferFailed, NodeId(1)).code, ErrorCode::UnknownOutcome);
+    }
 
     #[test]
     fn a_membership_change_right_after_an_election_is_retried() {

@@ -34,7 +34,7 @@ pub(super) struct Call {
     id: Option<u64>,
     /// Sent on this connection and not answered.
     waiting: bool,
-    /// Whether an earlier attempt of this write may have been executed.
+    /// Whether an earlier attempt of this write or operator's command may have been executed.
     doubt: bool,
     /// The size of a write's keys and values; 0 for other calls.
     bytes: u64,
@@ -322,6 +322,7 @@ impl Book {
             self.resend.insert(id, token);
             self.resends = false;
         } else {
+            call.doubt |= doubt && call.op.has_effect();
             call.id = None;
             self.fresh.insert(token);
             self.settle(id);
@@ -353,7 +354,7 @@ impl Book {
     /// executed, and there is too little time left for another reply.
     pub(super) fn too_late(&self, token: u64, now: Moment) -> Option<&Failure> {
         let call = self.calls.get(&token)?;
-        let risked = call.op.is_write() && !call.doubt && now >= call.last_chance;
+        let risked = call.op.has_effect() && !call.doubt && now >= call.last_chance;
         call.refusal.as_deref().filter(|_| risked)
     }
 
@@ -368,7 +369,10 @@ impl Book {
         for token in &waiting {
             self.retry(*token, true);
         }
-        waiting.into_iter().filter(|token| self.in_doubt(*token)).collect()
+        waiting
+            .into_iter()
+            .filter(|token| self.in_doubt(*token) && !self.is_admin(*token))
+            .collect()
     }
 
     /// Discards all ids after the session has ended, so that the remaining calls are sent as new.
@@ -389,11 +393,16 @@ impl Book {
         self.calls.keys().copied().collect()
     }
 
-    /// Whether a call is a write that may have been executed.
+    /// Whether a call is an operator's command, of which the session keeps no record.
+    pub(super) fn is_admin(&self, token: u64) -> bool {
+        self.calls.get(&token).is_some_and(|call| matches!(call.op, Op::Admin(_)))
+    }
+
+    /// Whether a call has an effect, and may have been executed.
     pub(super) fn in_doubt(&self, token: u64) -> bool {
         self.calls
             .get(&token)
-            .is_some_and(|call| call.op.is_write() && (call.waiting || call.doubt))
+            .is_some_and(|call| call.op.has_effect() && (call.waiting || call.doubt))
     }
 
     /// Whether a call was sent on this connection and is not answered.

@@ -22,6 +22,8 @@
 //! * [`Outcome::NotExecuted`] and [`Outcome::Unreachable`] are final. A write that was sent and has
 //!   no definite reply is [`Outcome::Unknown`].
 //! * A sessionless client never resends a lost write.
+//! * A lost command of an operator is resent, since it names the state to reach. From then on it
+//!   can only succeed or be unknown: a refusal may be due to the lost attempt.
 //! * A session's requests go only to the store in which the session was created. The driver keeps
 //!   nodes of other clusters away with [`Home`].
 //! * Writes take effect in order of submission. The exception is a write that
@@ -191,9 +193,9 @@ pub enum Outcome {
         /// Why no node could be reached.
         reason: String,
     },
-    /// A write that was sent and may have been executed, or not.
+    /// A write or an operator's command that was sent and may have been executed, or not.
     Unknown {
-        /// The write's session, or 0 for a sessionless client.
+        /// The write's session, or 0 for a sessionless client or an operator's command.
         session: u64,
         /// The write's request id in that session.
         id: u64,
@@ -437,8 +439,13 @@ impl Session {
         }
     }
 
-    /// Ends a call as unknown; its id is held back from `acked`.
+    /// Ends a call as unknown; a write's id is held back from `acked`.
     fn give_up(&mut self, token: u64, reason: &str) {
+        if self.book.is_admin(token) {
+            // It names no session, because `resolve` would find no record and say "not executed".
+            let reason = reason.to_owned();
+            return self.finish(token, Outcome::Unknown { session: 0, id: 0, reason });
+        }
         let Some(id) = self.book.call(token).and_then(|call| call.id()) else { return };
         self.keep_unfinished(token, id);
         self.book.give_up(token);

@@ -160,7 +160,9 @@ impl Session {
                 self.learn(&success);
                 self.finish(token, Outcome::Done(success));
             }
-            Err(what) if is_write => self.give_up(token, &format!("unreadable answer: {what}")),
+            Err(what) if call.op.has_effect() => {
+                self.give_up(token, &format!("unreadable answer: {what}"))
+            }
             Err(what) => {
                 let failure =
                     Failure::new(ErrorCode::Internal, format!("unreadable answer: {what}"));
@@ -188,6 +190,7 @@ impl Session {
 
     fn refused(&mut self, token: u64, failure: Failure) {
         let is_write = self.book.call(token).is_some_and(|call| call.op.is_write());
+        let is_admin = self.book.is_admin(token);
         match failure.code {
             ErrorCode::NotLeader if self.config.pinned => self.not_executed(token, failure),
             _ if failure.is_out_of_space() => {
@@ -212,11 +215,15 @@ impl Session {
                 self.book.retry(token, false);
                 self.back_off(failure);
             }
-            ErrorCode::StaleRequest | ErrorCode::Internal if is_write => {
+            ErrorCode::StaleRequest | ErrorCode::Internal if is_write || is_admin => {
                 self.give_up(token, &failure.to_string());
             }
             // Tokens change and nodes are upgraded, so an earlier attempt may have been accepted.
             ErrorCode::Unauthenticated | ErrorCode::PermissionDenied | ErrorCode::Unsupported => {
+                self.not_executed(token, failure);
+            }
+            // An earlier attempt may be the cause, as in "node 4 is a member already".
+            ErrorCode::BadRequest | ErrorCode::NotFound if is_admin => {
                 self.not_executed(token, failure);
             }
             // The request itself is at fault, so any earlier attempt was refused too.

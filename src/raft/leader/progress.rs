@@ -82,6 +82,9 @@ pub(crate) struct Progress {
     pub(crate) fetching: Option<(Index, Moment)>,
     /// Since when a learner has been caught up.
     pub(crate) caught_up: Option<Moment>,
+    /// The latest entry that may have cut the link to the follower, by changing an address. The
+    /// link is known to work again once the follower has acknowledged that entry.
+    pub(crate) cut_at: Index,
     /// The sending time of the newest round that the follower answered.
     pub(crate) acked_sent: Moment,
     /// When an append last went out.
@@ -112,6 +115,7 @@ impl Progress {
             snapshot_is_optional: false,
             fetching: None,
             caught_up: None,
+            cut_at: Index(0),
             acked_sent: Moment(0),
             appended_at: Moment(0),
             announced: Index(0),

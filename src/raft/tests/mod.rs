@@ -17,6 +17,7 @@ mod log_model;
 mod machine;
 mod members;
 mod memory;
+mod moves;
 mod narrow;
 mod partitions;
 mod priorities;

@@ -13,9 +13,7 @@ use quorate_etcd::messages::{
 use quorate_etcd::{Code, Error};
 
 use super::{Api, Call};
-
-/// The longest `host:port`, as in the client protocol.
-const ADDRESS_BYTES: usize = 255;
+use crate::http::members::ADDRESS_BYTES;
 
 pub(super) async fn list(
     call: &Call,
@@ -122,6 +120,7 @@ async fn change(call: &Call, id: NodeId, admin: Admin) -> Result<Vec<Member>, Er
         (ChangeRefusal::NothingToChange(id), Error::NOT_LEARNER),
         (ChangeRefusal::NotCaughtUp(id), Error::LEARNER_NOT_READY),
         (ChangeRefusal::WouldLoseQuorum, Error::NOT_ENOUGH_STARTED),
+        (ChangeRefusal::WouldCutVoter(id), Error::NOT_ENOUGH_STARTED),
         (ChangeRefusal::NoVoterLeft, Error::NOT_ENOUGH_STARTED),
     ];
     let known = errors.into_iter().find(|(why, _)| is_change_refusal(&failure, *why));

@@ -24,6 +24,7 @@ pub(crate) mod events;
 pub(crate) mod exposition;
 pub(crate) mod idempotency;
 mod keys;
+pub(crate) mod members;
 pub(crate) mod metrics;
 mod middleware;
 mod own_lease;
@@ -87,7 +88,7 @@ pub(crate) fn others(keys: bool, page: bool, session: Route) -> Scope {
     let pages = if page { ui::routes() } else { vec![] };
     let scope = pages.into_iter().fold(scope, Scope::service);
     let scope = surveys::routes().into_iter().fold(scope, Scope::service).service(quotas::route());
-    let scope = scope.default_service(web::to(answers::no_path));
+    let scope = scope.service(members::route()).default_service(web::to(answers::no_path));
     if !keys {
         return scope.service(web::resource(["/v1/kv", "/v1/kv/{key:.*}"]).to(answers::no_keys));
     }

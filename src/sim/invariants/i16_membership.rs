@@ -9,6 +9,7 @@
 //!   quorum contains a majority of the new voters.
 //! * Changing an address changes nothing else. The simulated operator changes one address of one
 //!   member at a time.
+//! * A leader accepts an address that may be wrong only if it keeps a quorum without that link.
 
 use std::collections::BTreeMap;
 
@@ -52,6 +53,17 @@ fn changes_only_the_peer_address(moved: &Member, old: &Membership, new: &Members
         member.peer = new.member(moved.id).map(|new| new.peer.clone()).unwrap_or_default();
     }
     expected == *new
+}
+
+/// Checks that a leader would keep its quorum if nothing reached `moved` any more.
+fn keeps_quorum(leader: &Status, moved: NodeId) -> Result<(), String> {
+    let own = leader.id;
+    let is_connected = |id| leader.followers.iter().any(|it| it.id == id && it.connected);
+    let answers = |id| id == own || moved != own && id != moved && is_connected(id);
+    if leader.membership.votes(moved) && !leader.membership.reached(answers) {
+        return Err(format!("node {own} changes the address of {moved}, which its quorum needs"));
+    }
+    Ok(())
 }
 
 impl MembershipOfTheLog {
@@ -124,6 +136,7 @@ impl Invariant for MembershipOfTheLog {
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Started { node, .. } => drop(self.appended.remove(node)),
+            Fact::MovedBlindly { node, leader } => return keeps_quorum(leader, *node),
             Fact::Staged { node, persist } => {
                 let member = |payload: &Payload| matches!(payload, Payload::Membership(_));
                 let first = persist.entries.iter().find(|entry| member(&entry.payload));

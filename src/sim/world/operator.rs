@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::raft::Status;
+use quorate_core::raft::{self, Status};
 use quorate_core::replica::Operation;
 use quorate_core::types::{Change, Index, Member, MemberRole, Membership, NodeId};
 
@@ -233,9 +233,31 @@ fn pursue(cluster: &mut Cluster, node: NodeId, wish: Wish, force: bool) -> bool 
     if changes.is_empty() || fatal {
         return false;
     }
-    cluster
-        .step(leader, Input::Operate(Operation::ChangeMembers { changes, force }, Reply::Change));
+    let request = Input::Operate(Operation::ChangeMembers { changes, force }, Reply::Change);
+    if let Wish::Moved(to) = wish {
+        request_move(cluster, leader, (node, to), request);
+    } else {
+        cluster.step(leader, request);
+    }
     false
+}
+
+/// Every second address is one that the node advertises. The others may be an operator's slip.
+fn request_move(cluster: &mut Cluster, leader: NodeId, (node, to): (NodeId, u64), request: Input) {
+    if to.is_multiple_of(2) {
+        cluster.feed(leader, raft::Input::Advertised { node, address: peer_address(to) });
+        return cluster.step(leader, request);
+    }
+    let status = |cluster: &Cluster| {
+        cluster.machine(leader).process.as_ref().map(|it| it.replica.node().status())
+    };
+    let before = status(cluster);
+    cluster.step(leader, request);
+    if let Some((before, after)) = before.zip(status(cluster))
+        && before.membership.member(node) != after.membership.member(node)
+    {
+        cluster.observer.tell(cluster.now, &Fact::MovedBlindly { node, leader: &before });
+    }
 }
 
 /// Whether a node is not a member, and no node believes that it was added again.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_client::Client;
+use quorate_client::{Client, Error};
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{Admin, Op};
 
@@ -14,18 +14,10 @@ use crate::cli::shared::output::Failed;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl Play {
-    /// Sends a membership change to the leader. The error says why it failed.
-    async fn ask(&self, admin: Admin) -> Result<(), String> {
+    /// Sends a membership change to the leader.
+    async fn ask(&self, admin: Admin) -> Result<(), Error> {
         let client = Client::builder().endpoints(self.cluster.clients()).sessionless(true);
-        let asked = async {
-            let client = client.connect().await?;
-            client.call(Op::Admin(admin), Some(PATIENCE)).await
-        };
-        match tokio::time::timeout(PATIENCE, asked).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err("no leader accepted the change within 10 s".to_owned()),
-        }
+        client.start()?.call(Op::Admin(admin), Some(PATIENCE)).await.map(drop)
     }
 
     /// Adds a node, which catches up as a learner and then gets a vote.
@@ -38,13 +30,14 @@ impl Play {
         };
         match self.admit(id).await? {
             Ok(()) => self.print(format!("n{id} joins: it catches up, and then gets a vote")),
-            Err(why) => self.fail(format!("no node was added: {why}")),
+            Err(why) if why.is_certain() => self.fail(format!("no node was added: {why}")),
+            Err(why) => self.fail(format!("n{id} may have been added, but is not started: {why}")),
         }
         Ok(())
     }
 
     /// Adds a member and starts it with an empty disk. The inner error is the cluster's refusal.
-    async fn admit(&mut self, id: u64) -> Result<Result<(), String>, Failed> {
+    async fn admit(&mut self, id: u64) -> Result<Result<(), Error>, Failed> {
         let Some((client, peer)) = self.cluster.addresses(id) else { return Ok(Ok(())) };
         let admin = Admin::AddMember { id: NodeId(id), peer, client, standby: false };
         if let Err(why) = self.ask(admin).await {
@@ -58,7 +51,8 @@ impl Play {
     /// Removes a node from the cluster and kills it.
     pub(super) async fn remove(&mut self, id: u64) -> Result<(), Failed> {
         if let Err(why) = self.ask(Admin::RemoveMember { id: NodeId(id), force: false }).await {
-            self.fail(format!("n{id} stays: {why}"));
+            let fate = if why.is_certain() { "stays" } else { "may or may not be removed" };
+            self.fail(format!("n{id} {fate}: {why}"));
             return Ok(());
         }
         self.cluster.kill(id).await;

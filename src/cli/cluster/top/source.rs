@@ -10,7 +10,7 @@ use ureq::{Agent, Error, RequestBuilder};
 use crate::cli::args::Common;
 use crate::cli::shared::access;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
-use crate::cli::shared::connect::refusal::{Refusal, plain, refused};
+use crate::cli::shared::connect::refusal::{Refusal, leaves_doubt, plain, refused};
 use crate::cli::shared::connect::{http_agent, shows_token};
 use crate::cli::shared::output::{Failed, exit};
 
@@ -62,7 +62,7 @@ impl Source {
                 Some(400) => (exit::USAGE, "bad_request"),
                 Some(404) if !is_older(&error) => (exit::NO, "not_found"),
                 Some(501) => (exit::USAGE, "unsupported"),
-                Some(504) => (exit::UNKNOWN, "unknown_outcome"),
+                _ if leaves_doubt(&error) => (exit::UNKNOWN, "unknown_outcome"),
                 _ => return pass_over(&error),
             };
             Err(Failed::new(exit, code, plain(&error)))

@@ -10,7 +10,7 @@ use ureq::http::{Method, Uri};
 use ureq::{Agent, RequestBuilder};
 
 use super::cluster_filter::ClusterFilter;
-use super::refusal::{Refusal, plain, refused};
+use super::refusal::{Refusal, leaves_doubt, plain, refused};
 use super::{http_agent, shows_token};
 use crate::cli::args::Common;
 use crate::cli::shared::access;
@@ -25,6 +25,8 @@ pub(crate) struct Nodes {
     filter: ClusterFilter,
     timeout: Duration,
     method: Method,
+    /// Whether an attempt of the current change may have been executed.
+    is_in_doubt: bool,
     /// Whether some node did not know a path, and so runs an older version.
     pub(crate) has_met_older: bool,
 }
@@ -37,6 +39,7 @@ impl Nodes {
             filter: ClusterFilter::new(common)?,
             timeout,
             method: Method::GET,
+            is_in_doubt: false,
             has_met_older: false,
         })
     }
@@ -57,9 +60,13 @@ impl Nodes {
     /// Like [`retry`](Self::retry), for a change that does no harm if it is made twice.
     pub(crate) fn change(&mut self, method: Method, query: &str) -> Result<Value, Failed> {
         self.method = method;
+        self.is_in_doubt = false;
         let answer = self.retry(query);
         self.method = Method::GET;
-        answer
+        answer.map_err(|failed| match self.is_in_doubt {
+            true => Failed::unknown_change(&failed.message, "it is safe to repeat"),
+            false => failed,
+        })
     }
 
     /// Asks each node once.
@@ -92,7 +99,7 @@ impl Nodes {
         }
         let outcome = match self.method {
             Method::GET => "Nothing more was read",
-            _ => "The change may or may not have been made, and is safe to repeat",
+            _ => "Nothing was done",
         };
         let text = format!("no node answers: {last}. {outcome}");
         Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
@@ -122,6 +129,8 @@ impl Nodes {
                 Method::DELETE => self.prepared(self.agent.delete(&url), is_relayed).call(),
                 _ => self.prepared(self.agent.get(&url), is_relayed).call(),
             };
+            self.is_in_doubt |=
+                answer.as_ref().map_or_else(leaves_doubt, |it| !it.status().is_redirection());
             let mut answer = match answer {
                 Ok(answer) => answer,
                 Err(error) => return Ok(Err(error)),

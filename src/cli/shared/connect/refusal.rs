@@ -78,6 +78,16 @@ pub(crate) fn refused(error: &Error) -> Option<Failed> {
     Some(Failed::new(exit::NOT_PERMITTED, "permission_denied", text))
 }
 
+/// Whether a request that ended with this error may have been executed.
+pub(crate) fn leaves_doubt(error: &Error) -> bool {
+    if let Error::Io(error) = error {
+        return error.kind() != std::io::ErrorKind::ConnectionRefused;
+    }
+    let is_refused =
+        Refusal::of(error).is_some_and(|it| matches!(it.status, 400..=499 | 501 | 503));
+    !is_refused && !matches!(error, Error::StatusCode(..500))
+}
+
 /// Why a request over HTTP failed.
 pub(crate) fn plain(error: &Error) -> String {
     match error {

@@ -15,6 +15,7 @@ mod deadlines;
 mod distance;
 mod failover;
 mod home;
+mod operators;
 mod promises;
 mod resolved;
 mod sessions;

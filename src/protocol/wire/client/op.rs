@@ -125,6 +125,13 @@ impl Op {
         }
     }
 
+    /// Whether the operation is a write or an operator's command. If its reply is lost, its outcome
+    /// is unknown.
+    #[must_use]
+    pub fn has_effect(&self) -> bool {
+        self.is_write() || matches!(self, Op::Admin(_))
+    }
+
     /// The key, if the operation reads or writes a single key.
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {

@@ -9,7 +9,7 @@ import { drawHeader } from "./header.js";
 import { Keys } from "./keys.js";
 import { Locks } from "./locks.js";
 import { remember } from "./memory.js";
-import { Nodes } from "./nodes.js";
+import { NoAnswer, Nodes } from "./nodes.js";
 import { isRoutine, startPace } from "./pace.js";
 import { Play } from "./play.js";
 import { notify } from "./notice.js";
@@ -205,7 +205,8 @@ view.addEventListener("click", async (event) => {
     });
     notify(`Done: ${button.textContent}.`);
   } catch (error) {
-    notify(String(/** @type {Error} */ (error).message), "bad");
+    const doubt = error instanceof NoAnswer ? " The change may or may not be made." : "";
+    notify(/** @type {Error} */ (error).message + doubt, "bad");
   }
 });
 

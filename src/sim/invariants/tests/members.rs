@@ -172,6 +172,23 @@ fn i16_one_change_follows_another_through_a_joint_membership() {
 }
 
 #[test]
+fn i16_an_address_that_may_be_wrong_leaves_a_quorum() {
+    let follower = Follower {
+        id: NodeId(2),
+        match_index: Index(2),
+        next_index: Index(3),
+        state: ProgressState::Replicate,
+        connected: true,
+        keeps_up: true,
+        last_contact: Moment(0),
+    };
+    let leader = &Status { followers: vec![follower], membership: members(), ..leader(1, 2, 2, 2) };
+    let is_fine =
+        |id| Feed::of("I16").tell(&Fact::MovedBlindly { node: NodeId(id), leader }).is_ok();
+    assert_eq!([1, 2, 3].map(is_fine), [false, false, true]);
+}
+
+#[test]
 fn i20_a_belief_in_the_disk_before_is_noticed_unless_its_member_is_meant() {
     let follower = |id: u64| Follower {
         id: NodeId(id),
