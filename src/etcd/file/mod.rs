@@ -26,5 +26,5 @@ pub use bolt::{ReadAt, is_etcds};
 pub use read::{EtcdFile, ttl_ms};
 pub use scan::Scan;
 pub use stored::{Own, version_of};
-pub use users::{keeps_logins, permissions_of};
+pub use users::{locks_out_root, permissions_of};
 pub use write::snapshot;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 use quorate_core::kv::Access;
+use quorate_core::kv::users::Users;
 use sha2::{Digest, Sha256};
 
 use super::bolt::{Bolt, ReadAt};
@@ -28,7 +29,9 @@ pub struct EtcdFile<R> {
     pub leases: BTreeMap<u64, u64>,
     /// The users and roles, and a node's tokens.
     pub access: Access,
-    /// What a node has added, if the file is its snapshot.
+    /// Whether an etcd with this file refuses anonymous clients.
+    pub asks_for_login: bool,
+    /// What a node has added, if the file is its snapshot and etcd has not changed it.
     pub own: Option<Own>,
 }
 
@@ -43,14 +46,29 @@ impl<R: ReadAt> EtcdFile<R> {
         if !bolt.has("key") || !bolt.has("meta") {
             return Err("it is a bbolt file, but not from etcd 3".to_owned());
         }
-        let own = bolt.get("quorate", "own")?.filter(|_| bolt.transaction() == OWN_TRANSACTION);
+        let own = bolt.get("quorate", "own")?;
         let own = own.map(|bytes| rmp_serde::from_slice::<Own>(&bytes)).transpose();
         let own = own.map_err(|error| format!("Quorate's part of it is damaged: {error}"))?;
-        let (leases, access) = match &own {
-            Some(own) => (own.leases.iter().copied().collect(), own.access.clone()),
-            None => (leases(&bolt)?, Access::default().with_users(users::read(&bolt)?)),
+        let found = users::read(&bolt)?;
+        let asks_for_login = found.is_enabled;
+        let (access, own) = match own {
+            Some(own) if bolt.transaction() == OWN_TRANSACTION => (own.access.clone(), Some(own)),
+            Some(own) => (users::after_etcd(&own, found), None),
+            None => (Access::default().with_users(found), None),
         };
-        Ok(Self { has_checksum, compacted: compacted(&bolt)?, leases, access, own, bolt })
+        let access = access.renumbered();
+        let leases = match &own {
+            Some(own) => own.leases.iter().copied().collect(),
+            None => leases(&bolt)?,
+        };
+        let compacted = compacted(&bolt)?;
+        Ok(Self { bolt, has_checksum, compacted, leases, access, asks_for_login, own })
+    }
+
+    /// The users, enabled or not as in the running store that has sent this file.
+    pub fn served_users(&self) -> Users {
+        let users = self.access.users().clone();
+        if self.own.is_some() { users } else { Users { is_enabled: self.asks_for_login, ..users } }
     }
 
     /// The file itself.

@@ -13,7 +13,7 @@ use crate::messages::KeyValue;
 pub(super) const COMPACTIONS: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
 
 /// The transaction number of a file that a Quorate node has written. etcd never removes the bucket
-/// `quorate`, but that bucket is out of date after any later transaction.
+/// `quorate`, but after any later transaction only its tokens and passwords are of use.
 pub(super) const OWN_TRANSACTION: u64 = 1;
 
 /// What a node's snapshot holds beyond etcd's data.
@@ -29,6 +29,9 @@ pub struct Own {
     /// The members. Versions before 0.6.0 did not record them.
     #[serde(default)]
     pub(super) members: Option<Membership>,
+    /// Whether the file was written with etcd's logins on. Versions before 0.6.0 do not say.
+    #[serde(default)]
+    pub(super) asked_for_login: Option<bool>,
 }
 
 /// `etcd:server/lease/leasepb/lease.proto`

@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 use prost::Message;
+use quorate_core::kv::Access;
 use quorate_core::kv::users::{Keys, Password, Permission, Permissions, ROOT, User, Users};
 use sha2::{Digest, Sha256};
 
 use super::bolt::{Bolt, ReadAt, Row};
+use super::stored::Own;
 use crate::messages::{self, PermissionType, UserAddOptions};
 
 const PERMISSIONS: [(Permission, PermissionType); 3] = [
@@ -38,6 +40,7 @@ struct StoredRole {
     permissions: Vec<messages::Permission>,
 }
 
+/// The users have no numbers yet; see [`Access::renumbered`].
 pub(super) fn read(bolt: &Bolt<impl ReadAt>) -> Result<Users, String> {
     let revision = bolt.get("auth", "authRevision")?.and_then(|bytes| bytes[..].try_into().ok());
     let mut users = Users {
@@ -46,11 +49,11 @@ pub(super) fn read(bolt: &Bolt<impl ReadAt>) -> Result<Users, String> {
             .map_or(0, |bytes| u64::from_be_bytes(bytes).saturating_sub(1) % (1 << 62)),
         ..Users::default()
     };
-    for (row, number) in bolt.rows("authUsers").zip(Users::FIRST_COPIED..) {
+    for row in bolt.rows("authUsers") {
         let StoredUser { name, password, roles, options } = decode(&row?)?;
         let has_password = !options.is_some_and(|options| options.no_password);
         let password = has_password.then(|| of_bcrypt(&name, password));
-        users.users.insert(name, User { number, password, roles: roles.into_iter().collect() });
+        users.users.insert(name, User { number: 0, password, roles: roles.into_iter().collect() });
     }
     for row in bolt.rows("authRoles") {
         let StoredRole { name, permissions } = decode(&row?)?;
@@ -90,23 +93,60 @@ fn permission(stored: messages::Permission) -> Option<(Keys, Permission)> {
     Some((Keys { key: stored.key, range_end: stored.range_end }, kind))
 }
 
-/// Whether etcd will ask for logins. It cannot if nobody could log in as `root`.
-#[must_use]
-pub fn keeps_logins(users: &Users) -> bool {
-    let can_log_in = |root: &User| root.password.as_ref().is_none_or(|it| it.bcrypt.is_some());
-    users.is_enabled && users.users.get(ROOT).is_some_and(can_log_in)
+/// Whether anonymous clients are refused. etcd must then refuse them too, even if that leaves
+/// nobody who can log in.
+pub(super) fn is_closed(access: &Access) -> bool {
+    access.of_anybody().is_none()
 }
 
-pub(super) fn settings(users: &Users) -> Vec<(Bytes, Bytes)> {
+/// Whether etcd will ask for logins, although `root` cannot log in there.
+#[must_use]
+pub fn locks_out_root(access: &Access) -> bool {
+    is_closed(access) && !has_root_for_etcd(access.users())
+}
+
+fn has_root_for_etcd(users: &Users) -> bool {
+    users
+        .users
+        .get(ROOT)
+        .is_some_and(|root| root.roles.contains(ROOT) && hash_of(root) != Some(NO_MATCH))
+}
+
+/// The hash that etcd has for a user.
+fn hash_of(user: &User) -> Option<&str> {
+    user.password.as_ref().map(|it| it.bcrypt.as_deref().unwrap_or(NO_MATCH))
+}
+
+/// Who has access after etcd has restored, and perhaps served, a node's snapshot. `found` is what
+/// etcd has now. Each change that was made in etcd counts, and the rest is as the node wrote it.
+pub(super) fn after_etcd(own: &Own, mut found: Users) -> Access {
+    let written = own.access.users();
+    for (name, user) in &mut found.users {
+        if let Some(same) = written.users.get(name).filter(|it| hash_of(it) == hash_of(user)) {
+            user.password.clone_from(&same.password);
+        }
+    }
+    // Older versions turned etcd's logins off if root could not use them.
+    let was_on = own.asked_for_login.unwrap_or(written.is_enabled && has_root_for_etcd(written));
+    // If nobody has used or changed the setting, it only stands in for the node's own.
+    let is_in_use = found.is_enabled && found.changes != written.changes;
+    if found.is_enabled == was_on && !is_in_use {
+        found.is_enabled = written.is_enabled;
+    }
+    own.access.with_users(found)
+}
+
+pub(super) fn settings(access: &Access) -> Vec<(Bytes, Bytes)> {
+    let users = access.users();
     vec![
-        ("authEnabled".into(), vec![u8::from(keeps_logins(users))].into()),
+        ("authEnabled".into(), vec![u8::from(is_closed(access))].into()),
         ("authRevision".into(), (users.changes + 1).to_be_bytes().to_vec().into()),
     ]
 }
 
 pub(super) fn user_rows(users: &Users) -> Vec<(Bytes, Bytes)> {
     let row = |(name, user): (&String, &User)| {
-        let hash = user.password.as_ref().map(|it| it.bcrypt.as_deref().unwrap_or(NO_MATCH));
+        let hash = hash_of(user);
         let stored = StoredUser {
             name: name.clone(),
             password: hash.unwrap_or_default().to_owned(),

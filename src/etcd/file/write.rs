@@ -27,7 +27,9 @@ pub fn snapshot(state: StateMachine, head: Head) -> (u64, impl Iterator<Item = B
     let access = Access::clone(state.access());
     let keys_hash = state.keys_hash(0).expect("the state has all its keys");
     let members = state.membership().cloned();
-    let own = Own { head, access, leases: state.lease_times().collect(), keys_hash, members };
+    let asked_for_login = Some(users::is_closed(&access));
+    let leases = state.lease_times().collect();
+    let own = Own { head, access, leases, keys_hash, members, asked_for_login };
     let versions = Versions::of(state, HISTORY_BYTES);
     let meta = meta(versions.compacted());
     let encoded = rmp_serde::to_vec_named(&own).expect("writes into memory cannot fail");
@@ -35,7 +37,7 @@ pub fn snapshot(state: StateMachine, head: Head) -> (u64, impl Iterator<Item = B
     let small = |rows: Vec<(Bytes, Bytes)>| -> Box<dyn Rows> { Box::new(rows) };
     let buckets = vec![
         ("alarm", small(Vec::new())),
-        ("auth", small(users::settings(own.access.users()))),
+        ("auth", small(users::settings(&own.access))),
         ("authRoles", small(users::role_rows(own.access.users()))),
         ("authUsers", small(users::user_rows(own.access.users()))),
         ("cluster", small(Vec::new())),

@@ -21,10 +21,10 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
     let header = Some(call.header(state.revision()));
     let version = call.api.minor_version();
     let view = &call.gateway().view;
-    if state.access().users().is_enabled && !file::keeps_logins(state.access().users()) {
+    if file::locks_out_root(state.access()) {
         log::info!(
-            "backup: etcd cannot check root's password, so etcd would restore this backup with \
-             authentication off"
+            "backup: Quorate can restore this snapshot, but etcd would ask for a login, and root \
+             has no password that etcd can check"
         );
     }
     let nameless = state.clone().nameless();

@@ -79,6 +79,17 @@ impl Access {
         Self { users, ..self.clone() }.with_digest()
     }
 
+    /// This table for a store whose log begins anew. The old numbers are log indexes, so a new
+    /// token or user could get one of them, and replace its owner or lend it its rights.
+    #[must_use]
+    pub fn renumbered(mut self) -> Self {
+        for (user, number) in self.users.users.values_mut().zip(Users::FIRST_COPIED..) {
+            user.number = number;
+        }
+        self.tokens = (2 * Users::FIRST_COPIED..).zip(self.tokens.into_values()).collect();
+        self.with_digest()
+    }
+
     /// The name of the user whose login token has this hash.
     #[must_use]
     pub fn user_with_token(&self, hash: &TokenHash) -> Option<&String> {

@@ -27,13 +27,18 @@ impl Etcd {
 
     /// Restores a snapshot with etcd's own tool, and starts one member from it.
     pub(super) fn restored(snapshot: &Path) -> Self {
-        let mut etcd = Self::prepare(1);
+        let mut etcd = Self::restored_only(snapshot);
+        etcd.start_member(0);
+        etcd.gateway().wait_until_healthy();
+        etcd
+    }
+
+    pub(super) fn restored_only(snapshot: &Path) -> Self {
+        let etcd = Self::prepare(1);
         let has_etcdutl = Command::new("etcdutl").arg("version").output().is_ok();
         let tool = || Command::new(if has_etcdutl { "etcdutl" } else { "etcdctl" });
         run(tool().args(["snapshot", "status"]).arg(snapshot)).success();
         run(tool().args(["snapshot", "restore"]).arg(snapshot).args(etcd.identity(0))).success();
-        etcd.start_member(0);
-        etcd.gateway().wait_until_healthy();
         etcd
     }
 

@@ -72,17 +72,17 @@ fn a_snapshot_goes_there_and_back_with_its_revisions_leases_and_users() {
     let (cluster, node) = restored(1, &[later.to_str().unwrap(), "--planned-move"]);
     assert_eq!(revision(&log_in(&node, "root")), original["revision"].as_u64().unwrap() + 1);
 
-    // A password that is set in Quorate cannot be exported to etcd.
+    // A password that is set in Quorate works in etcd too.
     log_in(&node, "root").ok("/auth/user/changepw", &login);
     let new = node.ok("/auth/authenticate", &login)["token"].take();
     std::fs::write(token, new.as_str().unwrap()).unwrap();
     std::fs::remove_file(back_name).unwrap();
     let words = ["backup", "save", "--format=etcd", back_name, "--token-file", token];
     let said = cluster.quorate(&words).err;
-    assert!(
-        said.contains("passwords of \"root\":") && said.contains("open to everybody"),
-        "{said}"
-    );
+    assert!(!said.contains("passwords") && !said.contains("cannot log in"), "{said}");
+    let last = Etcd::restored(&back);
+    assert_ne!(last.gateway().post("/kv/range", &everything(0)).0, 200);
+    revision(&log_in(&last.gateway(), "root"));
 }
 
 #[test]

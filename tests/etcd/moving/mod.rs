@@ -8,6 +8,7 @@ use crate::etcd::{Gateway, b64, quorate};
 mod etcd;
 mod files;
 mod import;
+mod logins;
 mod migrate;
 mod second_try;
 

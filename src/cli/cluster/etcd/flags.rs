@@ -116,7 +116,7 @@ pub(super) const GROUPS: &[Group] = &[
     ),
     (
         Becomes,
-        "passwords are hashed with Argon2id. A cost above 10 is refused",
+        "passwords are hashed with Argon2id, and with bcrypt at cost 10. A higher cost is refused",
         &[("bcrypt-cost", Number)],
     ),
     (

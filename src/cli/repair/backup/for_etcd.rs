@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_core::kv::Access;
-use quorate_etcd::file::keeps_logins;
+use quorate_core::kv::users::ROOT;
+use quorate_etcd::file::{EtcdFile, locks_out_root};
 use quorate_etcd::messages::{Empty, SnapshotResponse};
 use tokio::time::timeout;
 
@@ -40,7 +40,7 @@ pub(super) fn save(common: &Common, path: &Path, recipients: &Recipients) -> Res
     };
     let (snapshot, outline) = Snapshot::read(common, path, input, 0)?;
     unspool(snapshot.file.source(), &mut out, recipients).map_err(failed)?;
-    for text in left_out(outline.access()) {
+    for text in left_out(&snapshot.file) {
         warn(common.json(), &text);
     }
     finish(common, (path, out), &snapshot.head(&outline))
@@ -75,7 +75,8 @@ fn quoted(names: &[&String]) -> String {
 }
 
 /// Warnings about what etcd cannot take over from the snapshot.
-fn left_out(access: &Access) -> Vec<String> {
+fn left_out(file: &EtcdFile<Input>) -> Vec<String> {
+    let access = &file.access;
     let mut texts = vec![
         "etcd has no sessions: Quorate's own clients cannot retry their writes on etcd".to_owned(),
     ];
@@ -93,10 +94,17 @@ fn left_out(access: &Access) -> Vec<String> {
             quoted(&unusable)
         ));
     }
-    if access.of_anybody().is_none() && !keeps_logins(access.users()) {
+    // Only a node before version 0.6.0 writes an open file for a closed store.
+    if access.of_anybody().is_none() && !file.asks_for_login {
         texts.push(
             "etcd will be open to everybody until you run `etcdctl auth enable` there".to_owned(),
         );
+    } else if locks_out_root(access) {
+        let step = if access.users().users.contains_key(ROOT) { "passwd" } else { "add" };
+        texts.push(format!(
+            "etcd will ask for a login, but root cannot log in there. Run `etcdctl user {step} \
+             root` and `etcdctl user grant-role root root` on this cluster, and save again"
+        ));
     }
     texts
 }

@@ -71,7 +71,8 @@ impl Migration<'_> {
         let still = if must_stand_still { Some(self.stands_still().await?) } else { None };
         let members = self.source.agreeing_members(self.common.json()).await?;
         let snapshot = self.compared().await?;
-        let (hash, users) = (KeysHash::new(self, &snapshot), snapshot.file.access.users());
+        let hash = KeysHash::new(self, &snapshot);
+        let users = &snapshot.file.served_users();
         let mut compared = Compared { members, hash, users };
         // Catch up first, so that recent writes do not make etcd's pause longer.
         self.catch_up(&mut compared.hash).await?;

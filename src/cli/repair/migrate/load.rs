@@ -20,7 +20,7 @@ impl Migration<'_> {
         let (limits, _) = self.target.report().await?;
         snapshot
             .check_fits(&outline, [limits.key_bytes, limits.value_bytes, limits.quota_bytes])?;
-        if outline.access().users().is_enabled && limits.is_open {
+        if snapshot.file.served_users().is_enabled && limits.is_open {
             let text = "etcd asks for a login, but anybody can read this copy until --finish \
                 copies etcd's users. To prevent that: quorate auth enable";
             warn(self.common.json(), text);

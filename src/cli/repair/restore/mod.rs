@@ -142,6 +142,11 @@ fn check_etcds(
             state.summary().revision
         )));
     }
+    if !args.without_tokens && state.access().tokens().next().is_some() {
+        let text = "etcd got this data from Quorate, whose tokens of that time are restored too: \
+                    check them with `quorate token list`";
+        warn(common.json(), text);
+    }
     if args.planned_move && !snapshot.file.has_checksum {
         let text = "a member's db lacks the last writes if the member was killed or lagged: check that \
                     the revision below is etcd's last one before you start the nodes";

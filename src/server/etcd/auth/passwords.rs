@@ -10,6 +10,11 @@ use crate::http::idempotency::bytes_for;
 /// The longest password, in bytes.
 pub(super) const MAX_BYTES: usize = 1_024;
 
+/// bcrypt ignores the rest of a longer password, so such a password gets no hash for etcd.
+const BCRYPT_BYTES: usize = 72;
+/// etcd's default.
+const BCRYPT_COST: u32 = 10;
+
 /// glibc keeps a freed block for reuse, unless it is larger than 32 MiB (`M_MMAP_THRESHOLD` in
 /// mallopt(3)). The part of it that a hash does not touch takes no memory.
 const UNPOOLED_BYTES: usize = 33 << 20;
@@ -26,14 +31,22 @@ pub(super) const NO_MATCH: Password = Password {
 };
 
 /// The stored form of a new password, for a request with this `Idempotency-Key`. `None` if the system
-/// has no random bytes.
-pub(super) fn stored_form(password: &str, key: Option<(u64, u64)>) -> Option<Password> {
+/// has no random bytes. If `is_for_etcd_too`, it also gets the hash that etcd needs in a snapshot.
+pub(super) fn stored_form(
+    password: &str,
+    key: Option<(u64, u64)>,
+    is_for_etcd_too: bool,
+) -> Option<Password> {
     let mut stored = NO_MATCH;
     match key {
         Some(key) => stored.salt = *bytes_for(key).last_chunk()?,
         None => getrandom::fill(&mut stored.salt).ok()?,
     }
-    Some(with_token(stored.salt, &derive_token(password, &stored)?))
+    let bcrypt = Some(password)
+        .filter(|it| is_for_etcd_too && it.len() <= BCRYPT_BYTES)
+        .and_then(|it| bcrypt::hash_with_salt(it, BCRYPT_COST, stored.salt).ok())
+        .map(|hash| hash.to_string());
+    Some(Password { bcrypt, ..with_token(stored.salt, &derive_token(password, &stored)?) })
 }
 
 /// The stored form of the password from which `token` was derived, with the hashing cost of new

@@ -19,8 +19,7 @@ pub(super) async fn rehash(
     old: &Password,
     token: &str,
 ) -> Result<bool, Error> {
-    // Version 0.4.0 accepts no login token of a user that has a bcrypt hash.
-    let bcrypt = old.bcrypt.clone().filter(|_| call.api.gateway.view.shared.members_reach(V0_5));
+    let bcrypt = old.bcrypt.clone().filter(|_| may_store_bcrypt(call));
     let new = Password { bcrypt, ..passwords::with_token(old.salt, token) };
     let op = UserOp::User(name.to_owned(), UserChange::Rehash(new.clone()));
     // The verified password proves the name, as a certificate would.
@@ -33,4 +32,9 @@ pub(super) async fn rehash(
     let (access, _) = newest(call).await?;
     let stored = access.users().users.get(name).and_then(|user| user.password.as_ref());
     Ok(stored.is_some_and(|stored| stored.token_hash == new.token_hash))
+}
+
+/// Version 0.4.0 accepts no login token of a user that has a bcrypt hash.
+pub(super) fn may_store_bcrypt(call: &Call) -> bool {
+    call.api.gateway.view.shared.members_reach(V0_5)
 }
