@@ -222,6 +222,8 @@ pub struct Web {
     pub page: bool,
     /// Whether etcd's API is served.
     pub etcd: bool,
+    /// Whether etcd's API is also served as JSON.
+    pub etcd_json: bool,
     /// The version of etcd that the node reports, as three numbers with dots.
     pub etcd_version: String,
     /// The node's name in etcd's list of members; empty for none.
@@ -234,12 +236,16 @@ pub struct Web {
     pub probe_addresses: Vec<FurtherAddress>,
     /// Additional addresses on which clients are served.
     pub client_addresses: Vec<FurtherAddress>,
+    /// The addresses for probes, metrics and etcd's JSON calls alone.
+    pub http_addresses: Vec<FurtherAddress>,
     /// Additional addresses on which peers are served.
     pub peer_addresses: Vec<FurtherAddress>,
     /// How long a stopping node says that it is not ready, before it sends its clients away.
     pub stop_delay: Duration,
     /// Allowed host names, in addition to loopback names and IP addresses.
     pub allowed_hosts: Vec<String>,
+    /// The only hosts that a request without TLS may name, unless this is empty.
+    pub only_hosts: Vec<String>,
     /// Allowed origins, in addition to the node's own.
     pub allowed_origins: Vec<String>,
 }

@@ -25,6 +25,8 @@ pub struct Keyrings {
     pub also_clear: bool,
     /// Whether a peer's certificate may name its host instead of the member.
     pub accepts_hosts: bool,
+    /// Whether a new peer's certificate must name the address that it connects from.
+    pub checks_source: bool,
     /// Whether a client's certificate stands for a user or a token.
     pub certificate_logins: bool,
 }

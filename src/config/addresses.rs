@@ -53,6 +53,7 @@ impl Check<'_> {
         }
         let lists = [
             ("listen.clients", listen.clients),
+            ("listen.http", listen.http),
             ("listen.peers", listen.peers),
             ("listen.probes", listen.probes),
         ];

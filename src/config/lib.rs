@@ -125,15 +125,20 @@ section!(
 );
 section!(
     /// The `[listen]` section.
-    Listen, "listen" { clients: list, peers: list, probes: list }
+    Listen, "listen" { clients: list, http: list, peers: list, probes: list }
 );
 section!(
     /// The `[http]` section.
-    Http, "http" { enabled: bool, ui: bool, allowed_hosts: list, allowed_origins: list }
+    Http, "http" {
+        enabled: bool, ui: bool, allowed_hosts: list, only_hosts: list, allowed_origins: list,
+    }
 );
 section!(
     /// The `[etcd]` section.
-    Etcd, "etcd" { enabled: bool, version: text, name: text, progress_ms: integer, streams: integer }
+    Etcd, "etcd" {
+        enabled: bool, json: bool, check_peer_source: bool, version: text, name: text,
+        progress_ms: integer, streams: integer,
+    }
 );
 section!(
     /// The `[runtime]` section.

@@ -15,6 +15,7 @@ pub fn check(config: &Config, node: &Node) -> Result<(), Error> {
     let (clients, peers) = (config.tls.client_mode(), config.tls.peer_mode());
     let all = [("client", clients, &node.client), ("peer", peers, &node.peer)].into_iter();
     let all = all.chain(config.listen.clients.iter().map(|it| ("listen.clients", clients, it)));
+    let all = all.chain(config.listen.http.iter().map(|it| ("listen.http", clients, it)));
     let all = all.chain(config.listen.peers.iter().map(|it| ("listen.peers", peers, it)));
     for (key, mode, address) in all {
         let (has_tls, address) = without_scheme(address);

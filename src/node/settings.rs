@@ -106,15 +106,18 @@ fn web(config: &Config) -> Web {
         http: config.http.enabled,
         page: config.http.ui,
         etcd: config.etcd.enabled,
+        etcd_json: config.etcd.enabled && config.etcd.json,
         etcd_version: config.etcd.version.clone(),
         etcd_name: config.etcd.name.clone(),
         etcd_progress_ms: config.etcd.progress_ms,
         etcd_streams: config.etcd.streams,
         probe_addresses: [metrics, further("listen.probes", &config.listen.probes, true)].concat(),
         client_addresses: further("listen.clients", &config.listen.clients, false),
+        http_addresses: further("listen.http", &config.listen.http, false),
         peer_addresses: further("listen.peers", &config.listen.peers, false),
         stop_delay: Duration::from_millis(config.runtime.stop_delay_ms),
         allowed_hosts: hosts(config),
+        only_hosts: config.http.only_hosts.clone(),
         allowed_origins: config.http.allowed_origins.clone(),
     }
 }
@@ -128,11 +131,11 @@ fn client_threads(configured: u64) -> usize {
     usize::try_from(threads).unwrap_or(1)
 }
 
-/// The allowed `Host` headers: `http.allowed_hosts` plus the hosts of all client addresses.
+/// The allowed `Host` headers: those of `[http]` plus the hosts of all client addresses.
 fn hosts(config: &Config) -> Vec<String> {
     let addresses = config.nodes.iter().flat_map(|node| [&node.client, &node.client_advertise]);
     let hosts = addresses.filter_map(|address| Some(address.rsplit_once(':')?.0.to_owned()));
-    config.http.allowed_hosts.iter().cloned().chain(hosts).collect()
+    config.http.allowed_hosts.iter().chain(&config.http.only_hosts).cloned().chain(hosts).collect()
 }
 
 fn limits(config: &Config) -> Limits {

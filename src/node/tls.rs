@@ -62,6 +62,9 @@ fn open(config: &Config, node: &Node) -> Result<Tls, Error> {
         peers,
         also_clear: tls.mode == "accept",
         accepts_hosts: tls.peer_identity == "host",
+        checks_source: tls.peer_identity == "host"
+            && !config.etcd.name.is_empty()
+            && config.etcd.check_peer_source,
         certificate_logins: tls.certificate_logins,
     }))
 }

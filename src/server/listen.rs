@@ -30,12 +30,13 @@ use quorate_net::Stream;
 use crate::accept::Connections;
 use crate::accept::door::Door;
 use crate::accept::hangup::Observed;
+use crate::browsers::hosts;
 use crate::etcd::grpc::WebServer;
 use crate::etcd::{Api, json};
 use crate::http::{Shortcut, Web, middleware};
 use crate::preface::serve_http2;
 use crate::routes::{Address, Parts, Routes, configure};
-use crate::sockets::Sockets;
+use crate::sockets::{Listener, Sockets};
 
 /// How long a connection may take to shut down.
 const DISCONNECT: Duration = Duration::from_secs(1);
@@ -62,20 +63,19 @@ pub(crate) fn servers(
 ) -> io::Result<Vec<Server>> {
     let (most_peers, most_clients) = connections.most(settings.queues.sockets);
     let mut servers = Vec::new();
-    for (address, listeners, workers, most) in [
-        (Address::Peers, peers, 1, most_peers),
-        (Address::Clients, clients, settings.client_threads, most_clients),
-        (Address::Probes, probes, 1, PROBE_CONNECTIONS),
+    for (worker, listeners, workers, most) in [
+        (raft_thread, peers, 1, most_peers),
+        (client_thread, clients, settings.client_threads, most_clients),
+        (client_thread, probes, 1, PROBE_CONNECTIONS),
     ] {
         let server = Server::build().workers(workers).disable_signals().shutdown_timeout(1);
         let server = server.max_concurrent_connections(most.div_ceil(workers));
-        let for_peers = address == Address::Peers;
-        let worker = if for_peers { raft_thread } else { client_thread };
-        let add = |server, (listener, is_plain)| {
+        let add = |server, Listener { socket, address, is_plain }| {
+            let for_peers = address == Address::Peers;
             let tls = if is_plain { &None } else { &settings.tls };
             let has_door = address != Address::Probes || !is_plain;
             let door = has_door.then(|| Door::new(tls, for_peers, connections.clone()));
-            listen(server, listener, address, (door, connections.clone()), Arc::clone(worker))
+            listen(server, socket, address, (door, connections.clone()), Arc::clone(worker))
         };
         if !listeners.is_empty() {
             servers.push(listeners.into_iter().try_fold(server, add)?.run());
@@ -106,7 +106,7 @@ fn listen(
         let entrance = Entrance {
             door: door.clone(),
             connections: connections.clone(),
-            census: (address == Address::Clients).then(|| web.gateway.census.clone()),
+            census: address.is_for_clients().then(|| web.gateway.census.clone()),
             http2: None,
             stops: stops.clone(),
         };
@@ -211,10 +211,18 @@ impl<T> Routing for T where
 
 fn app(parts: &Parts, web: Web, api: Rc<Api>, address: Address) -> impl Routing + use<> {
     let enabled = &parts.settings.web;
-    let routes = Routes { address, keys: enabled.http, page: enabled.page, etcd: enabled.etcd };
-    let for_clients = address == Address::Clients;
-    let calls = (routes.etcd && for_clients).then(|| json::Shortcut(Rc::clone(&api)));
-    let keys = (routes.keys && for_clients).then(|| Shortcut::new(&web, &parts.settings));
+    let routes = Routes {
+        address,
+        keys: enabled.http,
+        page: enabled.page,
+        etcd: enabled.etcd,
+        json: enabled.etcd_json,
+    };
+    let for_clients = address.is_for_clients();
+    let calls = (routes.json && for_clients).then(|| json::Shortcut(Rc::clone(&api)));
+    let keys =
+        (routes.keys && address == Address::Clients).then(|| Shortcut::new(&web, &parts.settings));
+    let only_hosts = if for_clients { enabled.only_hosts.clone() } else { Vec::new() };
     let app = App::new()
         .wrap(from_fn(middleware))
         .configure(|config| configure(config, parts, web, api))
@@ -222,6 +230,9 @@ fn app(parts: &Parts, web: Web, api: Rc<Api>, address: Address) -> impl Routing 
         .into_factory()
         .map_err(|error: Error| error.error_response());
     apply_fn_factory(app, move |mut request: Request, app| {
+        if let Some(refusal) = hosts::refusal(&request, &only_hosts) {
+            return ready(refusal).boxed_local().map(Ok).left_future();
+        }
         if let Some(response) = calls.as_ref().and_then(|calls| calls.serve(&mut request)) {
             return response.map(Ok).left_future();
         }
@@ -247,7 +258,7 @@ fn http<A: Routing>(
             let stops = stops.clone();
             async move { stops.notified().await }
         })
-        .keep_alive(if address == Address::Clients { IDLE } else { REQUEST })
+        .keep_alive(if address.is_for_clients() { IDLE } else { REQUEST })
         .client_request_timeout(REQUEST)
         .client_disconnect_timeout(DISCONNECT)
         .h1_allow_half_closed(true)

@@ -81,8 +81,16 @@ impl Parts {
 pub(crate) enum Address {
     Peers,
     Clients,
+    /// `listen.http`.
+    Http,
     /// `metrics.address`.
     Probes,
+}
+
+impl Address {
+    pub(crate) fn is_for_clients(self) -> bool {
+        matches!(self, Self::Clients | Self::Http)
+    }
 }
 
 /// The routes of one listener. No spelling of a path can reach the other listener's routes.
@@ -96,6 +104,8 @@ pub(crate) struct Routes {
     pub page: bool,
     /// Whether etcd's API is served.
     pub etcd: bool,
+    /// Whether its JSON calls are served.
+    pub json: bool,
 }
 
 /// The answer to a client that was given a node's peer address.
@@ -122,7 +132,10 @@ impl HttpServiceFactory for Routes {
         for resource in probes.chain(http::health(is_open)) {
             resource.wrap(from_fn(by_any_name)).wrap(from_fn(above_limit)).register(config);
         }
-        if is_open {
+        if self.json && self.address.is_for_clients() {
+            json::calls().wrap(from_fn(by_any_name)).wrap(from_fn(within_limit)).register(config);
+        }
+        if self.address != Address::Clients {
             return;
         }
         let for_operators = http::top::routes().into_iter().chain(http::events::routes());
@@ -133,7 +146,6 @@ impl HttpServiceFactory for Routes {
             http::ui::front_page().wrap(from_fn(admitted)).register(config);
         }
         if self.etcd {
-            json::calls().wrap(from_fn(by_any_name)).wrap(from_fn(within_limit)).register(config);
             json::other_versions().wrap(from_fn(admitted)).register(config);
         }
         let others = http::others(self.keys, self.page, web::get().to(native::upgrade));

@@ -58,7 +58,7 @@ pub async fn run(
 ) -> Result<(), NodeError> {
     let settings = Arc::new(start.settings.clone());
     let sockets = Sockets::open(listeners, &settings.web)?;
-    let of_peers: io::Result<_> = sockets.peers.iter().map(|(it, _)| it.local_addr()).collect();
+    let of_peers: io::Result<_> = sockets.peers.iter().map(|it| it.socket.local_addr()).collect();
     let connections = Connections::new(of_peers.map_err(NodeError::Server)?, &settings.queues);
     let starting = Mutex::new(Some((start, first_start, lifecycle::state_thread())));
     let running = Arc::clone(&probe.0);

@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 use quorate_actors::settings::{FurtherAddress, Web};
 use socket2::{Domain, Socket, Type};
 
+use crate::routes::Address;
 use crate::run::NodeError;
 
 /// The sockets of a node's own two addresses.
@@ -27,10 +28,15 @@ impl Listeners {
     }
 }
 
-/// A socket, and whether it stays without TLS regardless of `tls.mode`.
-pub(crate) type Listener = (TcpListener, bool);
+/// A socket, and what is served on it.
+pub(crate) struct Listener {
+    pub(crate) socket: TcpListener,
+    pub(crate) address: Address,
+    /// Whether it stays without TLS regardless of `tls.mode`.
+    pub(crate) is_plain: bool,
+}
 
-/// All sockets of a node.
+/// All sockets of a node, by the threads that serve them.
 pub(crate) struct Sockets {
     pub(crate) clients: Vec<Listener>,
     pub(crate) peers: Vec<Listener>,
@@ -43,14 +49,19 @@ impl Sockets {
         Listeners { clients, peers }: Listeners,
         web: &Web,
     ) -> Result<Self, NodeError> {
-        let all = |own: Option<TcpListener>, further: &[FurtherAddress]| {
-            let further = further.iter().map(|it| Ok((listen(it.key, &it.address)?, it.is_plain)));
-            own.map(|own| Ok((own, false))).into_iter().chain(further).collect::<Result<_, _>>()
+        let all = |address, own: Option<TcpListener>, further: &[FurtherAddress]| {
+            let listener = |socket, is_plain| Listener { socket, address, is_plain };
+            let further =
+                further.iter().map(|it| Ok(listener(listen(it.key, &it.address)?, it.is_plain)));
+            let own = own.map(|own| Ok(listener(own, false)));
+            own.into_iter().chain(further).collect::<Result<Vec<_>, NodeError>>()
         };
+        let mut clients = all(Address::Clients, Some(clients), &web.client_addresses)?;
+        clients.extend(all(Address::Http, None, &web.http_addresses)?);
         Ok(Self {
-            clients: all(Some(clients), &web.client_addresses)?,
-            peers: all(Some(peers), &web.peer_addresses)?,
-            probes: all(None, &web.probe_addresses)?,
+            clients,
+            peers: all(Address::Peers, Some(peers), &web.peer_addresses)?,
+            probes: all(Address::Probes, None, &web.probe_addresses)?,
         })
     }
 }

@@ -370,6 +370,11 @@ pub const KEYS: &[Key] = &[
         Kind::List,
         "Further addresses (host:port) on which a node serves clients. One that begins with http:// has no TLS and asks for no certificate, whatever tls.mode is.",
     ),
+    key(
+        "listen.http",
+        Kind::List,
+        "Like listen.clients, but only for health checks, metrics and etcd's JSON calls.",
+    ),
     key("listen.peers", Kind::List, "Further addresses on which a node serves other nodes."),
     key(
         "listen.probes",
@@ -392,6 +397,11 @@ pub const KEYS: &[Key] = &[
         "Host names that clients may use for this node, in addition to loopback names and IP addresses. Protects against DNS rebinding by other web sites.",
     ),
     key(
+        "http.only_hosts",
+        Kind::List,
+        "If set, an HTTP request without TLS must name one of these hosts, even if it uses a loopback name or an IP address. This does not apply to gRPC, /healthz, and the paths under /v1/ other than /v1/kv.",
+    ),
+    key(
         "http.allowed_origins",
         Kind::List,
         "Origins, such as \"https://ui.example\", whose web pages may call this node, in addition to the node's own origin.",
@@ -400,6 +410,16 @@ pub const KEYS: &[Key] = &[
         "etcd.enabled",
         Kind::Bool(true),
         "Whether the node serves etcd's version 3 API on its client address, whatever http.enabled says.",
+    ),
+    key(
+        "etcd.json",
+        Kind::Bool(true),
+        "Whether etcd's API is served as JSON under /v3, in addition to gRPC.",
+    ),
+    key(
+        "etcd.check_peer_source",
+        Kind::Bool(true),
+        "With etcd.name and tls.peer_identity = \"host\": whether a joining or unknown peer must connect from an address that its certificate names. Turn it off behind NAT.",
     ),
     key(
         "etcd.version",

@@ -200,6 +200,13 @@ impl Keyring {
         })
     }
 
+    /// Whether a listener with the same CAs and rules would accept this keyring's certificate.
+    #[must_use]
+    pub fn accepts_own(&self) -> bool {
+        let chain = self.loaded(|it| it.read.own.as_ref().map(|(own, _)| certificates(own)));
+        self.verify_own().is_ok() && self.judge(chain.as_deref()).is_ok()
+    }
+
     fn loaded<T>(&self, inspect: impl FnOnce(&Loaded) -> T) -> T {
         inspect(&self.loaded.read().unwrap_or_else(PoisonError::into_inner))
     }

@@ -16,6 +16,7 @@ mod keyring;
 pub mod pem;
 mod reason;
 mod rules;
+mod source;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ pub use keyring::{End, Files, Keyring, Pair, Role, certificates, provider};
 pub use reason::{plain, speaks_no_tls};
 pub use rules::Rules;
 pub use rustls::pki_types::CertificateDer;
+pub use source::names_source;
 
 /// How outgoing connections are protected.
 #[derive(Clone, Debug, Default)]

@@ -20,6 +20,7 @@ use actix_web::http::header::{
 use actix_web::middleware::Next;
 use actix_web::{Error, HttpResponse};
 
+pub(crate) mod hosts;
 pub(crate) mod origin;
 
 const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");

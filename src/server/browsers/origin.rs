@@ -66,7 +66,7 @@ pub(crate) fn is_addressed_to(uri: &Uri, headers: &HeaderMap, addresses: &[Strin
 
 /// The request's host and port, or an empty string. An absolute URI overrides the `Host` header
 /// (RFC 9112 §3.2.2).
-fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
+pub(super) fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
     if let Some(authority) = uri.authority() {
         let text = authority.as_str();
         return text.rsplit_once('@').map_or(text, |(_, host)| host).to_owned();
@@ -99,7 +99,7 @@ fn names(host: &str, address: &str) -> bool {
     name(host) == name(address)
 }
 
-fn without_port(host: &str) -> &str {
+pub(super) fn without_port(host: &str) -> &str {
     match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => {
             // An IPv6 address without brackets has no port.

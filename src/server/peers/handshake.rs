@@ -1,5 +1,6 @@
 //! The accepting side of the peers' handshake.
 
+use std::net::SocketAddr;
 use std::sync::PoisonError;
 
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
@@ -21,6 +22,7 @@ impl Acceptor {
     pub(super) async fn shake_hands(
         &self,
         shown: Option<&PeerCertificate>,
+        from: Option<SocketAddr>,
         is_empty: bool,
         restored: Option<u64>,
         session: &mut Session,
@@ -32,6 +34,8 @@ impl Acceptor {
                 "the handshake must begin with Hello".into(),
             ));
         };
+        let source = self.judge_source(shown, from, Some(&hello.address)).await;
+        source.map_err(|why| refused(RefusedWhy::Node, format!("node {}: {why}", hello.from)))?;
         let judged = judge_hello(&self.settings, &hello);
         judged.and_then(|()| judge_restore(&self.settings, hello.from, restored)).inspect_err(
             |refused| {

@@ -1,16 +1,21 @@
 //! Lists the members for a node that joins the way an etcd member does: it knows only the peer
 //! addresses, and finds its id by looking for its own address.
 
-use actix_web::{HttpResponse, web};
+use actix_web::{HttpRequest, HttpResponse, web};
 use serde_json::json;
 
 use super::Acceptor;
 
-pub(crate) async fn list(acceptor: web::Data<Acceptor>) -> HttpResponse {
+pub(crate) async fn list(request: HttpRequest, acceptor: web::Data<Acceptor>) -> HttpResponse {
     let Acceptor { settings, view, .. } = &**acceptor;
     let refuse = |mut response: actix_web::HttpResponseBuilder, message: &str| {
         response.json(json!({"code": "permission_denied", "message": message}))
     };
+    let from = request.peer_addr();
+    if let Err(why) = acceptor.judge_source(request.conn_data(), from, None).await {
+        acceptor.complain(&from.map(|it| it.to_string()).unwrap_or_default(), &why);
+        return refuse(HttpResponse::Forbidden(), &why);
+    }
     if settings.secrets.own().is_some() || !settings.web.etcd {
         return refuse(
             HttpResponse::Forbidden(),

@@ -33,6 +33,7 @@ use crate::ui::Reporter;
 mod handshake;
 pub(crate) mod members;
 mod snapshots;
+mod source;
 
 /// The context shared by all incoming peer connections.
 #[derive(Clone)]
@@ -122,8 +123,14 @@ async fn serve(
     From { address, level, name, shown, is_empty, restored }: From,
     lane: Lane,
 ) {
-    let shaking =
-        acceptor.shake_hands(shown.as_ref(), is_empty, restored, &mut session, &mut stream);
+    let shaking = acceptor.shake_hands(
+        shown.as_ref(),
+        address.parse().ok(),
+        is_empty,
+        restored,
+        &mut session,
+        &mut stream,
+    );
     let hello = match tokio::time::timeout(LONGEST_HANDSHAKE, shaking).await {
         Ok(Ok(hello)) => hello,
         Ok(Err(refusal)) => {

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
 
+use quorate_harness::grpc::Grpc;
 use quorate_harness::{Finished, Running, free_addresses, run, split, wait_until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -199,4 +200,37 @@ fn a_first_member_that_has_lost_its_disk_does_not_go_on_as_a_second_cluster() {
     drop(second);
     let again = run(machine.etcd(&format!("--name one {flags}")));
     assert!(again.code == Some(65) && again.err.contains("founded it again"), "{again:?}");
+}
+
+#[test]
+fn a_host_whitelist_refuses_every_http_client_but_not_the_commands() {
+    let machine = Machine::new();
+    let [client, peer] = free_addresses(2).try_into().unwrap();
+    let flags = format!("{} --host-whitelist listed,::1", urls("http", &client, &peer));
+    let _node = machine.serve("one", &flags);
+    for line in ["put key value", "status", "node --check", "backup save saved"] {
+        machine.quorate(line).success();
+    }
+    for (host, wanted) in [("listed:1", 200), ("[::1]:1", 200), ("other", 421), (&client, 421)] {
+        let node = Gateway::at(&client).with("Host", host);
+        assert_eq!(node.post("/kv/range", &json!({"key": b64("key")})).0, wanted, "{host}");
+        for path in ["/health", "/metrics", "/v1/kv/key"] {
+            assert_eq!(node.get(path).0, wanted, "{host} {path}");
+        }
+    }
+    assert_eq!(Gateway::at(&client).get("/v1/%6bv/key").0, 421);
+    assert_eq!(Gateway::at(&client).with("Host", "other").get("/v1/status").0, 403);
+}
+
+#[tokio::test]
+async fn without_the_gateway_only_grpc_and_the_commands_reach_the_keys() {
+    let machine = Machine::new();
+    let [client, peer] = free_addresses(2).try_into().unwrap();
+    let flags = format!("{} --enable-grpc-gateway=false", urls("http", &client, &peer));
+    let _node = machine.serve("one", &flags);
+    Grpc::at(&client).await.put("key", 1).await.unwrap();
+    machine.quorate("get key").success();
+    let node = Gateway::at(&client);
+    assert_eq!(node.post("/kv/range", &json!({"key": b64("key")})).0, 404);
+    assert_ne!(node.get("/v1/kv/key").0, 200);
 }

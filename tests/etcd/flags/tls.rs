@@ -2,7 +2,9 @@
 
 use std::fs;
 
+use quorate_harness::grpc::Grpc;
 use quorate_harness::{free_addresses, wait_until};
+use quorate_net::tls::Security;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer,
     KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
@@ -119,4 +121,81 @@ fn automatic_certificates_let_a_second_member_join() {
     );
     let _two = machine.serve("two", &flags);
     assert!(is_let_in(&machine, None, &format!("https://{second}/health")));
+}
+
+#[tokio::test]
+async fn a_plain_http_url_serves_keys_only_where_etcds_gateway_would() {
+    let machine = Machine::new();
+    let authority = Authority::new(&machine, "ca");
+    authority.sign("server", "127.0.0.1", 1);
+    authority.sign("app", "app.example", 2);
+    let only_app = "--client-cert-allowed-hostname app.example";
+    let [client, peer, plain] = free_addresses(3).try_into().unwrap();
+    for (more, wanted) in [
+        ("", 200),
+        ("--enable-grpc-gateway=false", 404),
+        (only_app, 404),
+        (&format!("{only_app} --client-cert-file app --client-key-file app"), 200),
+    ] {
+        let flags = format!(
+            "{} --peer-auto-tls --cert-file server --key-file server --trusted-ca-file ca \
+             --client-cert-auth --listen-client-http-urls http://{plain} {more}",
+            urls("https", &client, &peer)
+        );
+        let _node = machine.serve("one", &flags);
+        let node = super::Gateway::at(&plain);
+        assert_eq!(node.post("/kv/put", &serde_json::json!({"key": "aw=="})).0, wanted, "{more}");
+        assert_eq!(["/health", "/metrics"].map(|path| node.get(path).0), [200; 2]);
+        for path in ["/v1/kv/k", "/v1/kv", "/v1/session", "/v1/backup", "/v1/status", "/ui/"] {
+            assert_eq!(node.get(path).0, 404, "{path}");
+        }
+        let put = async { Grpc::try_connect(&plain, &Security::Clear).await?.put("k", 1).await };
+        assert!(put.await.is_err());
+    }
+}
+
+fn peer_flags(file: &str, client: &str, peer: &str) -> String {
+    format!(
+        "{} --auto-tls --peer-cert-file {file} --peer-key-file {file} --peer-trusted-ca-file ca",
+        urls("https", client, peer)
+    )
+}
+
+#[test]
+fn a_peer_certificate_for_another_host_gets_the_members_only_if_the_check_is_skipped() {
+    let machine = Machine::new();
+    let authority = Authority::new(&machine, "ca");
+    let hosts = ["127.0.0.1", "localhost", "127.0.0.9"];
+    hosts.iter().zip(1..).for_each(|(host, serial)| authority.sign(host, host, serial));
+    let [client, peer] = free_addresses(2).try_into().unwrap();
+    for skips in [false, true] {
+        let flags = peer_flags(hosts[0], &client, &peer);
+        let _node =
+            machine.serve("one", &format!("{flags} --peer-skip-client-san-verification={skips}"));
+        let url = format!("https://{peer}/v1/members");
+        assert_eq!(hosts.map(|file| is_let_in(&machine, Some(file), &url)), [true, true, skips]);
+    }
+}
+
+/// Connections to a loopback address come from 127.0.0.1, which stands in for NAT here.
+#[test]
+fn members_connect_from_any_address_but_an_unknown_peer_does_not() {
+    let machine = Machine::new();
+    let authority = Authority::new(&machine, "ca");
+    let (clients, ports) = (free_addresses(3), free_addresses(3));
+    let hosts = ["127.0.0.2", "127.0.0.3", "127.0.0.4"];
+    let peer = |place: usize| ports[place].replace("127.0.0.1", hosts[place]);
+    let start = |place: usize, size: usize| {
+        let host = hosts[place];
+        authority.sign(host, host, 1 + place as u64);
+        let listed: Vec<_> =
+            (0..size).map(|it| format!("{}=https://{}", hosts[it], peer(it))).collect();
+        let flags = peer_flags(host, &clients[place], &peer(place));
+        machine.start(host, &format!("{flags} --initial-cluster {}", listed.join(",")))
+    };
+    let mut members = [start(0, 2), start(1, 2)];
+    machine.wait_until_ready(hosts[0], &mut members[0]);
+    let _unknown = start(2, 3);
+    let log = |host| fs::read_to_string(machine.path(&format!("{host}.log"))).unwrap();
+    wait_until("refusal", || hosts.iter().any(|it| log(it).contains("does not name 127.0.0.1")));
 }

@@ -48,6 +48,10 @@ impl Url {
         format!("{}://{}", if self.has_tls { "https" } else { "http" }, self.address())
     }
 
+    pub(super) fn is_any_port(&self) -> bool {
+        self.port == 0
+    }
+
     pub(super) fn is_local(&self) -> bool {
         is_local(&host_of(&self.address()))
     }
@@ -108,7 +112,7 @@ impl Listening {
                 }
                 _ => {}
             }
-            if url.port == 0 {
+            if url.is_any_port() {
                 let socket = url.reserve();
                 reserved.push(
                     socket.map_err(|it| refused(format!("cannot listen on {}: {it}", url.host)))?,
@@ -129,7 +133,7 @@ impl Listening {
     pub(super) fn advertised(&self, wanted: Option<&Url>) -> Url {
         let own = self.own();
         match wanted.filter(|url| url.has_tls == own.has_tls) {
-            Some(url) if url.port == 0 => Url { port: own.port, ..url.clone() },
+            Some(url) if url.is_any_port() => Url { port: own.port, ..url.clone() },
             Some(url) => url.clone(),
             None if own.is_local() && !own.host.starts_with("127.") => {
                 Url { host: "localhost".to_owned(), ..own.clone() }

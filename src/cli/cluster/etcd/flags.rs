@@ -11,10 +11,14 @@ pub(super) type Group = (Fate, &'static str, &'static [(&'static str, Value)]);
 pub(super) const GROUPS: &[Group] = &[
     (Becomes, "`etcd.name`", &[("name", Text)]),
     (Becomes, "the node's `data_dir`", &[("data-dir", Text)]),
+    (Becomes, "the node's `client`, and `listen.clients`", &[("listen-client-urls", Text)]),
+    (Becomes, "`listen.http`", &[("listen-client-http-urls", Text)]),
+    (Becomes, "`etcd.json` and `http.enabled`", &[("enable-grpc-gateway", Switch)]),
     (
         Becomes,
-        "the node's `client`, and `listen.clients`",
-        &[("listen-client-urls", Text), ("listen-client-http-urls", Text)],
+        "with a plain `listen.http`, JSON is served only if this certificate (by default the \
+         server's) would pass as a client's",
+        &[("client-cert-file", Text), ("client-key-file", Text)],
     ),
     (Becomes, "the node's `peer`, and `listen.peers`", &[("listen-peer-urls", Text)]),
     (Becomes, "`listen.probes`", &[("listen-metrics-urls", Text)]),
@@ -84,11 +88,9 @@ pub(super) const GROUPS: &[Group] = &[
         "`tls.versions`, `tls.cipher_suites`",
         &[("tls-min-version", Text), ("tls-max-version", Text), ("cipher-suites", Text)],
     ),
-    (
-        Becomes,
-        "`http.allowed_origins`, `http.allowed_hosts`; `*` allows no further ones",
-        &[("cors", Text), ("host-whitelist", Text)],
-    ),
+    (Becomes, "`etcd.check_peer_source = false`", &[("peer-skip-client-san-verification", Switch)]),
+    (Becomes, "`http.allowed_origins`; `*` allows no further ones", &[("cors", Text)]),
+    (Becomes, "`http.only_hosts`; with `*`, `http.allowed_hosts`", &[("host-whitelist", Text)]),
     (
         Becomes,
         "`log.level`, `log.format`",
@@ -244,16 +246,6 @@ pub(super) const GROUPS: &[Group] = &[
             ("socket-reuse-port", Switch),
             ("set-member-localaddr", Switch),
         ],
-    ),
-    (
-        Ignored,
-        "a peer's certificate must name the host of its peer URL, wherever it connects from",
-        &[("peer-skip-client-san-verification", Switch)],
-    ),
-    (
-        Ignored,
-        "JSON is always served, with the same rights as gRPC",
-        &[("enable-grpc-gateway", Switch), ("client-cert-file", Text), ("client-key-file", Text)],
     ),
     (
         Ignored,

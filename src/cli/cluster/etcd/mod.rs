@@ -9,6 +9,7 @@ mod addresses;
 mod fixtures;
 mod flags;
 mod given;
+mod http;
 mod members;
 pub(crate) mod saved;
 mod security;

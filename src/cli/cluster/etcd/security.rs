@@ -96,6 +96,9 @@ pub(super) fn translate(
     if let Some(side) = peers {
         settings.paths(["tls.peer_cert", "tls.peer_key", "tls.peer_ca"], &side.files);
         settings.set("tls.peer_identity", "host");
+        if side.is_automatic || given.is_on("peer-skip-client-san-verification") {
+            settings.set("etcd.check_peer_source", false);
+        }
     }
     for (key, flag) in [("tls.client_crl", "client-crl-file"), ("tls.peer_crl", "peer-crl-file")] {
         if let Some(file) = given.text(flag) {

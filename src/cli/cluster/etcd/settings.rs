@@ -77,8 +77,9 @@ pub(super) fn translate(
     ] {
         number.into_iter().for_each(|number| settings.number(key, number, notes));
     }
-    for (key, flag) in [("http.allowed_origins", "cors"), ("http.allowed_hosts", "host-whitelist")]
-    {
+    let allows_any = given.list("host-whitelist").contains(&"*");
+    let hosts = if allows_any { "http.allowed_hosts" } else { "http.only_hosts" };
+    for (key, flag) in [("http.allowed_origins", "cors"), (hosts, "host-whitelist")] {
         let (any, named): (Vec<&str>, _) = given.list(flag).into_iter().partition(|it| *it == "*");
         if !any.is_empty() {
             notes.push(format!("--{flag} has *, which is ignored: list each name"));

@@ -110,6 +110,10 @@ fn a_flag_that_protects_something_is_honoured_or_refused() {
         assert!(config(line).unwrap_err().contains(why), "{line}");
     }
     config("--force-new-cluster=false --enable-v2=false --proxy off --corrupt-check-time 0s --auth-token simple").unwrap();
+    let split = "--auto-tls --listen-client-http-urls https://a:2 --enable-grpc-gateway=false";
+    assert!(config(split).unwrap_err().contains("add an https URL"));
+    assert_eq!(config(&format!("{split} {https}")).unwrap().listen.http, ["https://a:2"]);
+    assert!(config("--host-whitelist a,*").unwrap().http.only_hosts.is_empty());
     let tls =
         config(&format!("{https} --trusted-ca-file ca --tls-min-version TLS1.3")).unwrap().tls;
     assert!(tls.client_certificates && !tls.certificate_logins && tls.versions == "1.3");

@@ -15,7 +15,7 @@ use super::members::{self, Place};
 use super::saved::{self, Origin};
 use super::security::{self, Side};
 use super::settings::{self, Settings};
-use super::{fixtures, refused};
+use super::{fixtures, http, refused};
 use crate::cli::shared::access::http_tls_of;
 use crate::cli::shared::connect::agent_with;
 use crate::cli::shared::output::{Failed, escape};
@@ -36,6 +36,7 @@ pub(super) struct Translation {
 
 struct Addresses {
     clients: Listening,
+    http: Listening,
     peers: Listening,
     probes: Listening,
     client: Url,
@@ -69,11 +70,9 @@ impl Addresses {
         };
         let wanted = urls(given, "advertise-client-urls")?;
         let wanted = preferred(&wanted);
-        let for_clients = [
-            or_usual("listen-client-urls", "http://localhost:2379")?,
-            urls(given, "listen-client-http-urls")?,
-        ];
-        let clients = Listening::on(for_clients.concat(), wanted)?;
+        let mut clients = or_usual("listen-client-urls", "http://localhost:2379")?;
+        let http = Listening::on(http::urls_beside(given, &mut clients)?, wanted)?;
+        let clients = Listening::on(clients, wanted)?;
         let probes = Listening::on(urls(given, "listen-metrics-urls")?, wanted)?;
         let of_peer = urls(given, "initial-advertise-peer-urls")?;
         let of_peer = listed.or(preferred(&of_peer));
@@ -82,7 +81,7 @@ impl Addresses {
             return Err(mixed_peers());
         }
         let (client, peer) = (clients.advertised(wanted), peers.advertised(of_peer));
-        Ok(Self { clients, peers, probes, client, peer })
+        Ok(Self { clients, http, peers, probes, client, peer })
     }
 }
 
@@ -125,6 +124,12 @@ impl Translation {
         let mut settings = Settings::default();
         settings::translate(given, &mut settings, notes)?;
         security::translate(given, sides.each_ref().map(Option::as_ref), &mut settings)?;
+        http::translate(
+            given,
+            [&addresses.clients.urls, &addresses.http.urls],
+            &mut settings,
+            notes,
+        );
         let is_listed = prints && stored.is_none() && !listed.is_empty();
         let mut place = match stored {
             Some(place) => place,
@@ -133,6 +138,7 @@ impl Translation {
         let [clients, peers] =
             [(&addresses.clients, &addresses.client), (&addresses.peers, &addresses.peer)]
                 .map(|(listening, own)| [&listening.urls[..], std::slice::from_ref(own)].concat());
+        let clients = [clients, addresses.http.urls.clone()].concat();
         for ((purpose, urls), side) in [("client", clients), ("peer", peers)].iter().zip(&sides) {
             if !prints && side.as_ref().is_some_and(|side| side.is_automatic) {
                 fixtures::write(

@@ -1,0 +1,67 @@
+//! Translates the flags that say where keys are served over HTTP (`etcd:server/embed/serve.go`).
+
+use std::path::PathBuf;
+
+use quorate_net::tls::{Files, Keyring, Pair, Role, Rules};
+
+use super::addresses::{Url, urls};
+use super::given::Given;
+use super::refused;
+use super::settings::Settings;
+use crate::cli::shared::output::Failed;
+
+fn has_gateway(given: &Given) -> bool {
+    given.text("enable-grpc-gateway").is_none() || given.is_on("enable-grpc-gateway")
+}
+
+/// Returns the URLs for HTTP alone. A node has TLS only if its main address has, so an https URL
+/// joins `clients` if those are all plain. It then serves nobody who could not use JSON there.
+pub(super) fn urls_beside(given: &Given, clients: &mut Vec<Url>) -> Result<Vec<Url>, Failed> {
+    let mut http = urls(given, "listen-client-http-urls")?;
+    http.retain(|url| url.is_any_port() || !clients.contains(url));
+    if clients.iter().all(|url| !url.has_tls) && http.iter().any(|url| url.has_tls) {
+        if !has_gateway(given) {
+            return Err(refused(
+                "--enable-grpc-gateway=false is refused if only --listen-client-http-urls has an \
+                 https URL, which would serve the keys: add an https URL to --listen-client-urls",
+            ));
+        }
+        clients.extend(http.extract_if(.., |url| url.has_tls));
+    }
+    Ok(http)
+}
+
+pub(super) fn translate(
+    given: &Given,
+    [clients, http]: [&[Url]; 2],
+    settings: &mut Settings,
+    notes: &mut Vec<String>,
+) {
+    settings.list("listen.http", http.iter().map(Url::text).collect());
+    let avoids_tls = clients.iter().any(|url| url.has_tls) && http.iter().any(|url| !url.has_tls);
+    if !has_gateway(given) {
+        settings.set("etcd.json", false);
+        settings.set("http.enabled", false);
+    } else if avoids_tls && !is_gateway_let_in(given) {
+        settings.set("etcd.json", false);
+        notes.push(
+            "as in etcd, JSON is not served: the gateway's certificate would not pass as a client's".to_owned(),
+        );
+    }
+}
+
+/// etcd's gateway is a client of its own gRPC listener. If its certificate is refused there, a plain
+/// URL gives nobody the keys.
+fn is_gateway_let_in(given: &Given) -> bool {
+    let file = |name: &str| given.text(name).map(PathBuf::from);
+    let Some(ca) = file("trusted-ca-file") else { return true };
+    let [certificate, key] = ["cert-file", "key-file"]
+        .map(|name| file(&format!("client-{name}")).or_else(|| file(name)).unwrap_or_default());
+    let rules = Rules {
+        revoked: file("client-crl-file"),
+        hosts: given.list("client-cert-allowed-hostname").into_iter().map(str::to_owned).collect(),
+        ..Rules::default()
+    };
+    let files = Files { ca, own: Some(Pair { certificate, key }) };
+    Keyring::with_rules(files, Role::Client, rules).is_ok_and(|it| it.accepts_own())
+}
