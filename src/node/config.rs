@@ -1,6 +1,7 @@
 //! The configuration of a node that runs inside a program.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -262,6 +263,9 @@ fn absolute(path: &Path) -> Result<PathBuf, Error> {
 }
 
 fn temporary_dir() -> Result<Arc<TempDir>, Error> {
-    let dir = TempDir::with_prefix("quorate-");
+    let dir = tempfile::Builder::new()
+        .prefix("quorate-")
+        .permissions(PermissionsExt::from_mode(0o700))
+        .tempdir();
     dir.map(Arc::new).map_err(|error| Error::file(&std::env::temp_dir(), &error))
 }

@@ -17,6 +17,7 @@ use crate::cli::cluster::status::{admitted, ask_all, leader};
 use crate::cli::shared::access;
 use crate::cli::shared::config_file::{BUILT_IN_DATA, LOCAL_CONFIG, is_built_in, load};
 use crate::cli::shared::output::{Failed, exit, print_line};
+use crate::cli::shared::private;
 use crate::cli::shared::say::{Lines, say};
 use crate::config::Config;
 
@@ -32,6 +33,7 @@ const STOP_TIME: Duration = Duration::from_secs(10);
 pub async fn cluster(common: &Common) -> Result<(), Failed> {
     let stop_requested = crate::cli::shared::signals::stop();
     let config = configuration(common)?;
+    private::restrict_log();
     let mut ended = JoinSet::new();
     let mut pids = BTreeMap::new();
     for node in &config.nodes {

@@ -9,6 +9,7 @@ pub(crate) mod grpc;
 pub(crate) mod out_file;
 pub mod output;
 pub mod panics;
+pub(crate) mod private;
 pub mod records;
 pub mod say;
 pub(crate) mod signals;

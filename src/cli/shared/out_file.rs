@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::{Builder, NamedTempFile};
 
+use crate::cli::shared::private;
 use crate::cli::shared::unfinished::Unfinished;
 
 /// The most symbolic links that Linux follows in one path (path_resolution(7)).
@@ -25,30 +26,29 @@ pub(crate) enum OutFile {
     /// Standard output, or an existing target that is not a regular file.
     Direct { file: File, is_stdout: bool },
     /// A temporary file next to the target. The fields are dropped in this order.
-    Beside { file: NamedTempFile, _unfinished: Unfinished, target: PathBuf },
+    Beside { file: NamedTempFile, _unfinished: Unfinished, target: PathBuf, json: bool },
 }
 
 impl OutFile {
-    /// Opens the output. Opening a FIFO blocks until it has a reader.
+    /// Opens the output, for its owner alone. Opening a FIFO blocks until it has a reader. `json`
+    /// chooses the form of a warning.
     ///
     /// # Errors
     /// If the file cannot be opened or created.
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path, json: bool) -> io::Result<Self> {
         let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
         if path == Path::new("-") {
-            return Ok(Self::Direct { file: stdout, is_stdout: true });
+            return Ok(Self::stdout(stdout, json));
         }
         match std::fs::metadata(path) {
             // `/dev/stdout` may be redirected to a file, whose earlier content must be kept.
-            Ok(found) if is_same(&found, &stdout.metadata()?) => {
-                Ok(Self::Direct { file: stdout, is_stdout: true })
-            }
+            Ok(found) if is_same(&found, &stdout.metadata()?) => Ok(Self::stdout(stdout, json)),
             Ok(found) if !found.is_file() => {
                 let file = File::options().write(true).open(path)?;
                 Ok(Self::Direct { file, is_stdout: false })
             }
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-            Ok(_) | Err(_) => Self::beside(resolve_links(path)?),
+            Ok(_) | Err(_) => Self::beside(resolve_links(path)?, json),
         }
     }
 
@@ -60,13 +60,18 @@ impl OutFile {
         file.persist(path).map(drop).map_err(|refused| refused.error)
     }
 
-    fn beside(target: PathBuf) -> io::Result<Self> {
+    fn stdout(file: File, json: bool) -> Self {
+        private::restrict_or_warn(&file, "standard output", json);
+        Self::Direct { file, is_stdout: true }
+    }
+
+    fn beside(target: PathBuf, json: bool) -> io::Result<Self> {
         // The random name avoids collisions with other runs and with the user's files. The mode is
         // 600, because the store's data is private.
         let make =
             || Builder::new().prefix(".quorate-").suffix(".partial").tempfile_in(dir(&target));
         let (file, unfinished) = Unfinished::make(make)?;
-        Ok(Self::Beside { file, _unfinished: unfinished, target })
+        Ok(Self::Beside { file, _unfinished: unfinished, target, json })
     }
 
     /// Whether this is standard output, in which case nothing else may be printed there.
@@ -90,16 +95,16 @@ impl OutFile {
     /// # Errors
     /// If the sync or the rename fails. The old file is only replaced once the new one is durable.
     pub(crate) fn finish(self) -> io::Result<()> {
-        let (file, target) = match self {
+        let (file, target, json) = match self {
             Self::Direct { file, .. } => return sync_if_stored(&file),
-            Self::Beside { file, target, .. } => (file, target),
+            Self::Beside { file, target, json, .. } => (file, target, json),
         };
         file.as_file().sync_all()?;
         match file.persist(&target) {
             Ok(_) => File::open(dir(&target))?.sync_all(),
             // A file that is a mount point, as in a container, cannot be replaced (rename(2)).
             Err(refused) if refused.error.kind() == ErrorKind::ResourceBusy => {
-                write_over(refused.file.reopen()?, &target)
+                write_over(refused.file.reopen()?, &target, json)
             }
             Err(refused) => Err(refused.error),
         }
@@ -148,8 +153,24 @@ fn sync_if_stored(file: &File) -> io::Result<()> {
     }
 }
 
-fn write_over(mut from: File, target: &Path) -> io::Result<()> {
+fn write_over(mut from: File, target: &Path, json: bool) -> io::Result<()> {
     let mut file = File::options().write(true).truncate(true).open(target)?;
+    private::restrict_or_warn(&file, &target.to_string_lossy(), json);
     io::copy(&mut from, &mut file)?;
     file.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn a_file_that_cannot_be_replaced_becomes_private() {
+        let target = NamedTempFile::new().unwrap();
+        target.as_file().set_permissions(PermissionsExt::from_mode(0o644)).unwrap();
+        write_over(tempfile::tempfile().unwrap(), target.path(), false).unwrap();
+        assert_eq!(target.path().metadata().unwrap().mode() & 0o777, 0o600);
+    }
 }

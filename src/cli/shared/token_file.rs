@@ -1,8 +1,7 @@
 //! Reads a token from its file, and writes a new one where only its owner can read it.
 
-use std::fs::{File, Permissions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::fs::File;
+use std::io::{Read, Write};
 use std::path::Path;
 
 use quorate_net::secrets;
@@ -10,7 +9,7 @@ use serde_json::json;
 
 use crate::cli::args::Common;
 use crate::cli::shared::out_file::OutFile;
-use crate::cli::shared::output::{Failed, exit, warn};
+use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::records::start::is_utf16;
 
 /// The most bytes to read from a token file, far more than any token needs.
@@ -59,19 +58,13 @@ impl Destination {
     /// Opens the `--out` file, or else standard output.
     pub(crate) fn open(common: &Common, out: Option<&Path>) -> Result<Self, Failed> {
         let name = out.map_or("standard output".to_owned(), |out| out.display().to_string());
-        let file = OutFile::open(out.unwrap_or(Path::new("-")));
+        let file = OutFile::open(out.unwrap_or(Path::new("-")), common.json());
         let file = file.map_err(|error| Failed::file(&name, &error))?;
-        match &file {
-            OutFile::Beside { target, .. } if target.metadata().is_ok_and(|it| it.len() > 0) => {
-                let text = format!("{name} exists and may hold another token: no token was made");
-                return Err(Failed::new(exit::NO, "exists", text));
-            }
-            OutFile::Beside { .. } => {}
-            OutFile::Direct { file, .. } => {
-                if let Err(error) = make_private(file) {
-                    warn(common.json(), &format!("others can read {name} ({error}): use --out"));
-                }
-            }
+        if let OutFile::Beside { target, .. } = &file
+            && target.metadata().is_ok_and(|it| it.len() > 0)
+        {
+            let text = format!("{name} exists and may hold another token: no token was made");
+            return Err(Failed::new(exit::NO, "exists", text));
         }
         Ok(Self { json: common.json() && file.is_stdout(), file, name })
     }
@@ -89,14 +82,4 @@ impl Destination {
             Failed { message, ..failed }
         })
     }
-}
-
-/// Restricts a file to its owner. A shell's `> FILE` usually creates it world-readable.
-fn make_private(file: &File) -> io::Result<()> {
-    let metadata = file.metadata()?;
-    let mode = metadata.permissions().mode();
-    if !metadata.is_file() || mode & 0o077 == 0 {
-        return Ok(());
-    }
-    file.set_permissions(Permissions::from_mode(mode & 0o700))
 }

@@ -9,6 +9,7 @@ use log::{Log, Metadata, Record};
 use quorate_net::secrets::redact;
 use serde_json::json;
 
+use crate::cli::shared::private;
 use crate::cli::shared::say::{self, Lines};
 use crate::config::Config;
 
@@ -19,6 +20,7 @@ pub(in crate::cli::cluster) struct NodeLog(Arc<RwLock<Logger>>);
 impl NodeLog {
     /// Installs the logger. Call it once.
     pub(in crate::cli::cluster) fn install(config: &Config, verbose: bool) -> Self {
+        private::restrict_log();
         let logger = build(config, verbose);
         log::set_max_level(logger.filter());
         let handle = Self(Arc::new(RwLock::new(logger)));

@@ -6,6 +6,7 @@ use std::fmt::Write;
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -52,7 +53,10 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Prepares `size` nodes on the first free ports from `port`, without starting them.
     pub(super) fn set(size: u64, port: u16) -> Result<Self, Failed> {
-        let dir = TempDir::with_prefix("quorate-playground-")
+        let dir = tempfile::Builder::new()
+            .prefix("quorate-playground-")
+            .permissions(PermissionsExt::from_mode(0o700))
+            .tempdir()
             .map_err(|error| Failed::file("a temporary folder", &error))?;
         let clients = free(port)?;
         let peers = free(port.saturating_add(PEERS))?;

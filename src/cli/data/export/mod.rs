@@ -8,7 +8,7 @@ use crate::cli::data::range::warn_if_torn;
 use crate::cli::repair::backup::{Source, saved};
 use crate::cli::shared::connect::{key, run, short};
 use crate::cli::shared::output::{Failed, exit, insert_bytes, is_read, print_line};
-use crate::cli::shared::times;
+use crate::cli::shared::{private, times};
 
 mod http;
 
@@ -18,6 +18,7 @@ mod http;
 /// If no node answers, or standard output cannot be written.
 pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
     let prefix = key(args.prefix.text(), &args.escapes)?;
+    private::restrict_or_warn(std::io::stdout(), "standard output", common.json());
     if let Some(file) = &args.from {
         let to = args.revision.map(Then::Revision).or(args.at.clone().map(Then::Time));
         let source = Source::new(file, &args.identity, to.or(args.to.clone()));

@@ -24,7 +24,7 @@ use crate::cli::shared::output::{Failed, warn};
 const SILENCE: Duration = Duration::from_secs(60);
 
 pub(super) fn save(common: &Common, path: &Path, recipients: &Recipients) -> Result<(), Failed> {
-    let mut out = begin(path)?;
+    let mut out = begin(common, path)?;
     let failed = |error| Failed::file(&name(path), &error);
     let input = match out.emptied().map_err(failed)?.filter(|_| recipients.is_empty()) {
         Some(file) => {

@@ -158,7 +158,7 @@ fn save(
     let mut filter = ClusterFilter::new(common)?;
     let mut refusal = None;
     // Open the file first, so that an unwritable path fails before the download.
-    let mut out = begin(file)?;
+    let mut out = begin(common, file)?;
     let (addresses, consistency) = match is_stale {
         true => (most_advanced(common)?, Consistency::Stale),
         false => (filter.endpoints.clone(), Consistency::Linearizable),
@@ -255,8 +255,8 @@ fn name(file: &Path) -> Cow<'_, str> {
     if file == Path::new("-") { "standard output".into() } else { file.to_string_lossy() }
 }
 
-pub(crate) fn begin(file: &Path) -> Result<OutFile, Failed> {
-    OutFile::open(file).map_err(|error| Failed::file(&name(file), &error))
+pub(crate) fn begin(common: &Common, file: &Path) -> Result<OutFile, Failed> {
+    OutFile::open(file, common.json()).map_err(|error| Failed::file(&name(file), &error))
 }
 
 /// Writes a backup and prints its summary.

@@ -5,6 +5,8 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use crate::cli::shared::private;
+
 /// Bytes that can be read more than once. They are kept in a private file without a name, which
 /// disappears no matter how the process ends. What the disk does not accept is kept in memory.
 pub(crate) struct Spool {
@@ -16,7 +18,7 @@ pub(crate) struct Spool {
 impl Spool {
     /// Creates an empty spool on the file system of `dir`.
     pub(crate) fn new(dir: &Path) -> Self {
-        Self { file: tempfile::tempfile_in(dir).ok(), file_bytes: 0, rest: Vec::new() }
+        Self { file: private::scratch_in(dir).ok(), file_bytes: 0, rest: Vec::new() }
     }
 
     pub(super) fn size(&self) -> u64 {

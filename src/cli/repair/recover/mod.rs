@@ -23,7 +23,7 @@ mod longest;
 /// cost data, it writes the backup and then fails, so that no script restores it unnoticed.
 pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     let data = open(common, &args.from).map_err(|error| unusable(&error))?;
-    let out = begin(&args.out)?;
+    let out = begin(common, &args.out)?;
     let found = offline(&data, salvage)?;
     require_state(&args.from, &found)?;
     if !args.force {

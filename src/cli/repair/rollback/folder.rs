@@ -9,6 +9,7 @@ use tempfile::NamedTempFile;
 
 use super::file::not_saved;
 use crate::cli::shared::output::Failed;
+use crate::cli::shared::private;
 use crate::cli::shared::unfinished::Unfinished;
 
 /// How many finished plans are kept.
@@ -45,7 +46,7 @@ impl Folder {
 
     /// A file without a name.
     pub(super) fn scratch(&self) -> Result<File, Failed> {
-        tempfile::tempfile_in(&self.0).map_err(|error| not_saved(&self.name(), &error))
+        private::scratch_in(&self.0).map_err(|error| not_saved(&self.name(), &error))
     }
 
     /// A file that is removed unless it is [saved](Self::save).
@@ -89,5 +90,6 @@ fn prepare(folder: &Path, user: u32) -> io::Result<()> {
     if folder.symlink_metadata()?.uid() != user {
         return Err(io::Error::other("it belongs to another user"));
     }
+    private::restrict(File::open(folder)?)?;
     tempfile::tempfile_in(folder).map(drop)
 }
