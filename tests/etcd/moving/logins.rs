@@ -1,9 +1,9 @@
 //! No way through a snapshot opens a store that was closed.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use quorate_harness::{Cluster, Finished, run, run_with_input, split};
+use quorate_harness::{Cluster, Finished, Running, run, run_with_input, split, wait_until};
 use serde_json::json;
 
 use super::etcd::Etcd;
@@ -90,7 +90,7 @@ fn tokens_survive_etcds_restore_and_the_advice_lets_root_into_etcd() {
     etcd.gateway().ok("/auth/authenticate", &json!({"name": "root", "password": "short"}));
 }
 
-/// Version 0.5.0 wrote these with etcd's logins off: one after `add_users`, one after `auth init`.
+/// Version 0.5.0 wrote these with etcd's logins off: after `auth enable`, and after `auth init`.
 #[test]
 #[ignore = "needs etcd and etcdctl"]
 fn the_snapshots_of_version_0_5_stay_closed_through_etcds_restore() {
@@ -126,4 +126,24 @@ fn new_users_neither_replace_a_restored_token_nor_lend_it_their_rights() {
     admin.ok("/auth/enable", &json!({}));
     assert!(may_read(&reader));
     assert_eq!(reader.post("/kv/deleterange", &json!({"key": "aw=="})).0, 403);
+}
+
+#[test]
+fn the_advice_of_migrate_closes_the_copy_of_a_store_with_logins() {
+    let (source, copy) = (start(1, ""), start(1, ""));
+    add_users(&Gateway::at(source.endpoint(1)));
+    let [password, log] = ["password", "migrate.log"].map(|name| copy.dir.path().join(name));
+    std::fs::write(&password, "root's word").unwrap();
+    let line = format!("migrate --from {} --from-user root", source.endpoint(1));
+    let mut command = copy.command(&split(&line));
+    command.arg("--from-password-file").arg(password).stdout(Stdio::null());
+    let _following = Running::start(command.stderr(std::fs::File::create(&log).unwrap()));
+    let advice = || {
+        let said = std::fs::read_to_string(&log).unwrap();
+        Some(said.split_once("To prevent that: quorate ")?.1.split_once('\n')?.0.to_owned())
+    };
+    wait_until("advice", || advice().is_some());
+    copy.quorate(&split(&advice().unwrap())).success();
+    let (_, refusal) = Gateway::at(copy.endpoint(1)).post("/kv/range", &everything(0));
+    assert!(refusal.to_string().contains("user name is empty"), "{refusal}");
 }

@@ -22,7 +22,7 @@ impl Migration<'_> {
             .check_fits(&outline, [limits.key_bytes, limits.value_bytes, limits.quota_bytes])?;
         if snapshot.file.served_users().is_enabled && limits.is_open {
             let text = "etcd asks for a login, but anybody can read this copy until --finish \
-                copies etcd's users. To prevent that: quorate auth enable";
+                copies etcd's users. To prevent that: quorate auth init";
             warn(self.common.json(), text);
         }
         let newest = outline.summary().revision;
