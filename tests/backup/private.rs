@@ -57,7 +57,7 @@ async fn archives_and_plans_are_private_in_folders_that_existed() {
     archive.await_put(&cluster, "one").await;
     drop(follower);
     cluster.quorate(&["put", "p/key", "secret"]).success();
-    cluster.quorate(&split("rollback --prefix p/ --to 2 --yes")).success();
+    cluster.quorate(&split("rollback --prefix p/ --to 2 --force --yes")).success();
     let open = run(Command::new("find").args(folders).args(["-perm", "/077"])).trimmed().success();
     assert_eq!(open, archive.place, "only the user's own folder keeps its mode");
 }

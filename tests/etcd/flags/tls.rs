@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use quorate_harness::grpc::Grpc;
+use quorate_etcd::messages::PutResponse;
+use quorate_harness::grpc::{Grpc, PUT, entry};
 use quorate_harness::{free_addresses, wait_until};
 use quorate_net::tls::Security;
 use rcgen::{
@@ -149,7 +150,10 @@ async fn a_plain_http_url_serves_keys_only_where_etcds_gateway_would() {
         for path in ["/v1/kv/k", "/v1/kv", "/v1/session", "/v1/backup", "/v1/status", "/ui/"] {
             assert_eq!(node.get(path).0, 404, "{path}");
         }
-        let put = async { Grpc::try_connect(&plain, &Security::Clear).await?.put("k", 1).await };
+        let put = async {
+            let grpc = Grpc::try_connect(&plain, &Security::Clear).await?;
+            grpc.try_start(PUT, &entry("k", 1))?.try_next::<PutResponse>().await
+        };
         assert!(put.await.is_err());
     }
 }
