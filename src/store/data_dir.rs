@@ -39,6 +39,8 @@ const FORMAT: u64 = quorate_core::levels::LEVEL;
 const MOST: u64 = (1 << 53) - 1;
 /// Begins the comment on the first line of `peers.toml`.
 const CHECKSUM: &str = "# checksum ";
+const UNKNOWN_OWNER: wal::Identity =
+    wal::Identity { cluster: ClusterId(0), node: NodeId(0), incarnation: 0 };
 
 /// The node that wants to open a directory.
 #[derive(Clone, Debug)]
@@ -281,13 +283,17 @@ impl DataDir {
         Self::locked_to_read(path, identity)
     }
 
-    /// Like [`look`](Self::look), but takes the owner from the log's segments, for a directory whose
-    /// identity is lost. They do not name the cluster. `None` if no segment can be read.
+    /// Like [`look`](Self::look), for a directory whose identity is lost. The log's segments may
+    /// still name the owner, but not the cluster. `None` if there is no log and no checkpoint.
     ///
     /// # Errors
     /// If the directory is in use.
-    pub fn look_at_log(path: &Path) -> Result<Option<Self>, DataDirError> {
-        let identity = wal::owner(&super::disk::Disk::read_only(path)).map(|owner| Identity {
+    pub fn look_without_identity(path: &Path) -> Result<Option<Self>, DataDirError> {
+        if super::logs::kept_in(path).is_none() && !path.join("state/db").exists() {
+            return Ok(None);
+        }
+        let owner = wal::owner(&super::disk::Disk::read_only(path)).unwrap_or(UNKNOWN_OWNER);
+        let identity = Identity {
             format: FORMAT,
             cluster: "unknown".to_owned(),
             cluster_id: owner.cluster,
@@ -296,8 +302,12 @@ impl DataDir {
             initialized: true,
             joined: false,
             restored_history: None,
-        });
-        identity.map(|identity| Self::locked_to_read(path, identity)).transpose()
+        };
+        Self::locked_to_read(path, identity).map(Some)
+    }
+
+    pub(crate) fn has_known_owner(&self) -> bool {
+        self.log_owner() != UNKNOWN_OWNER
     }
 
     fn locked_to_read(path: &Path, identity: Identity) -> Result<Self, DataDirError> {
@@ -384,8 +394,9 @@ fn peer_key(node: NodeId, added: Index) -> String {
 }
 
 fn first_identity(path: &Path, wanted: &Wanted) -> Result<Identity, DataDirError> {
-    if path.join("log").exists() || path.join("peers.toml").exists() {
-        let what = "there is a log, but identity.toml, which names its owner, is missing";
+    if path.join("log").exists() || path.join("peers.toml").exists() || super::floor::is_used(path)
+    {
+        let what = "a node has used it, but identity.toml, which names its owner, is missing";
         return Err(DataDirError::Damaged {
             path: path.display().to_string(),
             what: what.to_owned(),

@@ -96,6 +96,14 @@ pub(crate) fn read(dir: &Path, incarnation: u64) -> Result<Option<Applied>, Stor
     }
 }
 
+/// Whether any node has applied more than its first entry here. Without the incarnation, the
+/// checksum cannot be verified.
+pub(crate) fn is_used(dir: &Path) -> bool {
+    let bytes = std::fs::read(dir.join("applied")).unwrap_or_default();
+    let mut indexes = bytes.chunks(SLOT).filter_map(|slot| slot.as_chunks().0.get(1));
+    indexes.any(|index| u64::from_le_bytes(*index) > 1)
+}
+
 fn slots(file: &File, incarnation: u64) -> io::Result<[Option<Applied>; 2]> {
     let mut bytes = [0; LENGTH];
     file.chain(io::repeat(0)).read_exact(&mut bytes)?;

@@ -2,7 +2,7 @@
 
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -53,13 +53,20 @@ pub(super) fn lock(dir: &Path) -> Result<File, DataDirError> {
 
 /// Like [`lock`], but also on a disk that cannot be written: a lock needs no write (flock(2)).
 pub(super) fn lock_to_read(dir: &Path) -> Result<File, DataDirError> {
+    let is_created = dir.join("LOCK").symlink_metadata().is_err();
     match lock(dir) {
         Err(in_use @ DataDirError::InUse { .. }) => Err(in_use),
         Err(error) => {
             let path = Some(dir.join("LOCK")).filter(|path| path.exists());
             locked(dir, File::open(path.as_deref().unwrap_or(dir)).map_err(|_| error)?)
         }
-        taken => taken,
+        Ok(file) => {
+            // A file that root has created would keep the node's own user from starting.
+            if is_created && let Ok(owner) = dir.metadata() {
+                drop(fchown(&file, Some(owner.uid()), Some(owner.gid())));
+            }
+            Ok(file)
+        }
     }
 }
 

@@ -55,8 +55,11 @@ pub fn salvage(examiner: &Examiner<'_>) -> Result<Salvage, StoreError> {
         Verdict::Start => {
             examiner.log(Keep::ALL)?.iter().flat_map(|log| &log.found().entries).cloned().collect()
         }
-        Verdict::Stop(LogDamage::Unreadable(error @ StoreError::Foreign { .. })) => {
-            return Err(error.clone());
+        Verdict::Stop(LogDamage::Unreadable(StoreError::Foreign { path, what }))
+            if examiner.data.has_known_owner() =>
+        {
+            let what = format!("{what}. If identity.toml is wrong, move it away and try again");
+            return Err(StoreError::Foreign { path: path.clone(), what });
         }
         Verdict::Repair { .. } | Verdict::Stop(_) => {
             logs::salvage(dir, &examiner.options.identity)?
@@ -79,6 +82,21 @@ pub fn salvage(examiner: &Examiner<'_>) -> Result<Salvage, StoreError> {
     let is_obsolete = verdict == Verdict::Start && best.from == best.to.index;
     let known = if is_obsolete { best.to } else { newest.max(best.to) }.index;
     Ok(Salvage { verdict, known, is_end_unknown, best })
+}
+
+/// The last entry that a directory still has, in its log or its checkpoint.
+///
+/// # Errors
+/// The same as for [`salvage`].
+pub fn reach(examiner: &Examiner<'_>) -> Result<Position, StoreError> {
+    let Examined { verdict, log, checkpoint, .. } = examiner.examine()?;
+    let state = checkpoint.map(|loaded| loaded.state.position()).unwrap_or_default();
+    match verdict {
+        Verdict::Stop(_) => Ok(salvage(examiner)?.best.to),
+        Verdict::Start | Verdict::Repair { .. } => {
+            Ok(log.map_or(state, |log| log.found().last().max(state)))
+        }
+    }
 }
 
 /// Applies the entries to the checkpoint in `path`, or to an empty state. `None` if nothing of the

@@ -16,8 +16,8 @@ use crate::presence::inode;
 use crate::sled_db::{SEGMENT_BYTES, io_error};
 use crate::{inodes, private};
 
-/// The space that a copy leaves free: sled completes a segment in it, and one in the original.
-const SPARE_BYTES: u64 = 3 * SEGMENT_BYTES as u64;
+/// The space that a copy should leave to other programs, and the least that sled needs in it.
+const SPARE_BYTES: [u64; 2] = [3 * SEGMENT_BYTES as u64, 1 << 20];
 /// The inodes that must be free, for the copy's files and for the rest of a start.
 const SPARE_INODES: u64 = 32;
 
@@ -54,10 +54,12 @@ impl Trial {
     ) -> Result<Self, StoreError> {
         let failed = |error| io_error("read", original, &error);
         let files = files(original).map_err(failed)?;
-        let bytes = files.iter().map(|(_, bytes)| bytes).sum::<u64>() + SPARE_BYTES;
+        let bytes = files.iter().map(|(name, bytes)| opened_bytes(name, *bytes)).sum::<u64>();
         let places = places(data_dir);
         places.iter().for_each(|place| drop(std::fs::remove_dir_all(place)));
-        for trial in places.into_iter().filter_map(|place| Self::begin(place, bytes)) {
+        let attempts =
+            SPARE_BYTES.iter().flat_map(|spare| places.clone().map(|it| (it, bytes + spare)));
+        for trial in attempts.filter_map(|(place, bytes)| Self::begin(place, bytes)) {
             match files.iter().try_for_each(|(name, _)| trial.copy(original, name)) {
                 Err(error) if is_full(&error) => {}
                 copied => return copied.map(|()| trial).map_err(failed),
@@ -65,7 +67,7 @@ impl Trial {
         }
         let text = format!(
             "there is no room for a copy: set TMPDIR to a directory with {} MiB free",
-            bytes.div_ceil(1 << 20)
+            (bytes + SPARE_BYTES[0]).div_ceil(1 << 20)
         );
         if without_room == WithoutRoom::Fail {
             return Err(io_error("check", original, &io::Error::other(text)));
@@ -99,6 +101,8 @@ impl Trial {
 impl Drop for Trial {
     fn drop(&mut self) {
         if self.is_copy {
+            // Frees the space at once, although a thread of sled may still have the file open.
+            drop(File::options().write(true).truncate(true).open(self.path.join("db")));
             drop(std::fs::remove_dir_all(&self.path));
         } else {
             await_release(&self.path.join("db"));
@@ -121,6 +125,11 @@ fn files(database: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
         }
     }
     Ok(files)
+}
+
+/// The size of a file once sled has opened it, and completed its last segment.
+fn opened_bytes(name: &Path, bytes: u64) -> u64 {
+    if name.ends_with("db") { bytes.next_multiple_of(SEGMENT_BYTES as u64) } else { bytes }
 }
 
 fn is_full(error: &io::Error) -> bool {

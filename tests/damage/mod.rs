@@ -77,6 +77,33 @@ async fn recover_saves_all_but_the_lost_value_despite_a_damaged_log_and_identity
     assert_eq!(stopped.restored_keys().await, Vec::from_iter((0..KEYS).filter(|it| *it != 4)));
 }
 
+#[tokio::test]
+async fn a_node_without_its_identity_and_log_does_not_start_empty() {
+    let mut stopped = Stopped::new(1, "segments").await;
+    let identity = stopped.dir.join("identity.toml");
+    let text = std::fs::read_to_string(&identity).unwrap();
+    std::fs::write(&identity, text.replace("node = 1", "node = 3")).unwrap();
+    assert!(stopped.recover().err.contains("If identity.toml is wrong, move it away"));
+    std::fs::remove_file(identity).unwrap();
+    assert!(stopped.recover().success().contains(&format!("{KEYS} keys")));
+    std::fs::remove_dir_all(stopped.dir.join("log")).unwrap();
+    assert!(stopped.recover().out.contains(&format!("{IN_CHECKPOINT} keys")));
+    std::fs::remove_dir_all(stopped.dir.join("state")).unwrap();
+    let before = files(&stopped.dir);
+    stopped.cluster.start_node(1);
+    assert_eq!(stopped.cluster.exit_code(1, PATIENCE).await, 76);
+    assert_eq!(files(&stopped.dir), before);
+}
+
+#[tokio::test]
+async fn recover_refuses_a_whole_directory_if_a_damaged_one_has_more() {
+    let stopped = Stopped::new(1, "segments").await;
+    std::fs::remove_dir_all(stopped.dir.join("log")).unwrap();
+    let words = ["recover", "--from", stopped.older.to_str().unwrap(), "--out", &stopped.backup()];
+    let (code, said) = stopped.cluster.quorate(&words).code_and_text();
+    assert!(code == Some(1) && said.contains("/n1 ends at"), "{said}");
+}
+
 /// No file shows that a whole directory is an older copy, so the others elect a leader.
 #[tokio::test]
 async fn a_node_that_is_asked_to_drop_committed_entries_stops_and_keeps_them() {

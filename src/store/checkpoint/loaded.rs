@@ -44,9 +44,13 @@ impl Loaded {
         without_room: WithoutRoom,
     ) -> Result<Self, CheckpointError> {
         let empty = Self::empty(path)?;
-        if !path.try_exists().map_err(|error| io_error("read", path, &error))? {
-            return Ok(empty);
-        }
+        match path.metadata() {
+            // A link to nowhere is a volume that is not mounted, and not a new directory.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => {
+                return Ok(empty);
+            }
+            found => found.map_err(|error| io_error("read", path, &error))?,
+        };
         let trial = Trial::of(path.parent().unwrap_or(path), path, without_room)?;
         opening(path, || {
             let mut store = SledCheckpoints::open_db(&trial.path, cache_bytes, empty.values())?;

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use quorate_core::health::names;
 use quorate_core::types::{Membership, NodeId, Position};
-use quorate_core::wal::Keep;
 
 use crate::cli::args::{Common, RecoverArgs};
 use crate::cli::cluster::status::{Answer, Survey};
@@ -15,7 +14,7 @@ use crate::cli::shared::config_file::found_config;
 use crate::cli::shared::connect;
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::store::data_dir::DataDir;
-use crate::store::salvage::Rebuilt;
+use crate::store::salvage::{Rebuilt, reach};
 
 /// Compares the log that gave `rebuilt` with those of the named directories, and with the directories
 /// and running nodes of the configuration.
@@ -85,8 +84,7 @@ fn of_directory(
     own: Position,
 ) -> Result<Option<String>, Failed> {
     let name = dir.display();
-    let log = offline(other, |examiner| examiner.log(Keep::default()));
-    Ok(match log.map(|log| log.map(|log| log.found().last()).unwrap_or_default()) {
+    Ok(match offline(other, reach) {
         Ok(end) if (end.term, end.index) > (own.term, own.index) => {
             Some(format!("the log in {name} ends at {end}"))
         }

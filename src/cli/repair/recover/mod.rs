@@ -66,7 +66,7 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
 fn open(common: &Common, dir: &Path) -> Result<DataDir, DataDirError> {
     match DataDir::look(dir) {
         Err(error @ DataDirError::Damaged { .. }) => {
-            let data = DataDir::look_at_log(dir)?.ok_or(error)?;
+            let data = DataDir::look_without_identity(dir)?.ok_or(error)?;
             warn(common.json(), "identity.toml is damaged, so the cluster's name is unknown");
             Ok(data)
         }
