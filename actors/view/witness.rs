@@ -221,7 +221,7 @@ impl Witness {
 fn log_note(note: &Note) {
     match note {
         Note::Diverged { .. } | Note::Dropped { .. } | Note::NeedsSnapshot { .. } => {
-            log::warn!("raft: {note}")
+            log::warn!("raft: {note}");
         }
         Note::Voted { .. }
         | Note::AsksPreVotes { .. }

@@ -28,7 +28,7 @@ impl Harm {
         let place = usize::try_from(chance.below(used as u64)).unwrap();
         match self {
             Self::ZeroedBlock => {
-                _ = bytes.chunks_mut(BLOCK).nth(place / BLOCK).map(|it| it.fill(0))
+                _ = bytes.chunks_mut(BLOCK).nth(place / BLOCK).map(|it| it.fill(0));
             }
             Self::Cut => bytes.truncate(place),
             Self::FlippedBit => _ = bytes.get_mut(place).map(|byte| *byte ^= 1 << chance.below(8)),

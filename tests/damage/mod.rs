@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_harness::{Cluster, run, split, wait_for};
@@ -146,12 +146,12 @@ async fn files_with_data_are_private_and_become_so_in_an_existing_directory() {
         let names = files(&dir).into_keys().chain(["log".into(), "state".into()]);
         names.filter(|name| has_data(name) && is_open(name)).collect::<Vec<_>>()
     };
-    assert_eq!(open_files(&stopped.cluster), [Path::new(""); 0]);
+    assert_eq!(open_files(&stopped.cluster), Vec::<PathBuf>::new());
     run(Command::new("chmod").args(["-R", "a+rX"]).arg(&stopped.dir)).success();
     assert!(stopped.doctor().success().contains("not private"));
     stopped.cluster.start_node(1);
     assert_eq!(keys(&stopped.cluster).await.len(), KEYS);
     stopped.cluster.kill(1);
-    assert_eq!(open_files(&stopped.cluster), [Path::new(""); 0]);
+    assert_eq!(open_files(&stopped.cluster), Vec::<PathBuf>::new());
     assert!(stopped.doctor().success().contains("nothing is wrong"));
 }

@@ -161,7 +161,7 @@ impl Session {
                 self.finish(token, Outcome::Done(success));
             }
             Err(what) if call.op.has_effect() => {
-                self.give_up(token, &format!("unreadable answer: {what}"))
+                self.give_up(token, &format!("unreadable answer: {what}"));
             }
             Err(what) => {
                 let failure =
