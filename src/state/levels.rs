@@ -117,6 +117,12 @@ pub fn of_write(op: &WriteOp) -> u64 {
 
 fn of_users(op: &UserOp) -> u64 {
     match op {
+        // Version 0.3.0 would drop this hash, and so compute another state.
+        UserOp::User(_, UserChange::Add(Some(password)) | UserChange::SetPassword(password))
+            if password.bcrypt.is_some() =>
+        {
+            V0_4
+        }
         UserOp::Enable
         | UserOp::Disable
         | UserOp::User(_, UserChange::Add(_) | UserChange::Delete | UserChange::SetPassword(_))
@@ -167,4 +173,23 @@ fn of_range(keys: &KeyRange) -> u64 {
 /// The level needed by a field that was added later and is encoded only when set.
 fn of_optional(is_set: bool, level: u64) -> u64 {
     if is_set { level } else { V0_1 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::users::Password;
+
+    #[test]
+    fn a_password_with_a_hash_for_etcd_needs_version_0_4_0() {
+        for (bcrypt, level) in [(None, V0_3), (Some("$2a$".to_owned()), V0_4)] {
+            let password =
+                Password { memory_kib: 8, passes: 1, salt: [0; 16], token_hash: [0; 32], bcrypt };
+            for change in
+                [UserChange::Add(Some(password.clone())), UserChange::SetPassword(password)]
+            {
+                assert_eq!(of_users(&UserOp::User("ann".to_owned(), change)), level);
+            }
+        }
+    }
 }

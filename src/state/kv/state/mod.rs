@@ -126,7 +126,7 @@ impl StateMachine {
         let needs = [
             (has_limits || history.stores_lost_value(), V0_5),
             (history.retention().is_some() || history.time_ms().is_some(), V0_4),
-            (self.copy().is_some(), V0_4),
+            (self.copy().is_some() || self.access.users().has_bcrypt(), V0_4),
             (!self.access.users().is_unused(), V0_3),
         ];
         needs.into_iter().find(|(is_used, _)| *is_used).map_or(V0_2, |(_, level)| level)
