@@ -93,6 +93,8 @@ pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Ar
     notes.archives = notes.archives.resumed(timeline::unix_ms());
     dialler.view.findings.lock().archives = notes.archives.clone();
     dialler.view.peers.names.lock().clone_from(&notes.names);
+    // The first status needs this, or `doctor` could advise replacing the only node with data.
+    note_never_met(&dialler);
     let saved = (notes, Instant::now());
     let mut checkup =
         Checkup { inspector, dialler, had_fault: false, logged, wants_all_records: true, saved };
@@ -118,24 +120,27 @@ pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Ar
     });
 }
 
+/// Lists the voters whose disks this node does not know.
+fn note_never_met(Dialler { settings, view, incarnations }: &Dialler) {
+    let (_, membership) = view.membership();
+    let disks = incarnations.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_new = |it: &&Member| {
+        it.id != settings.id && membership.votes(it.id) && disks.known(it.id, it.added).is_none()
+    };
+    view.findings.lock().never_met =
+        membership.members.iter().filter(is_new).map(|it| it.id).collect();
+}
+
 impl Checkup {
     fn examine(&mut self) {
-        let Dialler { settings, view, incarnations } = &self.dialler;
+        let Dialler { settings, view, .. } = &self.dialler;
         view.set_directory(self.inspector.directory().err());
         let (_, membership) = view.membership();
         let Reloaded { fault, listed, has_changed } = self.inspector.reload(settings, &membership);
         if has_changed {
             view.findings.note_files_changed();
         }
-        let disks = incarnations.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_new = |it: &&Member| {
-            it.id != settings.id
-                && membership.votes(it.id)
-                && disks.known(it.id, it.added).is_none()
-        };
-        view.findings.lock().never_met =
-            membership.members.iter().filter(is_new).map(|it| it.id).collect();
-        drop(disks);
+        note_never_met(&self.dialler);
         // While files are being replaced, they may not match each other for a moment.
         let is_repeated = std::mem::replace(&mut self.had_fault, fault.is_some());
         let mut found = view.findings.lock();
