@@ -43,7 +43,7 @@ async fn a_log_without_its_newest_segment_is_refused_and_recover_says_what_is_mi
     let (code, said) = stopped.cluster.quorate(&split(&advice)[1..]).code_and_text();
     let saved = stopped.restored_keys().await;
     assert!((IN_CHECKPOINT..KEYS).contains(&saved.len()), "{saved:?}");
-    let missing = format!("the writes after revision {} are missing", saved.len() + 1);
+    let missing = format!("the writes after revision {} are missing", saved.len() + 2);
     assert!(code == Some(76) && said.contains(&missing), "{said}");
     assert_eq!(files(&stopped.dir), before);
 }
@@ -62,7 +62,7 @@ async fn a_start_keeps_every_byte_of_a_damaged_checkpoint_and_recover_uses_the_o
         assert!(!stopped.dir.join("state.damaged-2").exists());
     }
     let (code, said) = stopped.recover().code_and_text();
-    assert!(code == Some(76) && said.contains("after revision 31 are missing"), "{said}");
+    assert!(code == Some(76) && said.contains("after revision 32 are missing"), "{said}");
     assert_eq!(stopped.restored_keys().await, Vec::from_iter(0..30));
 }
 

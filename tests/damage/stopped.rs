@@ -14,7 +14,6 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) const KEYS: usize = 90;
 pub(super) const IN_CHECKPOINT: usize = 60;
 
-/// Large values go to files only once the history begins to fill.
 const SETTINGS: &str = "
 segment_bytes = 1_048_576
 history_bytes = 1_048_576
@@ -36,9 +35,16 @@ impl Stopped {
     pub(super) async fn new(size: u64, engine: &str) -> Self {
         let mut cluster =
             Cluster::start(quorate(), size, &format!("log = \"{engine}\"\n{SETTINGS}"));
+        cluster.leader().await;
+        // Large values go to files once replaced values fill a quarter of the history.
+        cluster.client().await.put("key/0", vec![1; 300_000]).await.unwrap();
         write(&cluster, 0..30).await;
         cluster.settled().await;
-        checkpoint(&cluster).await;
+        wait_for("values in files", PATIENCE, async || {
+            checkpoint(&cluster).await;
+            cluster.data_dir(1).join("state/values").exists().then_some(())
+        })
+        .await;
         stop(&mut cluster);
         let older = cluster.copy_aside(1);
         cluster.ids().into_iter().filter(|id| *id != 2).for_each(|id| cluster.start_node(id));
@@ -46,7 +52,6 @@ impl Stopped {
         checkpoint(&cluster).await;
         write(&cluster, IN_CHECKPOINT..KEYS).await;
         stop(&mut cluster);
-        assert!(!files(&cluster.data_dir(1).join("state/values")).is_empty());
         Self { dir: cluster.data_dir(1), cluster, older }
     }
 
