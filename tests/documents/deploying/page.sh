@@ -5,7 +5,9 @@ project=$here/../../..
 mkdir "$SCRATCH"/{clone,sections,followed}
 cp -r "$project"/{packaging,docs,LICENSE,CHANGELOG.md,config.toml} "$SCRATCH/clone"
 cd "$SCRATCH/clone"
+# tests/etcd/flags/restores.rs runs the steps for etcd's flags.
 awk '/^## / { file = ENVIRON["SCRATCH"] "/sections/" substr($0, 4) }
+     /^### Nodes that etcd/ { file = "/dev/null" }
      /^```/ { inside = !inside; wanted = $0 != "```console"; next }
      inside && wanted { print > file }' docs/{deploying,members,backups}.md
 for n in 1 2 3 4 5; do machine $n; done
