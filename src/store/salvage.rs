@@ -11,7 +11,7 @@ use quorate_core::kv::{Command, StateMachine, WriteOp};
 use quorate_core::store::StoreError;
 use quorate_core::types::{Entry, Index, Payload, Position};
 use quorate_core::verdict::{LogDamage, Verdict};
-use quorate_core::wal::{Keep, Salvaged};
+use quorate_core::wal::{self, Keep, Salvaged};
 
 use crate::checkpoint::{CheckpointError, Loaded, Runs};
 use crate::evidence::{Examined, Examiner};
@@ -50,16 +50,11 @@ pub struct Rebuilt {
 pub fn salvage(examiner: &Examiner<'_>) -> Result<Salvage, StoreError> {
     let Examined { verdict, log, checkpoint, applied } = examiner.examine()?;
     drop(checkpoint);
+    require_own_log(examiner, &verdict)?;
     let dir = examiner.data.path();
     let entries = match &verdict {
         Verdict::Start => {
             examiner.log(Keep::ALL)?.iter().flat_map(|log| &log.found().entries).cloned().collect()
-        }
-        Verdict::Stop(LogDamage::Unreadable(StoreError::Foreign { path, what }))
-            if examiner.data.has_known_owner() =>
-        {
-            let what = format!("{what}. If identity.toml is wrong, move it away and try again");
-            return Err(StoreError::Foreign { path: path.clone(), what });
         }
         Verdict::Repair { .. } | Verdict::Stop(_) => {
             logs::salvage(dir, &examiner.options.identity)?
@@ -82,6 +77,25 @@ pub fn salvage(examiner: &Examiner<'_>) -> Result<Salvage, StoreError> {
     let is_obsolete = verdict == Verdict::Start && best.from == best.to.index;
     let known = if is_obsolete { best.to } else { newest.max(best.to) }.index;
     Ok(Salvage { verdict, known, is_end_unknown, best })
+}
+
+/// Another node's entries may not belong to this checkpoint.
+fn require_own_log(examiner: &Examiner<'_>, verdict: &Verdict) -> Result<(), StoreError> {
+    let own = examiner.options.identity;
+    let what = match (verdict, wal::owner(&*examiner.disk)) {
+        (Verdict::Stop(LogDamage::Unreadable(StoreError::Foreign { what, .. })), _)
+            if examiner.data.has_known_owner() =>
+        {
+            what.clone()
+        }
+        // A trimmed log fails a checksum before it gets to compare the owner.
+        (_, Some(owner)) if owner != own => own.mismatch(&owner),
+        _ => return Ok(()),
+    };
+    Err(StoreError::Foreign {
+        path: examiner.data.path().join("log").display().to_string(),
+        what: format!("{what}. If identity.toml is wrong, move it away and try again"),
+    })
 }
 
 /// The last entry that a directory still has, in its log or its checkpoint.
