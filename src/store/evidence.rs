@@ -1,4 +1,4 @@
-//! Reads all files of a data directory for the [verdict](quorate_core::verdict), and changes none.
+//! Reads all files of a data directory for the [verdict], and changes none.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
