@@ -4,6 +4,7 @@ mod needs;
 mod run;
 mod shell;
 mod steps;
+mod turns;
 mod versions;
 
 use std::process::ExitCode;
@@ -14,11 +15,12 @@ const USAGE: &str = "\
 Usage: cargo xtask COMMAND
 
   quick [NAME]                  the tests that start no node, or those with NAME in their name
-  ci [OPTION] [STEP..]          all steps of CI, or the given ones
+  ci [OPTION] [STEP..]          the steps of CI that are due, or the given ones
   release [OPTION] [STEP..]     check the versions, run CI, hunt all planted bugs, build the files
   bench [NAME [ARGUMENT..]]     a benchmark: side_by_side (the default), operations or core
 
 Options of ci and release:
+  --all                         also the steps that are not due; a release always runs them
   --list                        print the steps, and what is missing for each; run nothing
   --install                     install what is missing without asking
 ";
@@ -68,18 +70,21 @@ fn bench(words: &[&str]) -> Result<(), String> {
 fn release(words: &[&str]) -> Result<(), String> {
     let [versions, after_ci @ ..] = &RELEASE;
     let steps: Vec<&Step> = [versions].into_iter().chain(&CI).chain(after_ci).collect();
-    run_steps(&steps, words)
+    run_steps(&steps, &[words, &["--all"]].concat())
 }
 
 fn run_steps(all: &[&'static Step], words: &[&str]) -> Result<(), String> {
     let (options, names): (Vec<&str>, Vec<&str>) = words.iter().partition(|it| it.starts_with('-'));
-    if let Some(other) = options.iter().find(|it| !["--list", "--install"].contains(it)) {
+    if let Some(other) = options.iter().find(|it| !["--all", "--list", "--install"].contains(it)) {
         return Err(format!("{other:?} is not an option\n\n{USAGE}"));
     }
-    let chosen = steps::choose(all, &names)?;
+    let mut chosen = steps::choose(all, &names)?;
     if options.contains(&"--list") {
         run::list(&chosen);
         return Ok(());
+    }
+    if names.is_empty() && !options.contains(&"--all") {
+        turns::keep_due(&mut chosen);
     }
     needs::provide(&chosen, options.contains(&"--install"))?;
     run::all(&chosen)

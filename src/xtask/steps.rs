@@ -41,7 +41,7 @@ pub(crate) static CI: [Step; 11] = [
         name: "test",
         summary: "the README's test command",
         needs: &[needs::C],
-        work: Work::Line("cargo test"),
+        work: Work::Line(".ci/timed test cargo test"),
     },
     Step {
         name: "slow",
@@ -62,7 +62,7 @@ pub(crate) static CI: [Step; 11] = [
         ],
         work: Work::Line(
             "tests/released/build; PATH=$PWD/target/clients/bin:$PATH:$PWD/target/archive/bin \
-             cargo nextest run --run-ignored only",
+             .ci/timed slow cargo nextest run --run-ignored only",
         ),
     },
     Step {
@@ -203,7 +203,7 @@ mod tests {
         let prompts =
             include_str!("../../README.md").lines().filter_map(|it| it.strip_prefix("$ "));
         let mut commands = prompts.map(|it| it.split(" #").next().unwrap().trim());
-        assert_eq!(commands.nth(1), Some(line));
+        assert_eq!(commands.nth(1).unwrap(), line.trim_start_matches(".ci/timed test "));
     }
 
     #[test]

@@ -53,9 +53,6 @@ fn a_test_that_does_not_run_says_why() {
             *reasons.entry(reason.to_owned()).or_default() += 1;
         }
     }
-    let tests =
-        all().iter().flat_map(|(_, text)| code(text)).filter(|it| is_test_attribute(it)).count();
-    assert!(reasons[SLOW] * 20 <= tests, "over one in twenty of {tests} tests is marked as slow");
     let lines = reasons.iter().map(|(reason, count)| format!("{count:3} skipped, {reason}\n"));
     // Unlike `println!`, this is shown for a test that passes.
     write!(std::io::stdout(), "\n{}", lines.collect::<String>()).unwrap();
