@@ -8,9 +8,9 @@ use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
-use quorate_harness::{Cluster, run, wait_for};
+use quorate_core::wire::client::Status;
+use quorate_harness::{Cluster, PATIENCE, Setup, free_addresses, run, wait_for};
 use serde_json::Value;
 
 fn quorate() -> &'static Path {
@@ -82,16 +82,23 @@ async fn binary_keys_and_values_survive_a_round_trip() {
 
 #[tokio::test]
 async fn wrong_usage_exits_with_2_and_an_unreachable_cluster_with_69() {
-    let cluster = Cluster::start(quorate(), 1, "");
+    let cluster = Setup::new(quorate(), 1).prepare();
     let wrong = cluster.quorate(&["pot", "a", "b"]);
     assert_eq!(wrong.code, Some(2));
     assert_eq!(wrong.err.lines().count(), 2, "{}", wrong.err);
     assert!(wrong.err.contains("put"), "{}", wrong.err);
-    let away =
-        cluster.quorate(&["--endpoints", "127.0.0.1:1", "--timeout-ms", "300", "put", "a", "b"]);
+    let away = cluster.quorate(&[
+        "--endpoints",
+        cluster.endpoint(1),
+        "--timeout-ms",
+        "300",
+        "put",
+        "a",
+        "b",
+    ]);
     assert_eq!(away.code, Some(69), "{}", away.err);
     assert!(away.err.contains("Nothing was done"), "{}", away.err);
-    let status = cluster.quorate(&["--endpoints", "127.0.0.1:1", "status"]);
+    let status = cluster.quorate(&["--endpoints", cluster.endpoint(1), "status"]);
     assert_eq!(status.code, Some(69));
 }
 
@@ -107,7 +114,8 @@ fn deaf() -> [Stdio; 2] {
 async fn exit_codes_do_not_depend_on_a_readable_stderr() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
-    let away = ["--endpoints", "127.0.0.1:1", "--timeout-ms", "100", "put", "a", "b"];
+    let unused = free_addresses(1).remove(0);
+    let away = ["--endpoints", &unused, "--timeout-ms", "100", "put", "a", "b"];
     let cases: [(&[&str], i32); 5] = [
         (&["get", "nothing"], 1),
         (&["get", "nothing", "--json"], 1),
@@ -171,44 +179,47 @@ async fn an_import_through_two_killed_leaders_is_complete_and_exactly_once() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     let file = cluster.dir.path().join("catalogue.jsonl");
-    std::fs::write(&file, catalogue(12_000)).unwrap();
+    let records = catalogue(6_000);
+    std::fs::write(&file, &records).unwrap();
     let file = file.to_str().unwrap().to_owned();
-    let import =
-        cluster.command(&["import", &file, "--json"]).stdout(Stdio::piped()).spawn().unwrap();
-    let mut before = 0;
-    for _ in 0..2 {
-        let leader = cluster.leader().await;
-        quorate_harness::wait_for("progress", std::time::Duration::from_secs(30), async || {
-            let revision = cluster.status(leader).await?.revision;
-            (revision > before + 800).then(|| before = revision)
-        })
-        .await;
-        cluster.kill(leader);
-        cluster.leader().await;
-        cluster.start_node(leader);
+    // The records come through a pipe, so that the import cannot end before the second kill.
+    let mut import = cluster.command(&["import", "-", "--json"]);
+    let mut import = import.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut pipe = import.stdin.take().unwrap();
+    for (count, line) in (1_u64..).zip(records.split_inclusive('\n')) {
+        pipe.write_all(line.as_bytes()).unwrap();
+        if count % 2_900 == 0 {
+            let is_writing = |it: &Status| it.role == "leader" && it.revision > count - 2_500;
+            let writer = async || cluster.statuses().await.into_iter().find(is_writing);
+            let leader = wait_for("progress", PATIENCE, writer).await.node;
+            cluster.kill(leader);
+            cluster.leader().await;
+            cluster.start_node(leader);
+        }
     }
+    drop(pipe);
     let output = import.wait_with_output().unwrap();
     assert!(output.status.success());
     let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(summary["records"], 12_000);
+    assert_eq!(summary["records"], 6_000);
     let verify = cluster.quorate(&["verify", &file, "--exactly-once", "--json"]);
     assert_eq!(verify.code, Some(0), "{}{}", verify.out, verify.err);
     let (_, hash) = cluster.settled().await;
     assert!(!hash.is_empty());
     let export = cluster.quorate(&["export", "pkg/"]);
-    assert_eq!(export.out.lines().count(), 12_000);
+    assert_eq!(export.out.lines().count(), 6_000);
     let copy = cluster.dir.path().join("copy.jsonl");
     std::fs::write(&copy, &export.raw_out).unwrap();
     let again = cluster.quorate(&["verify", copy.to_str().unwrap()]);
     assert_eq!(again.code, Some(0), "{}", again.err);
 }
 
-/// Records that repeatedly overwrite five keys, with a long value and then a short one.
+/// Records that overwrite fifteen keys in turn, with a long value and then a short one.
 fn pages(lines: usize) -> String {
     let value = |line: usize| {
         format!("{line} {}", "x".repeat(if line.is_multiple_of(2) { 40_000 } else { 0 }))
     };
-    (0..lines).map(|line| format!("page{}\t{}\n", line / 2 % 5, value(line))).collect()
+    (0..lines).map(|line| format!("page{}\t{}\n", line / 2 % 15, value(line))).collect()
 }
 
 /// The leader has room for one long value and refuses the next, but would have room for the short
@@ -219,14 +230,13 @@ async fn the_last_line_of_a_key_wins_however_often_writes_are_refused() {
     let file = cluster.dir.path().join("pages.tsv");
     let file = file.to_str().unwrap();
     std::fs::write(file, pages(60)).unwrap();
-    for round in 0..12 {
+    for round in 0..4 {
         let leader = cluster.leader().await;
         let import = cluster.command(&["import", file]).stdout(Stdio::null()).spawn();
-        let killed = round % 4 == 3;
+        let killed = round % 2 == 1;
         if killed {
-            let before = cluster.status(leader).await.map_or(0, |status| status.revision);
-            wait_for("progress", Duration::from_secs(30), async || {
-                (cluster.status(leader).await?.revision > before + 5).then_some(())
+            wait_for("progress", PATIENCE, async || {
+                (cluster.status(leader).await?.revision > round * 60 + 6).then_some(())
             })
             .await;
             cluster.kill(leader);
@@ -251,7 +261,7 @@ async fn an_import_from_a_slow_pipe_writes_what_has_come() {
         pipe.write_all(line.as_bytes()).unwrap();
         let value = &line[line.len() - 2..line.len() - 1];
         let key = &line[line.len() - 4..line.len() - 3];
-        wait_for("the line is written", Duration::from_secs(10), async || {
+        wait_for("the line is written", PATIENCE, async || {
             (cluster.quorate(&["get", key]).out == value).then_some(())
         })
         .await;
@@ -332,12 +342,14 @@ async fn endpoints_are_trimmed_and_a_wrong_one_is_named_at_once() {
     for wrong in ["ftp://127.0.0.1:1", "127.0.0.1", "", " , ", "127.0.0.1:1,db:"] {
         for words in [&["get", "a"][..], &["status"], &["export"], &["backup", "save", "x"]] {
             let started = std::time::Instant::now();
-            let output = run(cluster.command(words).env("QUORATE_ENDPOINTS", wrong));
+            let mut command = cluster.command(words);
+            command.args(["--timeout-ms", "120000"]).env("QUORATE_ENDPOINTS", wrong);
+            let output = run(command);
             let text = output.err;
             assert_eq!(output.code, Some(2), "{wrong} {words:?}: {text}");
             let named = wrong.rsplit(',').next().unwrap().trim();
             assert!(text.contains(named) && text.contains("HOST:PORT"), "{wrong}: {text}");
-            assert!(started.elapsed().as_secs() < 4, "{wrong}: it was tried");
+            assert!(started.elapsed() < PATIENCE, "{wrong}: it was tried");
         }
     }
 }

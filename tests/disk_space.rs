@@ -10,11 +10,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_client::{Client, Error};
-use quorate_core::wire::client::{ErrorCode, Op, Put};
+use quorate_core::wire::client::{ErrorCode, Op, Put, Status};
 use quorate_harness::bare::{Socket, http};
-use quorate_harness::{Cluster, Setup, wait_for};
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
 
-const SOON: Duration = Duration::from_secs(20);
 const MIB: u64 = 1 << 20;
 
 fn quorate() -> &'static Path {
@@ -90,7 +89,8 @@ fn put(key: &str, bytes: usize) -> Op {
 
 /// The error message if the write is refused, or `None` if it succeeds.
 async fn refused(client: &Client, op: Op) -> Option<String> {
-    match client.call(op, Some(Duration::from_millis(800))).await {
+    // The client repeats a refused write until its deadline, which must outlast a stall.
+    match client.call(op, Some(Duration::from_secs(4))).await {
         Ok(_) => None,
         Err(Error::NotExecuted { code: ErrorCode::Overloaded, message, .. }) => Some(message),
         Err(other) => panic!("{other}"),
@@ -98,10 +98,14 @@ async fn refused(client: &Client, op: Op) -> Option<String> {
 }
 
 async fn until_writes_are_taken(client: &Client) {
-    wait_for("a write that is taken", SOON, async || {
+    wait_for("a write that is taken", PATIENCE, async || {
         refused(client, put("after", 10)).await.is_none().then_some(())
     })
     .await;
+}
+
+async fn status_of_first(cluster: &Cluster) -> Status {
+    wait_for("a status", PATIENCE, async || cluster.status(1).await).await
 }
 
 fn lines_with(cluster: &Cluster, words: &str) -> usize {
@@ -167,8 +171,7 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     assert!(code == Some(0) && said.contains("less than storage.min_free_bytes"), "{said}");
     let (code, said) = cluster.quorate(&["doctor"]).code_and_text();
     assert!(code == Some(1) && said.contains("quorate leader transfer"), "{said}");
-    let (code, said) =
-        cluster.quorate(&["--timeout-ms", "1000", "put", "key", "no"]).code_and_text();
+    let (code, said) = cluster.quorate(&["put", "key", "no"]).code_and_text();
     assert!(code == Some(75) && said.contains("storage.min_free_bytes"), "{code:?} {said}");
     assert_eq!(
         lines_with(&cluster, "storage.min_free_bytes is"),
@@ -180,44 +183,43 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     small.empty();
     until_writes_are_taken(&client).await;
     assert_eq!(client.get("key").await.unwrap().entry.unwrap().value, "before");
-    assert_eq!(lines_with(&cluster, "writes are accepted"), early_alarms + 1);
+    wait_until("the alarm's end", || {
+        lines_with(&cluster, "writes are accepted") == early_alarms + 1
+    });
     assert_eq!(lines_with(&cluster, "frees its reserve"), 1);
-    assert_eq!(cluster.status(1).await.unwrap().alarms, Vec::<String>::new());
+    assert_eq!(status_of_first(&cluster).await.alarms, Vec::<String>::new());
 }
 
 #[tokio::test]
 #[ignore = "needs root, to mount"]
 async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_does() {
+    // The bytes of a thousand writes cause a checkpoint. A limit on entries would also limit time.
     let more = format!(
         "min_free_bytes = {MIB}\nsled_cache_bytes = {MIB}\nsegment_bytes = {MIB}\n\
-         [raft]\nsnapshot_entries = 1_000\ntrailing_entries = 0\n"
+         [raft]\nsnapshot_entries = 1_000_000_000\nsnapshot_bytes = 10_200_000\ntrailing_entries = 0\n"
     );
     let (cluster, small) = one_on_a_small_disk(80 * MIB, &more);
     let client = cluster.client().await;
-    // Count by log index, not by writes, because the node adds its own entries as time passes.
-    let mut keys = (0..).map(|number| format!("key/{number}"));
-    let mut write_until = async |index: u64| {
-        for key in keys.by_ref() {
-            if client.put(key, vec![b'v'; 10_000]).await.unwrap().index >= index {
-                break;
-            }
+    let write = async |numbers: std::ops::Range<u32>| {
+        for number in numbers {
+            client.put(format!("key/{number}"), vec![b'v'; 10_000]).await.unwrap();
         }
     };
     // Stop just before the first checkpoint. It needs 10 MB plus 8 MB for sled, more than will be
     // free.
-    write_until(950).await;
+    write(0..950).await;
     small.fill(12 * MIB);
-    write_until(1_050).await;
-    wait_for("a checkpoint that is put off", SOON, async || {
+    write(950..1_050).await;
+    wait_for("a checkpoint that is put off", PATIENCE, async || {
         (lines_with(&cluster, "checkpoint: postponed") == 1).then_some(())
     })
     .await;
-    let status = cluster.status(1).await.unwrap();
+    let status = status_of_first(&cluster).await;
     assert_eq!((status.snapshot_index, status.first_index), (0, 1));
     assert!(status.alarms.is_empty(), "there is enough for writes");
-    write_until(1_100).await;
+    write(1_050..1_100).await;
     small.empty();
-    wait_for("the checkpoint", SOON, async || {
+    wait_for("the checkpoint", PATIENCE, async || {
         let status = cluster.status(1).await?;
         (status.snapshot_index >= 1_000 && status.first_index > 1).then_some(())
     })
@@ -244,7 +246,7 @@ async fn a_follower_low_on_space_keeps_replicating_and_refuses_writes_as_leader(
     let client = cluster.client().await;
     client.put("key", vec![b'v'; 100_000]).await.unwrap();
     cluster.settled().await;
-    assert_eq!(cluster.status(1).await.unwrap().alarms, ["low_space"]);
+    assert_eq!(status_of_first(&cluster).await.alarms, ["low_space"]);
 
     let (code, said) = cluster.quorate(&["leader", "transfer", "--to", "1"]).code_and_text();
     assert_eq!(code, Some(0), "{said}");
@@ -277,7 +279,7 @@ async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
         written += 1;
         assert!(written < 1_000, "the node keeps storing on a full disk");
     }
-    assert_eq!(cluster.exit_code(1, SOON).await, 74);
+    assert_eq!(cluster.exit_code(1, PATIENCE).await, 74);
     println!("the follower ended after {written} writes of 100 KB");
     client.put("key", "meanwhile").await.unwrap();
 
@@ -288,16 +290,18 @@ async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
     small.empty();
     client.put("key", "after").await.unwrap();
     cluster.settled().await;
-    assert_eq!(cluster.status(1).await.unwrap().alarms, Vec::<String>::new());
+    let is_well = async || cluster.status(1).await.filter(|status| status.alarms.is_empty());
+    wait_for("the alarm's end", PATIENCE, is_well).await;
 }
 
 /// sled writes when it opens. If that write fails, the database must still open later.
 #[tokio::test]
 #[ignore = "needs root, to mount"]
 async fn a_start_without_any_space_loses_nothing() {
+    // The bytes of a thousand writes cause a checkpoint. A limit on entries would also limit time.
     let more = format!(
         "min_free_bytes = 0\nsled_cache_bytes = {MIB}\nsegment_bytes = {MIB}\n\
-         [raft]\nsnapshot_entries = 1_000\ntrailing_entries = 0\n"
+         [raft]\nsnapshot_entries = 1_000_000_000\nsnapshot_bytes = 1_120_000\ntrailing_entries = 0\n"
     );
     let (mut cluster, small) = one_on_a_small_disk(80 * MIB, &more);
     for round in 1..4 {
@@ -306,7 +310,7 @@ async fn a_start_without_any_space_loses_nothing() {
         for number in 0..1_100 {
             client.put(format!("key/{}", number % 10), vec![b'v'; 1_000]).await.unwrap();
         }
-        wait_for("a trimmed log", SOON, async || {
+        wait_for("a trimmed log", PATIENCE, async || {
             cluster.status(1).await.filter(|status| status.first_index > round * 1_000).map(drop)
         })
         .await;
@@ -315,7 +319,7 @@ async fn a_start_without_any_space_loses_nothing() {
         drop(std::fs::remove_file(cluster.data_dir(1).join("reserve")));
         small.fill(0);
         cluster.start_node(1);
-        assert_eq!(cluster.exit_code(1, SOON).await, 74);
+        assert_eq!(cluster.exit_code(1, PATIENCE).await, 74);
         small.empty();
         cluster.start_node(1);
         let client = cluster.client().await;
@@ -329,7 +333,7 @@ async fn a_start_without_any_space_loses_nothing() {
 async fn until_inodes_are_reserved(cluster: &Cluster) {
     let folder = cluster.data_dir(1).join("reserve-inodes");
     let is_whole = || std::fs::read_dir(&folder).is_ok_and(|files| files.count() == 16);
-    wait_for("the reserve", SOON, async || is_whole().then_some(())).await;
+    wait_for("the reserve", PATIENCE, async || is_whole().then_some(())).await;
 }
 
 #[tokio::test]
@@ -339,9 +343,10 @@ async fn a_disk_without_inodes_refuses_writes_and_says_so_and_a_restart_works_on
     let client = cluster.client().await;
     client.put("key", "before").await.unwrap();
     small.use_inodes(20);
-    let sentence = wait_for("a refusal", SOON, async || refused(&client, put("a", 1)).await).await;
+    let sentence =
+        wait_for("a refusal", PATIENCE, async || refused(&client, put("a", 1)).await).await;
     assert!(sentence.contains("inodes left") && !sentence.contains("MiB"), "{sentence}");
-    assert_eq!(cluster.status(1).await.unwrap().alarms, ["low_space"]);
+    assert_eq!(status_of_first(&cluster).await.alarms, ["low_space"]);
     for (command, expected) in [("status", 0), ("doctor", 1)] {
         let (code, said) = cluster.quorate(&[command]).code_and_text();
         assert!(code == Some(expected) && said.contains("inodes left"), "{said}");
@@ -350,7 +355,7 @@ async fn a_disk_without_inodes_refuses_writes_and_says_so_and_a_restart_works_on
     let (_, metrics) = http(cluster.endpoint(1), "GET /metrics", b"").unwrap();
     assert!(metrics.contains("\nquorate_disk_min_free_inodes 30\n"), "{metrics}");
     let is_logged = async || (lines_with(&cluster, "inodes left") == 1).then_some(());
-    wait_for("a line in the log", SOON, is_logged).await;
+    wait_for("a line in the log", PATIENCE, is_logged).await;
     small.free_inodes();
     until_writes_are_taken(&client).await;
     until_inodes_are_reserved(&cluster).await;
@@ -380,7 +385,8 @@ async fn a_leader_without_inodes_steps_aside_and_follows_until_its_reserve_is_us
     }
     until_inodes_are_reserved(&cluster).await;
     small.use_inodes(0);
-    wait_for("another leader", SOON, async || (cluster.leader().await != 1).then_some(())).await;
+    wait_for("another leader", PATIENCE, async || (cluster.leader().await != 1).then_some(()))
+        .await;
     let client = cluster.client().await;
     for megabytes in 0.. {
         client.put("big", vec![b'v'; 1_000_000]).await.unwrap();
@@ -393,7 +399,7 @@ async fn a_leader_without_inodes_steps_aside_and_follows_until_its_reserve_is_us
         }
         assert!(megabytes < 100, "the node keeps creating files");
     }
-    assert_eq!(cluster.exit_code(1, SOON).await, 74);
+    assert_eq!(cluster.exit_code(1, PATIENCE).await, 74);
     assert_eq!(lines_with(&cluster, "the file system has no free inodes"), 1);
     small.free_inodes();
     cluster.start_node(1);
@@ -411,7 +417,7 @@ async fn a_write_that_is_out_of_space_is_never_executed_once_another_has_passed_
     let (mut socket, session) = Socket::in_session(cluster.endpoint(1), None).await;
     small.fill(4 * MIB);
     let has_alarm = async || Some(!cluster.status(1).await?.alarms.is_empty());
-    wait_for("the alarm", SOON, async || has_alarm().await.filter(|has| *has)).await;
+    wait_for("the alarm", PATIENCE, async || has_alarm().await.filter(|has| *has)).await;
     assert!(socket.ask(1, put("a", 1)).await.unwrap_err().is_out_of_space());
     // Sessions can still be resumed and opened, because readers need them.
     for session in [Some(session), None] {
@@ -419,7 +425,7 @@ async fn a_write_that_is_out_of_space_is_never_executed_once_another_has_passed_
     }
 
     small.empty();
-    wait_for("its end", SOON, async || has_alarm().await.filter(|has| !has)).await;
+    wait_for("its end", PATIENCE, async || has_alarm().await.filter(|has| !has)).await;
     socket.ask(2, put("a", 2)).await.unwrap();
     assert!(socket.ask(1, put("a", 1)).await.is_err());
     assert_eq!(cluster.client().await.get("a").await.unwrap().entry.unwrap().value, "vv");

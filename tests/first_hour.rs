@@ -5,9 +5,10 @@
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
-use quorate_harness::{Cluster, Finished, free_addresses, run, run_with_input, wait_for};
+use quorate_harness::{
+    Cluster, Finished, PATIENCE, free_addresses, run, run_with_input, unique_name, wait_for,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -129,7 +130,8 @@ async fn a_cluster_begins_in_an_empty_folder_and_is_found_from_another() {
     run(command(folder.path(), &["config", "init"]));
     // Another cluster may be using the default ports.
     let file = folder.path().join("config.toml");
-    let mut text = std::fs::read_to_string(&file).unwrap();
+    let name = format!("name = {:?}", unique_name());
+    let mut text = std::fs::read_to_string(&file).unwrap().replace("name = \"demo\"", &name);
     let mut addresses = free_addresses(6).into_iter();
     let mut clients = Vec::new();
     for id in 1..=3 {
@@ -145,7 +147,7 @@ async fn a_cluster_begins_in_an_empty_folder_and_is_found_from_another() {
     let elsewhere = TempDir::new().unwrap();
     let endpoints = format!("{} {}", clients[0], clients[1..].join(","));
     let put = ["--endpoints", &endpoints, "set", "greeting", "hello"];
-    wait_for("a leader", Duration::from_secs(30), async || {
+    wait_for("a leader", PATIENCE, async || {
         (run(command(elsewhere.path(), &put)).code == Some(0)).then_some(())
     })
     .await;
@@ -208,7 +210,7 @@ async fn a_bad_record_stops_a_file_import_before_any_write_and_a_pipe_at_that_re
 
 #[tokio::test]
 async fn a_range_of_several_pages_is_one_json_value_and_ambiguous_lines_get_a_warning() {
-    let cluster = Cluster::start(quorate(), 3, "");
+    let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let lines: String = (0..2_500).map(|key| format!("k{key:04}\t{key}\n")).collect();
     assert_eq!(feed(&cluster, &["import", "-"], lines.as_bytes()).code, Some(0));

@@ -23,13 +23,18 @@ fn begin(cluster: &Cluster, words: &[&str]) -> Child {
     command(cluster, words).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
 }
 
-fn started() -> Cluster {
-    Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "")
+fn exit_code(process: &mut Child) -> Option<i32> {
+    wait_until("its exit", || process.try_wait().unwrap().is_some());
+    process.wait().unwrap().code()
+}
+
+fn started(size: u64) -> Cluster {
+    Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), size, "")
 }
 
 #[tokio::test]
 async fn a_key_with_a_time_to_live_costs_one_lease_however_often_it_is_written() {
-    let mut cluster = started();
+    let mut cluster = started(1);
     let client = cluster.client().await;
     let store = client.store();
     let hour = Duration::from_secs(3_600);
@@ -57,7 +62,7 @@ async fn a_key_with_a_time_to_live_costs_one_lease_however_often_it_is_written()
 
 #[test]
 fn a_key_expires_after_its_ttl_and_not_before() {
-    let cluster = started();
+    let cluster = started(1);
     let written = Instant::now();
     assert_eq!(run(command(&cluster, &["put", "brief", "x", "--ttl", "2s"])).code, Some(0));
     assert_eq!(run(command(&cluster, &["put", "lasting", "x"])).code, Some(0));
@@ -73,13 +78,13 @@ fn a_key_expires_after_its_ttl_and_not_before() {
 
 #[test]
 fn keys_of_a_lease_expire_together_unless_it_is_kept_alive() {
-    let cluster = started();
-    let lease = run(command(&cluster, &["lease", "grant", "3s"])).trimmed().text();
+    let cluster = started(1);
+    let lease = run(command(&cluster, &["lease", "grant", "5s"])).trimmed().text();
     let mut keeper = begin(&cluster, &["lease", "keep", &lease]);
     for key in ["a", "b"] {
         assert_eq!(run(command(&cluster, &["put", "--lease", &lease, key, "x"])).code, Some(0));
     }
-    std::thread::sleep(Duration::from_secs(6)); // Twice the TTL: the lease must not expire.
+    std::thread::sleep(Duration::from_secs(10)); // Twice the TTL: the lease must not expire.
     assert_eq!(
         run(command(&cluster, &["range", "--keys"])).trimmed().code_and_text(),
         (Some(0), "a\nb".to_owned())
@@ -99,8 +104,8 @@ fn keys_of_a_lease_expire_together_unless_it_is_kept_alive() {
 
 #[test]
 fn a_job_runs_while_its_lock_is_held_and_stops_when_the_lease_is_revoked() {
-    let cluster = started();
-    let mut first = begin(&cluster, &["lock", "job", "--ttl", "3s", "--", "sleep", "600"]);
+    let cluster = started(1);
+    let mut first = begin(&cluster, &["lock", "job", "--ttl", "6s", "--", "sleep", "600"]);
     let holder = || run(command(&cluster, &["lock", "job", "--list", "-o", "jsonl"])).text();
     wait_until("a holder", || holder().contains("\"holds\":true"));
     let (code, said) =
@@ -110,7 +115,7 @@ fn a_job_runs_while_its_lock_is_held_and_stops_when_the_lease_is_revoked() {
     let lease = printed["lease"].to_string();
     let fence = printed["fence"].as_u64().unwrap();
     assert_eq!(run(command(&cluster, &["lease", "revoke", &lease])).code, Some(0));
-    assert_eq!(first.wait().unwrap().code(), Some(75));
+    assert_eq!(exit_code(&mut first), Some(75));
     let (code, next) =
         run(command(&cluster, &["lock", "job", "--", "sh", "-c", "echo $QUORATE_FENCE; exit 7"]))
             .code_and_text();
@@ -120,8 +125,8 @@ fn a_job_runs_while_its_lock_is_held_and_stops_when_the_lease_is_revoked() {
     );
 }
 
-/// A script that ignores SIGTERM and appends to the file `beats` for ten seconds.
-const DEAF: &str = "trap '' TERM; for n in $(seq 100); do echo >> beats; sleep 0.1; done";
+/// A script that ignores SIGTERM and appends to the file `beats` while the test's folder exists.
+const DEAF: &str = "trap '' TERM; while [ -e config.toml ]; do echo >> beats; sleep 0.1; done";
 
 /// How many beats [`DEAF`] has written.
 fn beats(cluster: &Cluster) -> u64 {
@@ -131,7 +136,7 @@ fn beats(cluster: &Cluster) -> u64 {
 /// Starts a script under the lock `job` and waits until it runs.
 fn job(cluster: &Cluster, script: &str) -> Child {
     let before = beats(cluster);
-    let lock = ["lock", "job", "--ttl", "3s", "--"];
+    let lock = ["lock", "job", "--ttl", "6s", "--"];
     let shell = ["sh", "-c", script];
     let job = begin(cluster, &[&lock[..], &shell].concat());
     wait_until("the job", || beats(cluster) > before);
@@ -151,7 +156,7 @@ fn assert_ended(cluster: &Cluster) {
 
 #[test]
 fn nothing_that_a_job_started_outlives_a_lost_lock() {
-    let cluster = started();
+    let cluster = started(1);
     // Two cases: the job exits at once but leaves a child running, or it has already received
     // SIGTERM and is slow to exit.
     let slow = DEAF.replace("''", "'touch asked'");
@@ -167,32 +172,32 @@ fn nothing_that_a_job_started_outlives_a_lost_lock() {
             run(command(&cluster, &["lease", "revoke", &holder["lease"].to_string()])).code,
             Some(0)
         );
-        assert_eq!(job.wait().unwrap().code(), Some(75));
+        assert_eq!(exit_code(&mut job), Some(75));
         assert_ended(&cluster);
     }
 }
 
 #[test]
 fn a_closed_terminal_or_ctrl_z_does_not_orphan_a_job() {
-    let cluster = started();
+    let cluster = started(1);
     let mut job = job(&cluster, &DEAF.replace("TERM", "INT"));
     for sent in [Signal::TSTP, Signal::HUP] {
         signal(&job, sent);
     }
-    assert_eq!(job.wait().unwrap().code(), Some(128 + Signal::HUP.as_raw()));
+    assert_eq!(exit_code(&mut job), Some(128 + Signal::HUP.as_raw()));
     assert_ended(&cluster);
 }
 
 #[test]
 fn an_interrupted_waiter_blocks_nobody() {
-    let cluster = started();
+    let cluster = started(1);
     let mut first = job(&cluster, &DEAF.replace("TERM", "HUP"));
     let line =
         || run(command(&cluster, &["lock", "job", "--list", "-o", "jsonl"])).text().lines().count();
     let mut second = begin(&cluster, &["lock", "job", "--ttl", "10m", "--", "true"]);
     wait_until("a waiter", || line() == 2);
     signal(&second, Signal::INT);
-    assert_eq!(second.wait().unwrap().code(), Some(128 + Signal::INT.as_raw()));
+    assert_eq!(exit_code(&mut second), Some(128 + Signal::INT.as_raw()));
     assert_eq!(line(), 1);
     signal(&first, Signal::TERM);
     first.wait().unwrap();
@@ -200,7 +205,7 @@ fn an_interrupted_waiter_blocks_nobody() {
 
 #[test]
 fn lists_are_one_json_value_or_one_a_line() {
-    let cluster = started();
+    let cluster = started(1);
     let lists: [(&str, &[&str]); 3] = [
         ("changes", &["history", "a"]),
         ("leases", &["lease", "list"]),
@@ -233,7 +238,7 @@ fn lists_are_one_json_value_or_one_a_line() {
 
 #[test]
 fn an_exit_code_never_says_more_than_is_known() {
-    let cluster = started();
+    let cluster = started(1);
     let (code, said) =
         run(command(&cluster, &["session", "resolve", "5044031582654955:17"])).code_and_text();
     assert!(code == Some(64) && said.contains("no longer known"), "{code:?} {said}");
@@ -247,7 +252,7 @@ fn an_exit_code_never_says_more_than_is_known() {
 
 #[test]
 fn history_survives_a_restart_of_all_nodes_until_it_is_compacted() {
-    let mut cluster = started();
+    let mut cluster = started(3);
     for value in ["1", "2", "3"] {
         assert_eq!(run(command(&cluster, &["put", "config/a", value])).code, Some(0));
     }

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_client::{Client, Security};
 use quorate_harness::proxy::{Rules, Way};
-use quorate_harness::{Cluster, Setup, run, wait_for, wait_until};
+use quorate_harness::{Cluster, PATIENCE, Setup, run, split, wait_for, wait_until};
 use quorate_net::tls::{self, Files, Keyring, Pair, Role};
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair, date_time_ymd};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -54,7 +54,8 @@ fn prepared_as(setup: Setup, mode: &str) -> Cluster {
     let mut cluster = setup.prepare();
     configure(&cluster.config, mode);
     done(&cluster.config, &["certs", "init"]);
-    done(&cluster.config, &["certs", "node", "1", "2", "3"]);
+    let ids: String = cluster.ids().iter().map(|id| format!(" {id}")).collect();
+    done(&cluster.config, &split(&format!("certs node{ids}")));
     cluster.dial(security(&cluster, false));
     cluster
 }
@@ -63,7 +64,7 @@ fn start_all(cluster: &mut Cluster) {
     cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
 }
 
-/// Writes continuously until stopped, and counts the writes. A failed write fails the test.
+/// Writes at a steady pace until stopped, and counts the writes. A failed write fails the test.
 struct Load {
     stop: Arc<AtomicBool>,
     written: Arc<AtomicU64>,
@@ -81,6 +82,7 @@ impl Load {
                 let number = counted.load(Ordering::Relaxed);
                 client.put(format!("load/{number}"), "x").await.expect("no write fails");
                 counted.fetch_add(1, Ordering::Relaxed);
+                tokio::time::sleep(Duration::from_millis(10)).await;
             }
         });
         Self { stop, written, task }
@@ -89,7 +91,7 @@ impl Load {
     /// Waits until it has written some more.
     async fn goes_on(&self) {
         let before = self.written.load(Ordering::Relaxed);
-        wait_for("further writes", Duration::from_secs(20), async || {
+        wait_for("further writes", PATIENCE, async || {
             assert!(!self.task.is_finished(), "the load has ended");
             (self.written.load(Ordering::Relaxed) > before + 20).then_some(())
         })
@@ -145,7 +147,7 @@ async fn encrypted_nodes_survive_network_faults() {
     let ways = rest.iter().map(|id| Way::nodes(old, *id));
     let rules = Rules { drop_millionths: 20_000, corrupt_millionths: 20_000, ..Rules::default() };
     cluster.net().set_all(ways.map(|way| (way, rules.clone())).collect());
-    for number in 0..200 {
+    for number in (0..2_000).take_while(|it| *it < 200 || cluster.net().total().corrupted == 0) {
         client.put(format!("k{number}"), "x").await.unwrap();
     }
     cluster.net().heal();
@@ -184,8 +186,9 @@ fn private_keys_are_owner_only_and_never_overwritten() {
 
 #[tokio::test]
 async fn an_untrusted_party_is_refused_with_the_reason() {
-    let mut cluster = prepared("\"require\"\nclient_certificates = true");
-    let stranger = prepared("\"require\"");
+    let mut cluster =
+        prepared_as(Setup::new(quorate(), 1), "\"require\"\nclient_certificates = true");
+    let stranger = prepared_as(Setup::new(quorate(), 1).named(&cluster.name), "\"require\"");
     done(&cluster.config, &["certs", "client", "ann"]);
     start_all(&mut cluster);
     let ours = ca(&cluster);
@@ -197,20 +200,26 @@ async fn an_untrusted_party_is_refused_with_the_reason() {
     let ann = ann.to_str().unwrap();
     let endpoint = cluster.endpoint(1).to_owned();
     let ask = |more: &[&str]| {
-        let words = ["--timeout-ms", "2000", "--endpoints", &endpoint, "get", "--exists", "a"];
+        let words = ["--endpoints", &endpoint, "get", "--exists", "a"];
         run(Command::new(quorate()).arg("--config").arg("none.toml").args([more, &words].concat()))
             .code_and_text()
     };
     wait_until("an answer", || ask(&["--ca", &ours, "--cert", ann]).0 == Some(1));
-    for (more, wanted) in [
+    let cases = [
         (&[][..], "takes encrypted connections only"),
         (&["--ca", theirs], "not signed by a CA that is trusted here"),
         (&["--ca", &ours], "it asks for a certificate: `quorate certs client NAME`"),
         (&["--ca", "/none.pem"], "/none.pem: No such file"),
-    ] {
-        let (code, text) = ask(more);
-        assert!(code != Some(0) && code != Some(1) && text.contains(wanted), "{code:?} {text}");
-    }
+    ];
+    // A refused command keeps trying until its timeout, so all run at once.
+    std::thread::scope(|scope| {
+        for (more, wanted) in cases {
+            scope.spawn(move || {
+                let (code, text) = ask(more);
+                assert!(!matches!(code, Some(0 | 1)) && text.contains(wanted), "{code:?} {text}");
+            });
+        }
+    });
     // On the nodes' machine, commands can use the nodes' certificates.
     let (code, text) = cluster.quorate(&["status"]).code_and_text();
     assert_eq!(code, Some(0), "{text}");
@@ -227,7 +236,7 @@ fn install(cluster: &Cluster, node: u64, params: &CertificateParams) {
     let certs = cluster.dir.path().join("certs");
     let key = std::fs::read_to_string(certs.join("ca.key")).unwrap();
     let mut ca = CertificateParams::default();
-    ca.distinguished_name.push(DnType::CommonName, "Quorate CA of test");
+    ca.distinguished_name.push(DnType::CommonName, format!("Quorate CA of {}", cluster.name));
     let issuer = Issuer::new(ca, KeyPair::from_pem(&key).unwrap());
     let key = KeyPair::generate().unwrap();
     let own = certs.join(format!("node-{node}"));
@@ -284,7 +293,7 @@ async fn a_node_with_the_wrong_certificate_reports_the_mismatch() {
     let away = done(&cluster.config, &["config", "check"]);
     assert!(away.contains("n3: its certificates are not on this machine"), "{away}");
     cluster.start_node(3);
-    assert_eq!(cluster.exit_code(3, Duration::from_secs(20)).await, 78);
+    assert_eq!(cluster.exit_code(3, PATIENCE).await, 78);
     let said = cluster.last_lines(3, 1);
     assert!(said.contains("`quorate certs node 3`"), "{said}");
     std::fs::create_dir(&own).unwrap();
@@ -292,7 +301,7 @@ async fn a_node_with_the_wrong_certificate_reports_the_mismatch() {
         std::fs::copy(certs.join("node-2").join(file), own.join(file)).unwrap();
     }
     cluster.start_node(3);
-    assert_eq!(cluster.exit_code(3, Duration::from_secs(20)).await, 78);
+    assert_eq!(cluster.exit_code(3, PATIENCE).await, 78);
     let said = cluster.last_lines(3, 1);
     assert!(said.contains("/node/2, but quorate://"), "{said}");
     let (code, text) = cluster.quorate(&["config", "check"]).code_and_text();
@@ -332,7 +341,7 @@ async fn a_ca_and_then_the_leaves_are_replaced_under_load() {
 
 /// Waits for a condition without blocking other tasks.
 async fn until(what: &str, done: impl Fn() -> bool) {
-    wait_for(what, Duration::from_secs(20), async || done().then_some(())).await;
+    wait_for(what, PATIENCE, async || done().then_some(())).await;
 }
 
 /// Whether every node has logged `what` the given number of times.
@@ -362,7 +371,7 @@ async fn a_plaintext_cluster_is_moved_to_tls_while_it_serves() {
     restart_each(&mut cluster, &new).await;
     new.end().await;
     cluster.settled().await;
-    let clear = Client::builder().endpoints(cluster.endpoints()).deadline(Duration::from_secs(1));
+    let clear = Client::builder().endpoints(cluster.endpoints()).deadline(Duration::from_secs(4));
     let error = clear.connect().await.unwrap_err().to_string();
     assert!(error.contains("encrypted connections only"), "{error}");
 }
@@ -386,10 +395,12 @@ async fn a_certificate_that_expires_soon_raises_an_alarm_and_a_metric() {
     done(&cluster.config, &["certs", "node", "1", "--days", "3", "--renew"]);
     start_all(&mut cluster);
     cluster.leader().await;
-    let text = cluster.quorate(&["doctor"]).text();
-    assert!(text.contains("n2 has a certificate that expires within 30 days"), "{text}");
-    assert!(!text.contains("n1 has a certificate"), "{text}");
-    assert!(text.contains("n1: its peer certificate has under 7 days left"), "{text}");
+    wait_until("the alarm and the warning", || {
+        let text = cluster.quorate(&["doctor"]).text();
+        assert!(!text.contains("n1 has a certificate"), "{text}");
+        text.contains("n2 has a certificate that expires within 30 days")
+            && text.contains("n1: its peer certificate has under 7 days left")
+    });
     let mut page = tls::dial(cluster.endpoint(2), 0, &security(&cluster, false)).await.unwrap();
     page.write_all(b"GET /metrics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
         .await

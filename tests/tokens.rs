@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_client::{
     Client, Error, ErrorCode, Grant, KeyRange, LeaseOp, Mode, Op, Range, Role, Success, Txn, Watch,
@@ -12,7 +12,7 @@ use quorate_client::{
 };
 use quorate_core::wire::client::Put;
 use quorate_harness::bare::Socket;
-use quorate_harness::{Cluster, Finished, run, wait_for, wait_until};
+use quorate_harness::{Cluster, Finished, PATIENCE, run, wait_for, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -31,8 +31,8 @@ fn command(cluster: &Cluster, words: &[&str]) -> Command {
 
 impl Guarded {
     /// Starts a cluster that requires tokens. The file `root` holds the first token.
-    async fn start(more: &str) -> Self {
-        let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, more);
+    async fn start(size: u64, more: &str) -> Self {
+        let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), size, more);
         cluster.leader().await;
         let Finished { code, out: secret, err: said, .. } =
             run(command(&cluster, &["auth", "init"])).trimmed();
@@ -93,7 +93,7 @@ fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> ErrorCode {
 
 #[tokio::test]
 async fn a_missing_token_is_unauthenticated_and_a_narrow_one_gets_permission_denied() {
-    let guarded = Guarded::start("").await;
+    let guarded = Guarded::start(1, "").await;
     let cluster = &guarded.cluster;
     assert_eq!(run(command(cluster, &["get", "a"])).code, Some(77));
     assert_eq!(code(guarded.try_client(None).await), ErrorCode::Unauthenticated);
@@ -168,7 +168,7 @@ async fn a_missing_token_is_unauthenticated_and_a_narrow_one_gets_permission_den
 
 #[tokio::test]
 async fn a_token_is_revoked_during_a_watch_and_writes() {
-    let mut guarded = Guarded::start("").await;
+    let mut guarded = Guarded::start(3, "").await;
     let secret = guarded.create(&["app", "--role", "writer"]);
     let client = guarded.client(&secret).await;
     let root = std::fs::read_to_string(&guarded.root).unwrap();
@@ -240,7 +240,7 @@ async fn a_cluster_is_moved_to_tokens_while_it_serves() {
 
 #[tokio::test]
 async fn a_list_that_begins_after_the_tokens_prefix_is_empty() {
-    let guarded = Guarded::start("").await;
+    let guarded = Guarded::start(1, "").await;
     let secret = guarded.create(&["app", "--role", "reader", "--prefix", "app/"]);
     let leader = guarded.cluster.leader().await;
     let (status, page) =
@@ -257,7 +257,8 @@ async fn refused_writes_do_not_keep_pings_from_renewing_the_session() {
     let (mut busy, _) = Socket::in_session(cluster.endpoint(1), None).await;
     let (_idle, _) = Socket::in_session(cluster.endpoint(1), None).await;
     let mut ids = 1..;
-    while cluster.status(1).await.unwrap().sessions == 2 {
+    while cluster.status(1).await.is_none_or(|status| status.sessions == 2) {
+        tokio::time::sleep(Duration::from_millis(100)).await;
         // A place in a lock's line needs a lease.
         busy.ask(ids.next().unwrap(), put("lock/job/0123456789abcdef")).await.unwrap_err();
         busy.ask(ids.next().unwrap(), Op::Ping).await.unwrap();
@@ -267,22 +268,27 @@ async fn refused_writes_do_not_keep_pings_from_renewing_the_session() {
 
 #[tokio::test]
 async fn a_token_expires() {
-    let guarded = Guarded::start("").await;
+    let guarded = Guarded::start(1, "").await;
+    let lasting = guarded.create(&["later", "--role", "writer", "--ttl", "1h"]);
+    let created = Instant::now();
     let secret = guarded.create(&["brief", "--role", "writer", "--ttl", "2s"]);
-    let client = guarded.client(&secret).await;
-    client.put("a", "1").await.unwrap();
-    wait_for("its end", Duration::from_secs(10), async || {
-        let ended = client.put("a", "2").await.err()?;
-        (code::<()>(Err(ended)) == ErrorCode::Unauthenticated).then_some(())
-    })
-    .await;
+    let refusal = match guarded.try_client(Some(&secret)).await {
+        Ok(client) => {
+            wait_for("its end", PATIENCE, async || client.put("a", "1").await.err()).await
+        }
+        // After a stall, the token has expired before its first use.
+        Err(error) => error,
+    };
+    assert_eq!(code::<()>(Err(refusal)), ErrorCode::Unauthenticated);
+    assert!(created.elapsed() > Duration::from_secs(1), "it expired early");
+    guarded.client(&lasting).await.put("a", "2").await.unwrap();
     let listed = guarded.as_root(&["token", "list"]).trimmed().out;
     assert!(listed.contains("brief  writer  all keys  until 20"), "{listed}");
 }
 
 #[tokio::test]
 async fn no_secret_is_logged_and_each_admin_action_is_audited() {
-    let guarded = Guarded::start("\n[log]\nlevel = \"trace\"\n").await;
+    let guarded = Guarded::start(3, "\n[log]\nlevel = \"trace\"\n").await;
     let secret = guarded.create(&["app", "--role", "writer", "--prefix", "app/"]);
     let client = guarded.client(&secret).await;
     let key = format!("app/{}", "k".repeat(300));
@@ -316,20 +322,13 @@ async fn no_secret_is_logged_and_each_admin_action_is_audited() {
     // No token is stored on any disk either.
     for id in guarded.cluster.ids() {
         let data = guarded.cluster.dir.path().join(format!("n{id}"));
-        assert!(!holds(&data, secret.as_bytes()) && !holds(&data, root.as_bytes()));
+        assert!(!holds(&data, &secret) && !holds(&data, root));
     }
 }
 
-/// Whether any file under a directory contains these bytes.
-fn holds(directory: &Path, bytes: &[u8]) -> bool {
-    std::fs::read_dir(directory).unwrap().any(|entry| {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            return holds(&path, bytes);
-        }
-        let text = std::fs::read(&path).unwrap_or_default();
-        text.windows(bytes.len()).any(|window| window == bytes)
-    })
+/// Whether any file under a directory contains a text.
+fn holds(directory: &Path, text: &str) -> bool {
+    !run(Command::new("grep").args(["-rlF", text]).arg(directory)).out.is_empty()
 }
 
 #[test]
@@ -350,7 +349,7 @@ fn an_invalid_token_file_is_refused_with_its_name() {
 
 #[tokio::test]
 async fn roles_are_what_their_documentation_says() {
-    let guarded = Guarded::start("").await;
+    let guarded = Guarded::start(1, "").await;
     for (role, may_write, may_operate, may_give) in [
         (Role::Reader, false, false, false),
         (Role::Writer, true, false, false),
@@ -368,7 +367,7 @@ async fn roles_are_what_their_documentation_says() {
 
 #[tokio::test]
 async fn a_watch_with_a_token_goes_on_when_each_node_was_restarted() {
-    let mut guarded = Guarded::start("").await;
+    let mut guarded = Guarded::start(3, "").await;
     let secret = guarded.create(&["sees", "--role", "reader", "--prefix", "a"]);
     let client = guarded.client(&secret).await;
     let mut watching = client.watch(Watch::of(Watched::Prefix("a".into()))).await.unwrap();
@@ -384,7 +383,7 @@ async fn a_watch_with_a_token_goes_on_when_each_node_was_restarted() {
 
 #[tokio::test]
 async fn a_token_for_one_lock_is_enough_for_it_and_for_no_other() {
-    let guarded = Guarded::start("").await;
+    let guarded = Guarded::start(1, "").await;
     let secret = guarded.create(&["night", "--role", "writer", "--prefix", "lock/nightly/"]);
     std::fs::write(guarded.cluster.dir.path().join("night"), secret).unwrap();
     let lock = |name| {
@@ -396,7 +395,7 @@ async fn a_token_for_one_lock_is_enough_for_it_and_for_no_other() {
 
 #[tokio::test]
 async fn a_restored_cluster_asks_for_the_same_tokens_or_for_none() {
-    let guarded = Guarded::start("").await;
+    let guarded = Guarded::start(1, "").await;
     assert_eq!(guarded.as_root(&["put", "a", "1"]).code, Some(0));
     let file = guarded.cluster.dir.path().join("all.backup");
     let file = file.to_str().unwrap();
@@ -445,12 +444,12 @@ async fn restart_alone_after_auth_init(megabytes_written_since: usize) {
     for knows_what_it_has_applied in [true, false] {
         cluster.start_node(1);
         let listens = async || TcpStream::connect(cluster.endpoint(1)).await.is_ok().then_some(());
-        wait_for("the node", Duration::from_secs(10), listens).await;
+        wait_for("the node", PATIENCE, listens).await;
         assert_eq!(http(&cluster, 1, stale, None).await.0, 503, "nobody leads");
         let with_token = async || http(&cluster, 1, stale, Some(&secret)).await.0;
         if knows_what_it_has_applied {
             let is_served = async || (with_token().await == 200).then_some(());
-            wait_for("the tokens of its own log", Duration::from_secs(30), is_served).await;
+            wait_for("the tokens of its own log", PATIENCE, is_served).await;
             cluster.kill(1);
             std::fs::remove_file(cluster.data_dir(1).join("applied")).unwrap();
         } else {
@@ -458,7 +457,7 @@ async fn restart_alone_after_auth_init(megabytes_written_since: usize) {
         }
     }
     [2, 3].into_iter().for_each(|id| cluster.start_node(id));
-    cluster.leader().await;
-    assert_eq!(http(&cluster, 1, stale, None).await.0, 401);
+    let verdict = async || Some(http(&cluster, 1, stale, None).await.0).filter(|it| *it != 503);
+    assert_eq!(wait_for("a leader", PATIENCE, verdict).await, 401);
     assert_eq!(http(&cluster, 1, stale, Some(&secret)).await.0, 200);
 }

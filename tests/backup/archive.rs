@@ -71,7 +71,7 @@ impl Archive {
             .is_none_or(|it| it["to"]["revision"].as_u64() < Some(revision))
         {
             assert!(began.elapsed() < Duration::from_secs(90), "{}", self.said());
-            std::thread::sleep(Duration::from_millis(50));
+            std::thread::sleep(Duration::from_millis(150));
         }
     }
 
@@ -257,10 +257,10 @@ async fn another_cluster_or_an_emptied_one_cannot_take_an_archive_over() {
     wait_until("a refusal", || archive.said().contains("--new-line"));
     assert!(follower.try_wait().unwrap().is_none());
     drop(follower);
-    let mut other = Setup::new(quorate(), 1).prepare();
-    other.edit_config("name = \"test\"", "name = \"other\"");
-    other.start_node(1);
-    for (cluster, why) in [(&cluster, "--new-line"), (&other, "belongs to the cluster test")] {
+    let other = Cluster::start(quorate(), 1, "");
+    other.leader().await;
+    let foreign = format!("belongs to the cluster {}", cluster.name);
+    for (cluster, why) in [(&cluster, "--new-line"), (&other, foreign.as_str())] {
         let refused = run(archive.command(cluster, "backup follow DEST"));
         assert!(refused.code == Some(78) && refused.err.contains(why), "{}", refused.err);
     }

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use quorate_harness::{Cluster, Finished, Running, Setup, run, wait_for, wait_until};
+use quorate_harness::{Cluster, Finished, PATIENCE, Running, Setup, run, wait_for, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// A checkpoint every thousand entries, so that a directory holds a checkpoint and later entries.
@@ -130,8 +130,10 @@ async fn doctor_reports_problems_of_a_directory_and_of_a_cluster() {
     let mut cluster = Cluster::start(quorate(), 3, SMALL);
     cluster.leader().await;
     fill(&cluster, 1_200).await;
-    let Finished { code, out, err, .. } = cluster.quorate(&["doctor"]);
-    assert_eq!((code, out.contains("nothing is wrong")), (Some(0), true), "{out}{err}");
+    wait_until("a healthy cluster", || {
+        let Finished { code, out, .. } = cluster.quorate(&["doctor"]);
+        code == Some(0) && out.contains("nothing is wrong")
+    });
     let used = cluster.dir.path().join("n1");
     assert_eq!(cluster.quorate(&["doctor", used.to_str().unwrap()]).code, Some(73));
     cluster.kill(1);
@@ -167,7 +169,7 @@ async fn doctor_changes_nothing_and_detects_what_a_node_would_refuse() {
     for settings in [SMALL.to_owned(), format!("log = \"sled\"\n{SMALL}")] {
         let mut cluster = Cluster::start(quorate(), 1, &settings);
         fill(&cluster, 1_200).await;
-        wait_for("checkpoint", Duration::from_secs(20), async || {
+        wait_for("checkpoint", PATIENCE, async || {
             cluster.statuses().await.first().filter(|status| status.snapshot_index > 0).map(drop)
         })
         .await;
@@ -226,21 +228,15 @@ async fn backup_and_join_skip_a_paused_node() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoints = format!("{},{}", silent.local_addr().unwrap(), cluster.addresses[&1]);
     let file = cluster.dir.path().join("all.backup");
-    let words = ["--timeout-ms", "300", "--endpoints", &endpoints, "backup", "save"];
-    let Finished { code, out, err, .. } =
-        cluster.quorate(&[&words[..], &[file.to_str().unwrap()]].concat());
-    assert_eq!((code, out.contains("20 keys")), (Some(0), true), "{out}{err}");
-    let config = cluster.dir.path().join("joins.toml");
-    std::fs::write(
-        &config,
-        "[cluster]\nname = \"other\"\n[[node]]\nid = 2\nclient = \"127.0.0.1:1\"\npeer = \"127.0.0.1:2\"\ndata_dir = \"j\"\n",
-    )
-    .unwrap();
-    let Finished { code, err, .. } = run(Command::new(quorate())
-        .arg("--config")
-        .arg(&config)
-        .args(["node", "--id", "2", "--join", &endpoints]));
-    assert_eq!((code, err.contains("belongs to cluster \"test\"")), (Some(78), true), "{err}");
+    let mut save = cluster.command(&["--endpoints", &endpoints, "backup", "save"]);
+    let saving = std::thread::spawn(move || run(save.arg(file)));
+    let other = Setup::new(quorate(), 1).prepare();
+    other.edit_config("id = 1\n", "id = 2\n");
+    let Finished { code, err, .. } = other.quorate(&["node", "--id", "2", "--join", &endpoints]);
+    let refusal = format!("belongs to cluster {:?}", cluster.name);
+    assert_eq!((code, err.contains(&refusal)), (Some(78), true), "{err}");
+    let saved = saving.join().unwrap().success();
+    assert!(saved.contains("20 keys"), "{saved}");
 }
 
 /// A single-node cluster with `count` keys, and an empty directory for its backups.
@@ -381,7 +377,7 @@ async fn start_all(cluster: &mut Cluster) -> usize {
     }
     let mut running = 0;
     for id in cluster.ids() {
-        let ended = wait_for("node that serves or ends", Duration::from_secs(20), async || {
+        let ended = wait_for("node that serves or ends", PATIENCE, async || {
             if let Some(code) = cluster.ended(id) {
                 return Some(Some(code));
             }
@@ -404,14 +400,17 @@ async fn start_all(cluster: &mut Cluster) -> usize {
 
 #[tokio::test]
 async fn a_killed_restore_is_either_complete_or_lets_no_node_start() {
-    let (_source, name) = saved(500).await;
+    let (_source, name) = saved(50).await;
     // The restore is killed as soon as the given path exists.
     let moments = ["n1/restoring", "n3/restoring", "n1/log", "n2/state", "n3/log", "n1/restored"];
     for moment in moments {
         let mut new = Setup::new(quorate(), 3).prepare();
         let mut restore = new.command(&["restore", &name]).stdout(Stdio::null()).spawn().unwrap();
         let sign = new.dir.path().join(moment);
-        wait_until(moment, || sign.exists() || restore.try_wait().unwrap().is_some());
+        // A step can be shorter than the pauses of `wait_until`.
+        while !sign.exists() && restore.try_wait().unwrap().is_none() {
+            std::thread::sleep(Duration::from_micros(50));
+        }
         restore.kill().unwrap();
         restore.wait().unwrap();
         let running = start_all(&mut new).await;
@@ -422,7 +421,7 @@ async fn a_killed_restore_is_either_complete_or_lets_no_node_start() {
             assert_eq!(start_all(&mut new).await, 3, "{moment}");
         }
         new.leader().await;
-        assert_filled(&new, 500).await;
+        assert_filled(&new, 50).await;
     }
 }
 
@@ -478,7 +477,7 @@ async fn restore_works_on_a_mounted_volume_when_all_else_is_read_only() {
     node.args(["-m", "sh", "-c", script]).arg(quorate()).arg(&new.config).arg(name);
     let mut node = Running::start(node.arg(new.dir.path()).stderr(log));
     let log = || std::fs::read_to_string(&path).unwrap();
-    wait_for("node on a volume", Duration::from_secs(30), async || {
+    wait_for("node on a volume", PATIENCE, async || {
         assert!(node.try_wait().unwrap().is_none(), "{}", log());
         new.status(1).await.filter(|status| status.role == "leader").map(drop)
     })

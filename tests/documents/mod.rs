@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use clap::CommandFactory;
 use quorate::cli::args::Cli;
-use quorate_harness::Cluster;
+use quorate_harness::{Cluster, Setup};
 
 mod commands;
 mod deploying;
@@ -119,11 +119,16 @@ fn blocks(text: &str) -> Vec<String> {
     lines.map(|line| line.split(" #").next().unwrap().trim().to_owned()).collect()
 }
 
-/// Shrinks a measurement's duration and size to just enough to see that it works.
+/// Shrinks a measurement's duration, rate and size to just enough to see that it works.
 fn shortened(command: &str) -> String {
     let short = command.replace(" --seconds 60", "").replace(" --seconds 5", "");
     let short = short.replace("--watchers 5000", "--watchers 50");
-    short.replace("quorate bench", "quorate bench --seconds 1 --warm-up 0 --keys 100")
+    let short = short.replace("--rate 10000", "--rate 100");
+    let rate = if short.contains("--rate") { "" } else { "--rate 100" };
+    short.replace(
+        "quorate bench",
+        &format!("quorate bench --seconds 1 --warm-up 0 --keys 100 {rate}"),
+    )
 }
 
 fn run(cluster: &Cluster, command: &str) {
@@ -142,9 +147,9 @@ fn new_cluster(cluster: &Cluster) {
     let folder = cluster.dir.path().join("new");
     let _ = std::fs::remove_dir_all(&folder);
     std::fs::create_dir(&folder).unwrap();
-    let text = "[cluster]\nname = \"new\"\n[[node]]\nid = 1\nclient = \"127.0.0.1:7101\"\n\
-                peer = \"127.0.0.1:7201\"\ndata_dir = \"new/n1\"\n";
-    std::fs::write(cluster.dir.path().join("new.toml"), text).unwrap();
+    let new = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
+    new.edit_config("\"n1\"", "\"new/n1\"");
+    std::fs::copy(&new.config, cluster.dir.path().join("new.toml")).unwrap();
 }
 
 #[tokio::test]
@@ -169,7 +174,7 @@ async fn the_operators_commands_work_in_their_order() {
 
 #[tokio::test]
 async fn the_measurements_work_in_their_order() {
-    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
+    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "");
     cluster.leader().await;
     let commands = blocks(include_str!("../../docs/sizing.md"));
     assert!(commands.len() >= 6, "{commands:?}");

@@ -16,6 +16,8 @@ use tokio::process::{Child, Command};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
+use crate::wait::PATIENCE;
+
 /// The variable that names a folder for screenshots.
 const PICTURES: &str = "QUORATE_PICTURES";
 
@@ -36,7 +38,6 @@ const AIM: &str = r#"(selector) => {
   const box = it.getBoundingClientRect();
   return [box.x + box.width / 2, box.y + box.height / 2];
 }"#;
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The viewport size and colour scheme.
 #[derive(Clone, Copy, Debug)]

@@ -4,12 +4,9 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
-use std::time::Duration;
 
 use crate::ports::consecutive_ports;
-
-/// How long to wait for an answer.
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::wait::PATIENCE;
 
 /// Enough ports to span the first node's client port and the last node's peer port.
 const PORTS: u16 = 120;

@@ -125,8 +125,7 @@ fn json_and_table_have_an_effect() {
 #[test]
 fn a_peer_address_is_named_as_such() {
     let peer = r#"$(sed -n 's/^peer = "\(.*\)"/\1/p' config.toml)"#;
-    Place::new()
-        .refused(&format!("quorate --timeout-ms 2000 --endpoints {peer} ls"), "peer address");
+    Place::new().refused(&format!("quorate --endpoints {peer} ls"), "peer address");
 }
 
 #[tokio::test]
@@ -134,5 +133,5 @@ async fn a_watch_beyond_the_limit_names_the_limit() {
     let place = Place::with("[limits]\nwatches = 1");
     let client = place.cluster.client().await;
     let _first = client.watch(Watch::of(Watched::Key("a".into()))).await.unwrap();
-    place.refused("quorate --timeout-ms 2000 watch b", "limits.watches");
+    place.refused("quorate watch b", "limits.watches");
 }

@@ -55,13 +55,14 @@ fn a_renewal_that_a_start_or_a_peer_would_refuse_is_not_taken() {
     done(&cluster, "certs init");
     done(&cluster, "certs node 1 2 3");
     start_all(&mut cluster);
-    let member = "URI:quorate://test/node/2";
+    let member = &format!("URI:quorate://{}/node/2", cluster.name);
+    let other_member = format!("names quorate://{}/node/3", cluster.name);
     let stranger =
         peer_certificate(2, member, "serverAuth,clientAuth").replace("certs/ca", "other");
     let other_ca =
         "openssl req -x509 -newkey ed25519 -nodes -subj /CN=other -keyout other.key -out other.pem";
     for (script, wanted) in [
-        ("cp certs/node-3/peer.* certs/node-2".to_owned(), "names quorate://test/node/3"),
+        ("cp certs/node-3/peer.* certs/node-2".to_owned(), other_member.as_str()),
         (peer_certificate(2, "IP:127.0.0.1", "serverAuth,clientAuth"), "tls.peer_identity"),
         (peer_certificate(2, member, "serverAuth"), "is not meant for this use"),
         (format!("{other_ca}; {stranger}"), "is not signed by tls.ca"),

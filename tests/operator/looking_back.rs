@@ -95,7 +95,7 @@ async fn a_prefix_of_100_000_keys_comes_back_under_load_from_the_history_and_fro
         assert!(run(&cluster, "export app/").success() == all, "{source}");
     }
     load.finish_without_failures(&cluster.client().await).await;
-    let logs: String = (1..=3).map(|id| cluster.last_lines(id, 1_000)).collect();
+    let logs: String = (1..=3).map(|id| cluster.last_lines(id, usize::MAX)).collect();
     assert!(logs.contains("from 127.0.0.1: delete from \"app/000000\""), "{logs}");
     (1..=3).for_each(|id| cluster.kill(id));
     assert!(run(&cluster, "export app/ --from DIR/backup").success() == all);
@@ -176,18 +176,26 @@ fn a_deleted_prefix_comes_back_with_the_time_to_live_of_its_keys() {
 
 #[tokio::test]
 async fn a_key_that_is_written_during_a_rollback_is_kept_and_an_interrupted_one_can_go_on() {
-    let cluster = Cluster::start(quorate(), 1, "");
+    /// A rollback has four transactions in flight, each with `txn_ops` keys.
+    const KEYS_IN_FLIGHT: u64 = 16;
+    let setup = Setup::new(quorate(), 1).more("[limits]\ntxn_ops = 4\n");
+    let cluster = setup.disk_faults(Shim::compile().unwrap()).start();
     let client = cluster.client().await;
-    import(&cluster, 30_000);
+    import(&cluster, 2_000);
     run(&cluster, "del --prefix app/ --yes").success();
+    let count = || -> u64 {
+        run(&cluster, "range --prefix app/ --count").success().trim().parse().unwrap()
+    };
     // Stops the command once it has compared all keys and written some.
     let pause = || {
-        let count = || run(&cluster, "range --prefix app/ --count").success();
+        // The slow disk keeps the command from finishing first.
+        cluster.disk(1).delay_us(100_000);
         let before = count();
-        let mut command = cluster.command(&split("rollback --prefix app/ --to 30001 --yes"));
+        let mut command = cluster.command(&split("rollback --prefix app/ --to 2001 --yes"));
         let child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-        wait_until("the first writes", || count() != before);
+        wait_until("the first writes", || count() > before + KEYS_IN_FLIGHT);
         super::kill_process(super::Pid::from_child(&child), super::Signal::STOP).unwrap();
+        cluster.disk(1).heal();
         child
     };
     let mut interrupted = pause();
@@ -195,15 +203,15 @@ async fn a_key_that_is_written_during_a_rollback_is_kept_and_an_interrupted_one_
     interrupted.wait().unwrap();
 
     let mut second = pause();
-    assert!(client.get("app/029999").await.unwrap().entry.is_none());
-    client.put("app/029999", "mine").await.unwrap();
+    assert!(client.get("app/001999").await.unwrap().entry.is_none());
+    client.put("app/001999", "mine").await.unwrap();
     super::kill_process(super::Pid::from_child(&second), super::Signal::CONT).unwrap();
     let lines: Vec<_> =
         BufReader::new(second.stdout.take().unwrap()).lines().map(Result::unwrap).collect();
     assert_eq!(second.wait().unwrap().code(), Some(1));
-    assert!(lines.contains(&"  app/029999".to_owned()), "{lines:?}");
-    assert_eq!(run(&cluster, "get app/029999").success(), "mine");
-    assert_eq!(run(&cluster, "range --prefix app/ --count").success().trim(), "30000");
+    assert!(lines.contains(&"  app/001999".to_owned()), "{lines:?}");
+    assert_eq!(run(&cluster, "get app/001999").success(), "mine");
+    assert_eq!(count(), 2_000);
 }
 
 #[test]
@@ -229,7 +237,7 @@ fn a_rollback_of_patterns_can_be_taken_back_but_not_in_another_cluster() {
     assert_eq!(run(&cluster, &undo).code, Some(1));
     assert_eq!(run(&cluster, "range").success(), format!("{before}r/ns/shop\tmine\n"));
 
-    let other = Cluster::start(quorate(), 1, "");
+    let other = Setup::new(quorate(), 1).named(&cluster.name).start();
     assert_eq!(run(&other, &undo).code, Some(78));
     let backup = cluster.dir.path().join("backup");
     let foreign =

@@ -7,9 +7,10 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
-use quorate_harness::{Cluster, Finished, Running, Setup, run, wait_for, wait_until};
+use quorate_harness::{
+    Cluster, Finished, PATIENCE, Running, Setup, free_addresses, run, wait_for, wait_until,
+};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
 use rustix::process::{Pid, Signal, kill_process};
@@ -44,7 +45,7 @@ async fn a_second_process_on_a_directory_ends_with_73_and_names_the_first() {
 #[tokio::test]
 async fn the_directory_of_another_node_or_cluster_ends_with_65() {
     let mut cluster = Cluster::start(quorate(), 3, "");
-    cluster.leader().await;
+    cluster.settled().await;
     for id in 1..=3 {
         assert_eq!(cluster.stop(id), Some(0));
     }
@@ -53,8 +54,8 @@ async fn the_directory_of_another_node_or_cluster_ends_with_65() {
     std::fs::write(&cluster.config, swapped.replace("\"x\"", "\"n2\"")).unwrap();
     let Finished { code, err: said, .. } = cluster.quorate(&["node", "--id", "1"]);
     assert_eq!(code, Some(65), "{said}");
-    assert!(said.contains("belongs to node 2 of cluster \"test\""), "{said}");
-    std::fs::write(&cluster.config, text.replace("\"test\"", "\"other\"")).unwrap();
+    assert!(said.contains(&format!("belongs to node 2 of cluster {:?}", cluster.name)), "{said}");
+    std::fs::write(&cluster.config, text.replace(&cluster.name, "other")).unwrap();
     let Finished { code, err: said, .. } = cluster.quorate(&["node", "--id", "1"]);
     assert_eq!(code, Some(65), "{said}");
 }
@@ -64,7 +65,7 @@ async fn an_empty_disk_under_an_old_id_ends_with_65_and_does_not_vote() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     // Wait until every node has connected to every other.
-    wait_for("acquaintance", Duration::from_secs(10), async || {
+    wait_for("acquaintance", PATIENCE, async || {
         let met = |id: u64| {
             let peers = cluster.dir.path().join(format!("n{id}/peers.toml"));
             std::fs::read_to_string(peers).is_ok_and(|text| text.lines().count() == 2)
@@ -137,22 +138,19 @@ async fn a_full_disk_ends_the_node_with_74_and_loses_nothing() {
         cluster.config.display()
     );
     let log = std::fs::File::create(cluster.dir.path().join("limited.log")).unwrap();
-    let mut child = Command::new("sh").args(["-c", &script]).stderr(log).spawn().unwrap();
+    let mut child = Running::start(Command::new("sh").args(["-c", &script]).stderr(log));
     let client = cluster.client().await;
     let value = vec![b'v'; 500_000];
-    let mut failed = false;
-    for number in 0..40u32 {
-        let op = quorate_core::wire::client::Op::Put(quorate_core::wire::client::Put {
-            key: format!("big/{number}").into(),
-            value: value.clone().into(),
-            ..Default::default()
-        });
-        if client.call(op, Some(Duration::from_secs(2))).await.is_err() {
-            failed = true;
-            break;
+    let writes = async {
+        for number in 0..40 {
+            // The write that meets the limit may fail before the node has exited.
+            _ = client.put(format!("big/{number}"), value.clone()).await;
         }
+    };
+    tokio::select! {
+        () = writes => panic!("the limit was not met"),
+        _ = wait_for("its exit", PATIENCE, async || child.try_wait().unwrap()) => {}
     }
-    assert!(failed, "the limit was not met");
     assert_eq!(child.wait().unwrap().code(), Some(74));
     let log = std::fs::read_to_string(cluster.dir.path().join("limited.log")).unwrap();
     assert!(log.lines().last().is_some_and(|last| last.contains("disk error")), "{log}");
@@ -173,7 +171,7 @@ async fn member_replace_finishes_though_its_output_is_closed() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     let id = (1..=3).find(|id| *id != leader).unwrap();
-    wait_for("replacement", Duration::from_secs(20), async || {
+    wait_for("replacement", PATIENCE, async || {
         let mut replace = Command::new(quorate());
         replace.arg("--config").arg(&cluster.config).args(["member", "replace", "--yes"]);
         let status = replace.arg(id.to_string()).stdout(unread()).stderr(unread()).status();
@@ -201,7 +199,7 @@ async fn a_cluster_outlives_one_of_its_nodes_though_its_log_is_not_read() {
         assert!(lines.any(|line| line.unwrap().starts_with("ready: ")));
         drop(lines);
         let leader_of = async |ids: &[u64]| {
-            wait_for("a leader", Duration::from_secs(20), async || {
+            wait_for("a leader", PATIENCE, async || {
                 let statuses = cluster.statuses_of(ids).await;
                 let leader = statuses.iter().find(|status| status.role == "leader")?;
                 (statuses.len() == ids.len()).then_some(leader.node)
@@ -249,7 +247,7 @@ async fn a_replacement_that_was_interrupted_says_how_to_go_on() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     let id = (1..=3).find(|id| *id != leader).unwrap().to_string();
-    wait_for("removal", Duration::from_secs(20), async || {
+    wait_for("removal", PATIENCE, async || {
         let code = cluster.quorate(&["member", "remove", &id, "--yes"]).code;
         (code == Some(0)).then_some(())
     })
@@ -299,7 +297,7 @@ async fn a_node_that_waits_to_join_handles_a_stop_signal() {
     let cluster = Setup::new(quorate(), 1).prepare();
     let mut command = Command::new(quorate());
     command.arg("--config").arg(&cluster.config);
-    let joins = command.args(["node", "--id", "1", "--join", "127.0.0.1:1"]);
+    let joins = command.args(["node", "--id", "1", "--join"]).args(free_addresses(1));
     let mut node = joins.stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(node.stderr.take().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap().contains("retrying for up to")));

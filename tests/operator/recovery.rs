@@ -27,10 +27,12 @@ async fn a_lost_admin_token_is_replaced_at_a_follower_and_no_other_token_changes
     assert_eq!(tokens.trim(), "app  writer  all keys\nnew  admin  all keys");
     assert_eq!(run(&cluster, "--token-file DIR/root put a 1").code, Some(77));
     run(&cluster, "--token-file DIR/app put a 1").success();
-    let log = cluster.last_lines(follower, 200);
-    let audited = log.lines().filter(|line| line.contains("audit: auth recover by system user"));
-    assert_eq!(audited.filter(|line| line.contains(": done")).count(), 2, "{log}");
-    assert!(!log.contains(std::fs::read_to_string(format!("{dir}/new")).unwrap().trim()));
+    let log = || cluster.last_lines(follower, usize::MAX);
+    let is_audit = |line: &&str| {
+        line.contains("audit: auth recover by system user") && line.contains(": done")
+    };
+    wait_until("two audit lines", || log().lines().filter(is_audit).count() == 2);
+    assert!(!log().contains(std::fs::read_to_string(format!("{dir}/new")).unwrap().trim()));
 
     // Without an argument, the directory comes from the configuration. Without a quorum, no token
     // is issued.

@@ -2,17 +2,16 @@
 
 use std::fs;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use quorate_harness::bare::http;
 use quorate_harness::disk::Shim;
 use quorate_harness::json::Gateway;
-use quorate_harness::{Cluster, Running, Setup, free_addresses, split, wait_for, wait_until};
+use quorate_harness::{
+    Cluster, PATIENCE, Running, Setup, free_addresses, split, wait_for, wait_until,
+};
 use serde_json::json;
 
 use super::quorate;
-
-const SOON: Duration = Duration::from_secs(40);
 
 /// Waits until `doctor` fails with this text, and checks that `status` has it too.
 pub(super) fn await_problem(cluster: &Cluster, text: &str) -> String {
@@ -32,7 +31,8 @@ pub(super) fn await_no_problem(cluster: &Cluster) {
 }
 
 async fn await_other_leader(cluster: &Cluster, old: u64) {
-    wait_for("another leader", SOON, async || (cluster.leader().await != old).then_some(())).await;
+    wait_for("another leader", PATIENCE, async || (cluster.leader().await != old).then_some(()))
+        .await;
 }
 
 fn empty_directory(cluster: &Cluster, id: u64) {
@@ -156,7 +156,7 @@ async fn a_configuration_that_would_not_come_back_is_reported_and_the_node_is_no
     for (old, new, wanted) in [
         ("min_free_bytes", "min_fre_bytes", "quorate config check"),
         ("data_dir = \"n2\"", "data_dir = \"other\"", "has no identity.toml"),
-        ("name = \"test\"", "name = \"other\"", "cluster.name was changed"),
+        (cluster.name.as_str(), "other", "cluster.name was changed"),
         ("[storage]", "[storage]\nlog = \"sled\"", "keeps its log in segments"),
         ("[storage]", "[metrics]\naddress = \"192.0.2.1:7301\"\n[storage]", "cannot listen on"),
         ("[storage]", "[tls]\nmode = \"require\"\n[storage]", "must first be accept"),
@@ -208,9 +208,8 @@ async fn a_leader_without_space_steps_aside_despite_its_priority() {
     wait_until("a transfer", || cluster.quorate(&split("leader transfer --to 1")).code == Some(0));
     cluster.client().await.put("a", "1").await.unwrap();
     assert_ne!(cluster.leader_of(&[2, 3]).await, 1);
-    assert!(
-        cluster.last_lines(1, 100).contains("because this node has an alarm or little disk space")
-    );
+    let reason = "because this node has an alarm or little disk space";
+    wait_until(reason, || cluster.last_lines(1, usize::MAX).contains(reason));
 }
 
 #[tokio::test]
@@ -221,12 +220,13 @@ async fn a_leader_with_a_slow_disk_steps_aside() {
     let slow = cluster.leader().await;
     let client = cluster.client().await;
     cluster.disk(slow).delay_us(450_000);
-    wait_for("a handover", SOON, async || {
+    wait_for("a handover", PATIENCE, async || {
         client.increment("count", 1).await.unwrap();
         cluster.last_lines(slow, 100).contains("because this node has an alarm").then_some(())
     })
     .await;
-    assert!(cluster.status(slow).await.unwrap().has_alarm("slow_disk"));
+    let status = wait_for("a status", PATIENCE, async || cluster.status(slow).await).await;
+    assert!(status.has_alarm("slow_disk"));
 }
 
 #[tokio::test]

@@ -3,14 +3,12 @@
 use std::fs::{self, File};
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use quorate_harness::{Cluster, Running, Setup, run, wait_until};
+use quorate_harness::{Cluster, PATIENCE, Running, Setup, run, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::quorate;
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 fn wait_for_line(cluster: &Cluster, text: &str) {
     wait_until(text, || cluster.last_lines(1, usize::MAX).contains(text));

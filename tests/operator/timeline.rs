@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::looking_back::{json, run};
 use super::quorate;
+use super::top::within_one_period;
 
 #[tokio::test]
 async fn a_night_with_three_incidents_can_be_read_after_a_restart() {
@@ -63,19 +64,25 @@ async fn a_lock_names_its_holder_and_breaking_it_is_recorded_for_those_that_may_
     let mut command = cluster.command(&split(&line));
     let file = std::fs::File::create(&followed).unwrap();
     let _following = Running::start(command.stdout(file).stderr(Stdio::null()));
+    let followed = || std::fs::read_to_string(&followed).unwrap();
+    wait_until("the earlier events", || followed().contains("has started"));
     let token = std::fs::read_to_string(cluster.dir.path().join("job")).unwrap();
     let job = Gateway::at(cluster.endpoint(1)).with("authorization", token.trim());
     job.ok("/lease/grant", &json!({"ID": "7", "TTL": "600"}));
     job.ok("/lock/lock", &json!({"name": b64("/jobs"), "lease": "7"}));
-
-    let holder = &json(&cluster, &root("lock --list"))["locks"][0]["holder"];
+    // The node knows where a lease is used only while it remembers the connection that renewed it.
+    let (locks, shown) = within_one_period(async || {
+        job.stream("/lease/keepalive", &json!({"ID": "7"})).next().unwrap();
+        (json(&cluster, &root("lock --list")), json(&cluster, &root("lease show 7")))
+    })
+    .await;
+    let holder = &locks["locks"][0]["holder"];
     assert!(holder["from"].as_str().unwrap().starts_with("n1/127.0.0.1"), "{holder}");
-    let shown = json(&cluster, &root("lease show 7"));
     assert!(shown["owner"] == "job" && shown["from"].is_string(), "{shown}");
     run(&cluster, &root("lease revoke 7")).success();
     let broken = "from 127.0.0.1: revoke lease 7 with the key \"/jobs/7\": removed 1 key";
-    assert!(cluster.last_lines(1, 20).contains(&format!("audit: \"root\" {broken}")));
-    let followed = || std::fs::read_to_string(&followed).unwrap();
+    let audited = format!("audit: \"root\" {broken}");
+    wait_until(&audited, || cluster.last_lines(1, usize::MAX).contains(&audited));
     wait_until("the event", || followed().contains("revoke lease 7"));
     assert_eq!(followed().matches("has started").count(), 1);
     let limited = run(&cluster, "--token-file DIR/job events").success();
@@ -87,6 +94,6 @@ async fn a_checkpoint_that_one_node_misses_is_a_failure() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.kill(cluster.leader().await % 3 + 1);
     assert_eq!(run(&cluster, "member list").success(), run(&cluster, "members").success());
-    let done = run(&cluster, "--timeout-ms 1000 snapshot");
+    let done = run(&cluster, "snapshot");
     assert!(done.code == Some(1) && done.out.lines().count() == 2, "{}", done.text());
 }

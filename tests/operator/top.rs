@@ -5,20 +5,35 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use futures_util::future::try_join_all;
 use quorate_client::{Client, KeyRange};
 use quorate_core::wire::client::{Op, Watch, WatchOp, Watched};
 use quorate_etcd::messages::WatchResponse;
 use quorate_harness::bare::{Socket, http};
 use quorate_harness::grpc::Grpc;
 use quorate_harness::json::{Gateway, b64};
-use quorate_harness::{Cluster, Running, split, wait_for, wait_until};
+use quorate_harness::{Cluster, PATIENCE, Running, split, wait_for, wait_until};
 use serde_json::{Value, json};
 
 use super::quorate;
 
-const PATIENCE: Duration = Duration::from_secs(30);
 /// A node remembers what a client did for at least this long, and may then forget it.
 const PERIOD: Duration = Duration::from_secs(5);
+
+/// Runs `measure`, which makes requests and fetches a report about them. If that takes longer than
+/// [`PERIOD`], the report says nothing about the requests, so it is dropped unread and made again.
+pub(super) async fn within_one_period<T>(mut measure: impl AsyncFnMut() -> T) -> T {
+    wait_for("report within one period", PATIENCE, async || {
+        let began = Instant::now();
+        let report = measure().await;
+        (began.elapsed() < PERIOD).then_some(report)
+    })
+    .await
+}
+
+fn await_line(cluster: &Cluster, id: u64, text: &str) {
+    wait_until(text, || cluster.last_lines(id, usize::MAX).contains(text));
+}
 
 fn top(cluster: &Cluster, options: &str) -> Value {
     let line = format!("top --json {options}");
@@ -89,28 +104,33 @@ async fn each_kind_of_misbehaviour_stands_out_among_fifty_programs() {
     let lister = named(&cluster, "lister").await;
     let grower = named(&cluster, "grower").await;
     let mut jobs = 0;
-    let report = wait_for("four findings", PATIENCE, async || {
-        for _ in 0..20 {
-            jobs += 1;
-            grower.put(format!("jobs/{jobs}/state"), "new").await.unwrap();
-            lister.range(KeyRange::prefix("apps/")).await.unwrap();
-            let reads = (0..20).map(|_| hot.get("flags/checkout"));
-            futures_util::future::try_join_all(reads).await.unwrap();
-        }
-        let report = top(&cluster, "");
-        let first = &report["clients"].as_array().unwrap()[..4];
-        first.iter().all(|it| it["remark"].is_string()).then_some(report)
-    })
-    .await;
-    for (program, habit, remark) in [
+    let findings = [
         ("hot", "get flags/checkout", "of all requests"),
         ("lister", "range apps/*", "of all bytes"),
         ("grower", "put jobs/*", "of all new keys"),
         ("leaker", "watch config/*", "100% of all watches"),
-    ] {
-        let found = client(&report, program);
-        assert_eq!(mostly(found), habit);
-        assert!(found["remark"].as_str().unwrap().contains(remark), "{found}");
+    ];
+    let (report, text) = wait_for("four findings", PATIENCE, async || {
+        // Requests go out together, so that their rates do not depend on the time of a sync.
+        jobs += 40;
+        let puts = (jobs - 40..jobs).map(|job| grower.put(format!("jobs/{job}/state"), "new"));
+        try_join_all(puts).await.unwrap();
+        for _ in 0..10 {
+            lister.range(KeyRange::prefix("apps/")).await.unwrap();
+            try_join_all((0..40).map(|_| hot.get("flags/checkout"))).await.unwrap();
+        }
+        // The text comes first: what the report still has was not forgotten before it.
+        let text = cluster.quorate(&["top"]).success();
+        let report = top(&cluster, "");
+        let are_first = findings.iter().all(|(program, _, remark)| {
+            let mut first = report["clients"].as_array().unwrap().iter().take(4);
+            first.any(|it| it["program"] == *program && it["remark"].to_string().contains(remark))
+        });
+        are_first.then_some((report, text))
+    })
+    .await;
+    for (program, habit, _) in findings {
+        assert_eq!(mostly(client(&report, program)), habit);
     }
     let mut sums = report["programs"].as_array().unwrap().iter();
     assert!(sums.all(|it| it["program"] != "leaker"), "it is reported twice: {report:#}");
@@ -121,8 +141,6 @@ async fn each_kind_of_misbehaviour_stands_out_among_fifty_programs() {
     let slowest = report["slowest"].as_array().unwrap();
     assert!(!slowest.is_empty() && slowest.iter().all(|it| it["request"]["operation"] != "watch"));
     assert_eq!(top(&cluster, "--sort watches")["clients"][0]["watches"], 120);
-    let text = cluster.quorate(&["top"]).success();
-    println!("{text}");
     assert!(text.contains("leaker: 100% of all watches") && text.contains("BUSIEST KEY"), "{text}");
 }
 
@@ -141,29 +159,33 @@ async fn a_program_that_leaks_a_connection_with_each_watch_stands_out() {
 
 #[tokio::test]
 async fn every_protocol_is_listed_counted_and_can_be_closed_through_another_node() {
-    let cluster = Cluster::start(quorate(), 3, "");
+    // A stall must not make the follower a leader.
+    let cluster = Cluster::start(quorate(), 3, "[raft]\nelection_timeout_ms = 3_000\n");
     let leader = cluster.leader().await;
     let follower = leader % 3 + 1;
     let address = cluster.endpoint(follower);
-    let mut native = watching(address, "native", "a", 2).await;
-    let hello = [("user-agent", "relayed"), ("quorate-hello", "session, relay")];
-    // Just after an election, the follower has no tunnel yet and redirects.
-    let mut relayed = wait_for("a tunnel", PATIENCE, async || {
-        let (mut socket, _) = Socket::with_headers(address, &hello).await;
-        socket.reply(0).await.is_ok().then_some(socket)
+    let at_leader = format!("--endpoints {}", cluster.endpoint(leader));
+    let (report, open) = within_one_period(async || {
+        let native = watching(address, "native", "a", 2).await;
+        let hello = [("user-agent", "relayed"), ("quorate-hello", "session, relay")];
+        // Just after an election, the follower has no tunnel yet and redirects.
+        let relayed = wait_for("a tunnel", PATIENCE, async || {
+            let (mut socket, _) = Socket::with_headers(address, &hello).await;
+            socket.reply(0).await.is_ok().then_some(socket)
+        })
+        .await;
+        let plain = request(address, "GET /v1/kv/b", "user-agent: http\r\n");
+        let watch = json!({"create_request": {"key": b64("c")}});
+        let json = Gateway::at(address).with("user-agent", "etcd-json");
+        let mut events = json.stream("/watch", &watch);
+        events.next().unwrap();
+        let grpc = Grpc::at(address).await.with("user-agent", "grpc");
+        let streams = [grpc.watch("d").await.unwrap(), grpc.watch("d").await.unwrap()];
+        wait_for("five", PATIENCE, async || (connections(address) == 5).then_some(())).await;
+        (top(&cluster, &at_leader), (native, relayed, plain, events, streams, grpc))
     })
     .await;
-    let mut plain = request(address, "GET /v1/kv/b", "user-agent: http\r\n");
-    let watch = json!({"create_request": {"key": b64("c")}});
-    let json = Gateway::at(address).with("user-agent", "etcd-json");
-    let mut events = json.stream("/watch", &watch);
-    events.next().unwrap();
-    let grpc = Grpc::at(address).await.with("user-agent", "grpc");
-    let mut streams = [grpc.watch("d").await.unwrap(), grpc.watch("d").await.unwrap()];
-    wait_for("five", PATIENCE, async || (connections(address) == 5).then_some(())).await;
-
-    let at_leader = format!("--endpoints {}", cluster.endpoint(leader));
-    let report = top(&cluster, &at_leader);
+    let (mut native, mut relayed, mut plain, events, mut streams, _grpc) = open;
     let watches = [("native", 2), ("relayed", 0), ("http", 0), ("etcd-json", 1), ("grpc", 2)];
     for (protocol, watches) in watches {
         let found = client(&report, protocol);
@@ -173,7 +195,7 @@ async fn every_protocol_is_listed_counted_and_can_be_closed_through_another_node
         assert!(found["sent_bytes_per_s"].as_f64() > Some(0.0), "{found}");
         cluster.quorate(&split(&format!("top {at_leader} --close {}", name(found)))).success();
         let audited = format!("from 127.0.0.1: top --close {}: done", name(found));
-        assert!(cluster.last_lines(leader, 50).contains(&audited));
+        await_line(&cluster, leader, &audited);
     }
     wait_for("no connection", PATIENCE, async || (connections(address) == 0).then_some(())).await;
     native.closed().await;
@@ -181,7 +203,7 @@ async fn every_protocol_is_listed_counted_and_can_be_closed_through_another_node
     plain.read_to_end(&mut Vec::new()).unwrap();
     assert!(streams[0].try_next::<WatchResponse>().await.is_err());
     drop((events, streams));
-    assert_eq!(top(&cluster, "")["total"]["watches"], 0);
+    wait_until("the end of all watches", || top(&cluster, "")["total"]["watches"] == 0);
 
     let close = |name: &str| cluster.quorate(&["top", "--close", name]).code;
     assert_eq!(close(&name(client(&report, "grpc"))), Some(1));
@@ -217,12 +239,21 @@ async fn leases_count_until_they_end() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let node = Gateway::at(cluster.endpoint(1)).with("user-agent", "registrar");
-    for id in 1..=3 {
-        node.ok("/lease/grant", &json!({"ID": id, "TTL": 600}));
-    }
-    assert_eq!(top(&cluster, "")["total"]["leases"], 3);
-    cluster.quorate(&["lease", "revoke", "2"]).success();
-    assert_eq!(top(&cluster, "")["total"]["leases"], 2);
+    let leases = || top(&cluster, "")["total"]["leases"].clone();
+    let revoke = |id: &str| cluster.quorate(&["lease", "revoke", id]).success();
+    let counts = within_one_period(async || {
+        for id in 1..=3 {
+            node.ok("/lease/grant", &json!({"ID": id, "TTL": 600}));
+        }
+        let granted = leases();
+        revoke("2");
+        let left = leases();
+        revoke("1");
+        revoke("3");
+        [granted, left, leases()]
+    })
+    .await;
+    assert_eq!(counts, [3, 2, 0]);
 }
 
 #[tokio::test]
@@ -230,8 +261,11 @@ async fn the_time_that_a_client_waits_for_its_share_is_shown() {
     let cluster = Cluster::start(quorate(), 1, "[limits]\nhttp_requests = 2\n");
     cluster.leader().await;
     let greedy = Grpc::at(cluster.endpoint(1)).await.with("user-agent", "greedy");
-    futures_util::future::try_join_all((0..12).map(|_| greedy.put("key", 1))).await.unwrap();
-    let report = top(&cluster, "--sort waiting");
+    let report = within_one_period(async || {
+        try_join_all((0..12).map(|_| greedy.put("key", 1))).await.unwrap();
+        top(&cluster, "--sort waiting")
+    })
+    .await;
     assert_eq!(report["clients"][0]["program"], "greedy");
     assert!(report["clients"][0]["waiting_ms_per_s"].as_f64() > Some(0.0), "{report}");
 }
@@ -266,34 +300,40 @@ async fn a_token_with_a_prefix_sees_and_closes_only_its_own_clients() {
         format!("authorization: Bearer {}\r\nuser-agent: {program}\r\n", token.trim())
     };
     let address = cluster.endpoint(leader);
-    let _own = request(address, "PUT /v1/kv/shop/cart", &headers("shop", "till"));
-    let _other = request(address, "PUT /v1/kv/salary/ceo", &headers("payroll", "ledger"));
-    request(address, "PUT /v1/kv/salary/cfo", &headers("payroll", "ledger-job"));
-    // One connection, like that of a proxy, carries requests with both tokens.
-    let mut proxy = request(address, "PUT /v1/kv/salary/cto", &headers("payroll", "proxy"));
-    let second = headers("shop", "proxy");
-    write!(proxy, "GET /v1/kv/shop/cart HTTP/1.1\r\nhost: {address}\r\n{second}\r\n").unwrap();
-    assert!(proxy.read(&mut [0; 4_096]).unwrap() > 0);
-
-    let all = top(&cluster, &format!("--token-file {dir}/root"));
-    assert_eq!(client(&all, "ledger")["user"], "payroll");
     let elsewhere = cluster.endpoint(leader % 3 + 1);
-    let own = top(&cluster, &format!("--token-file {dir}/shop --endpoints {elsewhere}"));
+    let (all, own, _open) = within_one_period(async || {
+        let till = request(address, "PUT /v1/kv/shop/cart", &headers("shop", "till"));
+        let ledger = request(address, "PUT /v1/kv/salary/ceo", &headers("payroll", "ledger"));
+        request(address, "PUT /v1/kv/salary/cfo", &headers("payroll", "ledger-job"));
+        // One connection, like that of a proxy, carries requests with both tokens.
+        let mut proxy = request(address, "PUT /v1/kv/salary/cto", &headers("payroll", "proxy"));
+        let second = headers("shop", "proxy");
+        write!(proxy, "GET /v1/kv/shop/cart HTTP/1.1\r\nhost: {address}\r\n{second}\r\n").unwrap();
+        assert!(proxy.read(&mut [0; 4_096]).unwrap() > 0);
+        let all = top(&cluster, &format!("--token-file {dir}/root"));
+        let own = top(&cluster, &format!("--token-file {dir}/shop --endpoints {elsewhere}"));
+        (all, own, [till, ledger, proxy])
+    })
+    .await;
+    assert_eq!(client(&all, "ledger")["user"], "payroll");
     assert_eq!(mostly(client(&own, "till")), "put shop/cart");
     assert_eq!(own["is_limited"], true);
     for secret in ["salary", "payroll", "ledger", "proxy", "root"] {
         assert!(all.to_string().contains(secret) && !own.to_string().contains(secret), "{own}");
     }
     // A refused write must not reveal that its key exists.
-    let _probe = request(address, "PUT /v1/kv/salary/ceo", &headers("shop", "probe"));
-    let own = top(&cluster, &format!("--token-file {dir}/shop"));
+    let own = within_one_period(async || {
+        let _probe = request(address, "PUT /v1/kv/salary/ceo", &headers("shop", "probe"));
+        top(&cluster, &format!("--token-file {dir}/shop"))
+    })
+    .await;
     assert_eq!(mostly(client(&own, "probe")), "put salary/ceo");
     assert_eq!(client(&own, "probe")["new_keys_per_s"], 0.0);
     assert_eq!(client(&all, "proxy")["user"], "shop and others");
     assert_eq!(run("top").code, Some(77));
     let close = format!("top --endpoints {address} --close {}", name(client(&all, "ledger")));
     assert_eq!(run(&format!("--token-file DIR/shop {close}")).code, Some(77));
-    assert!(cluster.last_lines(leader, 20).contains("\"shop\" from 127.0.0.1: top --close n"));
+    await_line(&cluster, leader, "\"shop\" from 127.0.0.1: top --close n");
     run(&format!("--token-file DIR/root {close}")).success();
 }
 
@@ -302,8 +342,11 @@ async fn names_and_keys_cannot_control_the_terminal() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let client = named(&cluster, "a\x1b[2J\u{202e}\n").await;
-    client.put(&b"k\x1b]0;x\x07\xe2\x80\x8f\xff"[..], "").await.unwrap();
-    let text = cluster.quorate(&["top"]).success();
+    let text = within_one_period(async || {
+        client.put(&b"k\x1b]0;x\x07\xe2\x80\x8f\xff"[..], "").await.unwrap();
+        cluster.quorate(&["top"]).success()
+    })
+    .await;
     assert!(text.is_ascii() && !text.contains(['\x1b', '\x07']), "{text:?}");
     assert!(text.contains(r"put k\x1b]0;x\x07\xe2\x80\x8f\xff"), "{text}");
     assert!(text.contains(r"a\x1b[2J\xe2\x80\xae\x0a"), "{text}");

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use quorate_client::{Client, Error, Watch, Watched};
 use quorate_core::wire::client::{ErrorCode, Op, Put};
-use quorate_harness::Cluster;
 use quorate_harness::bare::Socket;
 use quorate_harness::json::Gateway;
+use quorate_harness::{Cluster, PATIENCE};
 
 mod revisions;
 mod strangers;
@@ -99,6 +99,7 @@ async fn go_on_in_another_store(cluster: &mut Cluster, replace: impl FnOnce(&mut
     });
     while !told.is_finished() {
         program.put("job/told", "1").await.unwrap();
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
     // Keep the reader open, or the command would exit on its next output.
     let (line, _reader) = told.await.unwrap();
@@ -131,7 +132,7 @@ async fn go_on_in_another_store(cluster: &mut Cluster, replace: impl FnOnce(&mut
         assert_eq!(found.as_deref(), value, "{key}");
     }
     let ended = loop {
-        match tokio::time::timeout(Duration::from_secs(30), watching.next()).await.unwrap() {
+        match tokio::time::timeout(PATIENCE, watching.next()).await.unwrap() {
             Ok(events) => assert!(events.events.iter().all(|it| it.entry.key == "job/told")),
             Err(error) => break error,
         }
@@ -140,7 +141,7 @@ async fn go_on_in_another_store(cluster: &mut Cluster, replace: impl FnOnce(&mut
     let says_why = |text: &str| text.contains("another store") || text.contains("no longer has");
     assert!(matches!(&ended, Error::Compacted { message, .. } if says_why(message)), "{ended}");
     let ended = tokio::task::spawn_blocking(move || shell.wait_with_output().unwrap());
-    let ended = tokio::time::timeout(Duration::from_secs(30), ended).await.unwrap().unwrap();
+    let ended = tokio::time::timeout(PATIENCE, ended).await.unwrap().unwrap();
     let err = String::from_utf8_lossy(&ended.stderr).into_owned();
     assert_eq!((ended.status.code(), says_why(&err)), (Some(1), true), "{err}");
 }

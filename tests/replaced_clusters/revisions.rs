@@ -1,19 +1,16 @@
 //! A restored cluster gives out no revision or fencing number of the cluster that it replaces.
 
-use std::time::Duration;
-
 use quorate_client::{Client, Consistency, Error, Get, Op, Success, Watch, Watched};
 use quorate_core::wire::client::{ErrorCode, WatchOp};
 use quorate_harness::bare::Socket;
 use quorate_harness::disk::Shim;
 use quorate_harness::json::{Gateway, b64};
-use quorate_harness::{Cluster, Finished, Setup, wait_for};
+use quorate_harness::{Cluster, Finished, PATIENCE, Setup, wait_for};
 use serde_json::json;
 
 use crate::replaced_clusters::{quorate, restore, save};
 
 const INEXACT: u64 = 1 << 53;
-const SOON: Duration = Duration::from_secs(30);
 
 /// Takes a lock and releases it. Returns its fencing number.
 async fn fence(cluster: &Cluster) -> u64 {
@@ -106,7 +103,7 @@ async fn no_position_of_the_lost_cluster_fits_the_restored_one() {
     restore(&mut cluster, &backup, &[]);
     cluster.start_node(1);
     let alone = Client::builder().endpoint(cluster.endpoint(1)).pinned(true);
-    let alone = wait_for("a node", SOON, async || alone.clone().connect().await.ok()).await;
+    let alone = wait_for("a node", PATIENCE, async || alone.clone().connect().await.ok()).await;
     let stale = Get { key: "kept".into(), consistency: Consistency::Stale, ..Get::default() };
     let read = alone.call(Op::Get(stale), None).await.unwrap();
     assert!(matches!(read, Success::Get { revision, .. } if revision == saved), "{read:?}");

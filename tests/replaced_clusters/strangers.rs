@@ -3,33 +3,26 @@
 use std::io::Write;
 
 use quorate_client::{Builder, Security};
-use quorate_harness::{Setup, run, wait_for};
+use quorate_harness::{Setup, run, split, unique_name, wait_for};
 
 use super::*;
 
-const LONG: Duration = Duration::from_secs(60);
-const WARNING: &str = r#"is not used: the node belongs to cluster "staging", not to "test""#;
-
-/// The clusters "test" and "staging". The key `name` tells them apart.
+/// Two clusters with different names. The key `name` tells them apart.
 async fn two_clusters() -> (Cluster, Cluster) {
     let own = Cluster::start(quorate(), 1, "");
-    let mut staging = Setup::new(quorate(), 1).prepare();
-    rename(&staging, "test", "staging");
-    staging.start_node(1);
+    let staging = Cluster::start(quorate(), 1, "");
     own.client().await.put("name", "test").await.unwrap();
     staging.client().await.put("name", "staging").await.unwrap();
     (own, staging)
 }
 
-fn rename(cluster: &Cluster, from: &str, to: &str) {
-    let config = std::fs::read_to_string(&cluster.config).unwrap();
-    let config = config.replace(&format!("name = \"{from}\""), &format!("name = \"{to}\""));
-    std::fs::write(&cluster.config, config).unwrap();
+fn warning(own: &Cluster, staging: &Cluster) -> String {
+    format!("is not used: the node belongs to cluster {:?}, not to {:?}", staging.name, own.name)
 }
 
 fn wrong_first(own: &Cluster, staging: &Cluster) -> Builder {
     let endpoints = [staging.endpoint(1), own.endpoint(1)];
-    Client::builder().security(Security::Clear).endpoints(endpoints).deadline(LONG)
+    Client::builder().security(Security::Clear).endpoints(endpoints).deadline(PATIENCE)
 }
 
 async fn is_untouched(staging: &Cluster) -> bool {
@@ -53,7 +46,7 @@ async fn a_list_whose_nodes_disagree_is_refused_on_every_kind_of_connection() {
         let Some(Error::NotExecuted { code: ErrorCode::BadRequest, message, .. }) = error else {
             panic!("{error:?}");
         };
-        assert!(message.contains("\"staging\"") && message.contains("\"test\""), "{message}");
+        assert!(message.contains(&staging.name) && message.contains(&own.name), "{message}");
     }
     assert!(is_untouched(&staging).await);
 }
@@ -61,7 +54,7 @@ async fn a_list_whose_nodes_disagree_is_refused_on_every_kind_of_connection() {
 #[tokio::test]
 async fn a_client_waits_for_its_cluster_and_keeps_its_session_and_its_watch() {
     let (mut own, staging) = two_clusters().await;
-    let client = wrong_first(&own, &staging).cluster("test").connect().await.unwrap();
+    let client = wrong_first(&own, &staging).cluster(&own.name).connect().await.unwrap();
     let session = async || client.connection().await.unwrap().session.unwrap().session;
     let before = session().await;
     let mut watch = client.watch(Watch::of(Watched::Key("order".into()))).await.unwrap();
@@ -82,12 +75,13 @@ async fn an_address_that_passes_to_another_cluster_is_not_followed() {
     let client = cluster.client().await;
     cluster.kill(1);
     cluster.wipe(1);
-    rename(&cluster, "test", "staging");
+    let other = unique_name();
+    cluster.edit_config(&cluster.name, &other);
     cluster.start_node(1);
     cluster.leader().await;
-    wait_for("the reason", LONG, async || {
+    wait_for("the reason", PATIENCE, async || {
         let error = client.call(put("order", "1"), Some(Duration::from_secs(1))).await.unwrap_err();
-        error.to_string().contains(r#"belongs to cluster "staging""#).then_some(())
+        error.to_string().contains(&format!("belongs to cluster {other:?}")).then_some(())
     })
     .await;
     assert!(is_untouched(&cluster).await);
@@ -116,14 +110,14 @@ async fn commands_refuse_a_mixed_list_unless_the_cluster_is_named() {
         let refused = run(command(&own, &staging, line));
         assert_eq!(refused.code, Some(2), "{line}: {}", refused.text());
         assert!(refused.err.contains("different clusters"), "{line}: {}", refused.err);
-        let named = run(command(&own, &staging, line).env("QUORATE_CLUSTER", "test"));
+        let named = run(command(&own, &staging, line).env("QUORATE_CLUSTER", &own.name));
         assert!(named.out.contains(result) && !named.out.contains(staging.endpoint(1)), "{line}");
         named.success();
     }
     for line in ["status", "members"] {
         assert_eq!(run(command(&own, &staging, line)).code, Some(1), "{line}");
-        let named = run(command(&own, &staging, line).args(["--cluster", "test"]));
-        assert!(named.err.contains(WARNING), "{line}: {}", named.err);
+        let named = run(command(&own, &staging, line).args(["--cluster", &own.name]));
+        assert!(named.err.contains(&warning(&own, &staging)), "{line}: {}", named.err);
         named.success();
     }
     assert!(is_untouched(&staging).await);
@@ -134,11 +128,16 @@ async fn commands_keep_to_the_name_in_the_configuration_that_lists_the_nodes() {
     let (own, staging) = two_clusters().await;
     let config = std::fs::read_to_string(&own.config).unwrap();
     std::fs::write(&own.config, config.replace(own.endpoint(1), staging.endpoint(1))).unwrap();
-    for line in ["put order 1", "export", "status", "backup save all.backup"] {
-        let words: Vec<_> = ["--timeout-ms", "2000"].into_iter().chain(line.split(' ')).collect();
-        let finished = own.quorate(&words);
+    // Each command keeps trying until its timeout, so all run at once.
+    let running = ["put order 1", "export", "status", "backup save all.backup"].map(|line| {
+        let mut command = own.command(&split(line));
+        command.current_dir(own.dir.path());
+        (line, std::thread::spawn(move || run(command)))
+    });
+    for (line, thread) in running {
+        let finished = thread.join().unwrap();
         assert_eq!(finished.code, Some(69), "{line}: {}", finished.text());
-        assert!(finished.err.contains(WARNING), "{line}: {}", finished.err);
+        assert!(finished.err.contains(&warning(&own, &staging)), "{line}: {}", finished.err);
     }
     assert!(is_untouched(&staging).await);
 }
@@ -148,10 +147,11 @@ async fn a_token_error_of_another_cluster_fails_no_call() {
     let (own, staging) = two_clusters().await;
     let token = staging.dir.path().join("root.token");
     staging.quorate(&["auth", "init", "--out", token.to_str().unwrap()]).success();
-    let client = wrong_first(&own, &staging).relay(false).cluster("test").connect().await.unwrap();
+    let client =
+        wrong_first(&own, &staging).relay(false).cluster(&own.name).connect().await.unwrap();
     assert_eq!(client.get("name").await.unwrap().entry.unwrap().value, "test");
-    let mut backup = command(&own, &staging, "--cluster test backup save all.backup");
-    run(&mut backup).success();
+    let mut backup = command(&own, &staging, "backup save all.backup");
+    run(backup.args(["--cluster", &own.name])).success();
 }
 
 #[tokio::test]
@@ -159,13 +159,13 @@ async fn a_learned_address_does_not_lead_to_another_cluster_of_the_same_name() {
     let other = Cluster::start(quorate(), 1, "");
     other.client().await.put("name", "other").await.unwrap();
     // As behind a port forward, the advertised address leads elsewhere from the client's machine.
-    let mut own = Setup::new(quorate(), 1).prepare();
+    let mut own = Setup::new(quorate(), 1).named(&other.name).prepare();
     let config = std::fs::read_to_string(&own.config).unwrap();
     let advertising = format!("[[node]]\nclient_advertise = \"{}\"", other.endpoint(1));
     std::fs::write(&own.config, config.replace("[[node]]", &advertising)).unwrap();
     own.start_node(1);
     let builder = Client::builder().security(Security::Clear).endpoint(own.endpoint(1));
-    let client = builder.deadline(LONG).connect().await.unwrap();
+    let client = builder.deadline(PATIENCE).connect().await.unwrap();
     client.put("name", "own").await.unwrap();
     assert_eq!(client.members().await.unwrap()[0].client, other.endpoint(1));
     own.kill(1);
@@ -180,7 +180,7 @@ async fn a_learned_address_does_not_lead_to_another_cluster_of_the_same_name() {
 async fn twins() -> (Cluster, Cluster) {
     let other = Cluster::start(quorate(), 3, "");
     other.client().await.put("name", "other").await.unwrap();
-    let mut own = Setup::new(quorate(), 3).prepare();
+    let mut own = Setup::new(quorate(), 3).named(&other.name).prepare();
     for id in own.ids() {
         let listening = format!("client = \"{}\"", own.endpoint(id));
         let advertising = format!("{listening}\nclient_advertise = \"{}\"", other.endpoint(id));
@@ -194,8 +194,9 @@ async fn twins() -> (Cluster, Cluster) {
 #[tokio::test]
 async fn a_redirect_does_not_lead_to_another_cluster_of_the_same_name() {
     let (own, other) = twins().await;
-    let at =
-        |id| Client::builder().security(Security::Clear).endpoint(own.endpoint(id)).deadline(LONG);
+    let at = |id| {
+        Client::builder().security(Security::Clear).endpoint(own.endpoint(id)).deadline(PATIENCE)
+    };
     let mut clients = Vec::new();
     for id in own.ids() {
         for learns in [true, false] {

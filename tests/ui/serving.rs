@@ -27,6 +27,7 @@ pub(super) fn get(address: &str, path: &str, headers: &str) -> String {
 async fn the_page_is_small_and_a_second_visit_transfers_no_file() {
     let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
+    cluster.leader().await;
     let files =
         "performance.getEntries().filter((it) => it.initiatorType && it.initiatorType !== 'fetch')";
     for wire_budget in [10_000..80_000, 1..1_000] {

@@ -52,7 +52,7 @@ async fn keys_and_values_are_text_whatever_they_hold() {
     let markup = browser.value("document.querySelectorAll('main img, main script').length").await;
     assert_eq!(
         (markup, browser.value("document.title").await),
-        (0.into(), "test – Quorate".into())
+        (0.into(), format!("{} – Quorate", cluster.name).into())
     );
     // Editing each key must write to exactly that key.
     for key in hostile {
