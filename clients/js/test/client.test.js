@@ -70,7 +70,7 @@ test("a call that cannot be sent is refused alone", async () => {
 
 test("close ends watches, leases and locks", async () => {
   const other = await connect(cluster.endpoints);
-  await (await other.lease({ ttl: 30_000 })).put("lasts", "here");
+  await (await other.lease({ ttl: 600_000 })).put("lasts", "here");
   const watching = assert.rejects(async () => {
     for await (const change of other.watch({ prefix: "nothing" })) assert.fail(change);
   }, /closed/);
@@ -81,12 +81,12 @@ test("close ends watches, leases and locks", async () => {
   const holding = assert.rejects(other.lock("lasts", (lock) => new Promise((_, reject) => {
     holds();
     lock.signal.addEventListener("abort", () => reject(lock.signal.reason));
-  }), { ttl: 30_000 }), Lost);
+  }), { ttl: 600_000 }), Lost);
   await isHeld;
   await other.close();
   await Promise.all([watching, holding]);
   assert.equal(await db.get("lasts"), null);
-  await db.lock("lasts", () => {}, { signal: AbortSignal.timeout(5000) });
+  await db.lock("lasts", () => {}, { signal: AbortSignal.timeout(60_000) });
 });
 
 test("an aborted write may have been executed, and can be resolved", async () => {

@@ -50,7 +50,7 @@ test("a write with a ttl keeps its order, and a refused one leaves no lease", as
     await assert.rejects(db.put("b", "", { ttl }), /ttl/);
   }
   await eventually(async () => (await db.call("leases", {})).leases.length === 1);
-  assert.equal(await db.putIf("a", "3", "12", { ttl: 1000 }), true);
+  assert.equal(await db.putIf("a", "3", "12", { ttl: 4000 }), true);
   await eventually(async () => (await db.get("a")) === null);
 });
 

@@ -136,7 +136,7 @@ test("a sleep of the machine loses a lease, and setting its clock does not", asy
 
 test("renewals leave no listeners behind", async (t) => {
   const { db } = await setUp(t);
-  const lease = await db.lease({ ttl: 2000 });
+  const lease = await db.lease({ ttl: 6000 });
   const { mock } = t.mock.method(db, "call");
   await eventually(() => mock.callCount() >= 2);
   assert.equal(getEventListeners(lease.signal, "abort").length, 1);

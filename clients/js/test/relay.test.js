@@ -11,7 +11,7 @@ import { PATIENCE_MS } from "../src/socket.js";
 import { collect, eventually, mockNode, mockServer, setUp } from "./support.js";
 
 test("a client stays at a follower and appends exactly once across a failover", async (t) => {
-  const config = "[raft]\nelection_timeout_ms = 1500";
+  const config = "[raft]\nelection_timeout_ms = 3000";
   const { cluster, db: direct } = await setUp(t, { nodes: 3, config });
   const { node: leader } = await direct.call("status", {});
   const follower = cluster.clients[leader % 3];

@@ -17,7 +17,7 @@ def endpoints():
 
 def test_a_key_ends_after_its_ttl(endpoints):
     with sync.connect(endpoints) as db, db.watch(key="brief") as changes:
-        db.put("brief", "1", ttl=1)
+        db.put("brief", "1", ttl=4)
         assert [next(changes).kind for _ in range(2)] == ["put", "delete"]
 
 

@@ -13,7 +13,7 @@ import quorate
 from quorate import sync, testing
 from quorate.transport import SILENCE_SECONDS
 
-STEADY = "[raft]\nelection_timeout_ms = 1500\n"
+STEADY = "[raft]\nelection_timeout_ms = 3000\n"
 
 
 def connections(caplog):

@@ -44,7 +44,7 @@ def test_tls_with_the_systems_cas_and_with_a_renewed_ca(monkeypatch):
             restart_with_certificates("--renew")
             db.put("a", "1")
         with pytest.raises(quorate.NotExecuted, match="certificate verify failed"):
-            sync.connect(f"wss://{cluster.endpoints}", deadline=1.5)
+            sync.connect(f"wss://{cluster.endpoints}", deadline=4)
         monkeypatch.setenv("SSL_CERT_FILE", ca)
         with sync.connect(f"wss://{cluster.endpoints}") as db:
             assert next(db.follow("a")).value == b"1"

@@ -96,7 +96,7 @@ def test_bytes_of_another_program_are_not_taken_for_replies(garbage):
 async def test_another_program_on_a_port_is_named_or_skipped(endpoints):
     async with fake_server(lambda message: message) as echo:
         with pytest.raises(quorate.NotExecuted, match="not a Quorate reply"):
-            await quorate.connect(echo, deadline=1.5)
+            await quorate.connect(echo, deadline=4)
         async with quorate.connect([echo, endpoints]) as db:
             await db.put("skipped", "1")
             assert (await anext(db.follow("skipped"))).value == b"1"

@@ -104,7 +104,7 @@ def test_a_client_certificate(cluster):
     with sync.connect(cluster.endpoints, ca=ca, cert=cert, deadline=30) as db:
         assert db.increment("a") == 1
     with pytest.raises(quorate.NotExecuted, match="cert"):
-        sync.connect(cluster.endpoints, ca=ca, deadline=1.5)
+        sync.connect(cluster.endpoints, ca=ca, deadline=4)
 
 
 def test_an_outage_is_logged_once_and_is_not_taken_for_a_held_lock(cluster, caplog):

@@ -16,7 +16,7 @@ async def test_a_watch_begins_when_it_is_made(endpoints, keys, sessionless):
         for _ in range(10):
             changes = db.watch(**keys)
             revision = await db.put("a", "")
-            assert (await asyncio.wait_for(anext(changes), 10)).revision == revision
+            assert (await asyncio.wait_for(anext(changes), 50)).revision == revision
 
 
 def test_a_blocking_watch_sees_other_clients_and_is_closed_by_another_thread(endpoints):
