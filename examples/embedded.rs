@@ -12,7 +12,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("config.toml");
-    std::fs::write(&file, include_str!("embedded.toml"))?;
+    std::fs::write(&file, on_free_ports(include_str!("embedded.toml")))?;
     let program = std::env::current_exe()?;
     let copy = |id| Command::new(&program).arg(&file).arg(id).kill_on_drop(true).spawn();
     let mut copies = [copy("2")?, copy("3")?];
@@ -28,4 +28,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     println!("one of three copies was killed, and 1,000 increments counted exactly 1,000");
     Ok(())
+}
+
+/// Lets the example run beside other clusters on this machine.
+fn on_free_ports(config: &str) -> String {
+    let free = || quorate_harness::free_addresses(1).concat();
+    let moved = |part: &str| if part.starts_with("127.0.0.1:") { free() } else { part.to_owned() };
+    config.split('"').map(moved).collect::<Vec<_>>().join("\"")
 }

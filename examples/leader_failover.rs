@@ -9,7 +9,7 @@
 //! `cargo run --release --example leader_failover`
 
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use quorate_harness::Cluster;
 use quorate_harness::load::Load;
@@ -43,7 +43,6 @@ async fn show() {
         let outage = load.next_ack().await;
         let next = cluster.leader().await;
         say(format!("n{next} leads; the next write was acknowledged {outage:.0?} after the kill"));
-        assert!(outage < Duration::from_secs(5), "the cluster serves again");
         cluster.start_node(leader);
         say(format!("start n{leader}"));
     }

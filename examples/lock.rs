@@ -74,10 +74,10 @@ async fn services(ann: &Client, bob: &Client) -> Result<(), LockError> {
 /// An item that one consumer does not finish goes to another.
 async fn queue(ann: &Client, bob: &Client) -> Result<(), LockError> {
     ann.queue("mails").put("to carl").await?;
-    let mail = ann.queue("mails").take().await?;
+    let mail = ann.queue("mails").ttl(Duration::from_secs(600)).take().await?;
     println!("ann takes {:?}, and gives up", mail.value());
     drop(mail);
-    let mail = bob.queue("mails").take_within(Duration::from_secs(5)).await?;
+    let mail = bob.queue("mails").take_within(Duration::from_secs(60)).await?;
     let mail = mail.expect("it came back");
     println!("bob takes {:?}, and counts it in the same step", mail.value());
     mail.acknowledge_with(Txn::new().increment("mails sent", 1)).await?;

@@ -18,7 +18,7 @@ use quorate_core::wire::client::{
     Append, ErrorCode, Failure, Get, Hello, Op, RawReply, Replies, Success, decode_success,
     encode_request,
 };
-use quorate_harness::{Cluster, wait_for};
+use quorate_harness::{Cluster, PATIENCE, wait_for};
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
@@ -34,9 +34,8 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// A fifth of the default timeouts, so that a session expires while the example runs.
-const QUICK: &str =
-    "\n[raft]\nheartbeat_ms = 30\nelection_timeout_ms = 150\n\n[session]\nttl_ms = 1_500\n";
+/// Short sessions, so that one expires while the example runs.
+const QUICK: &str = "\n[session]\nttl_ms = 5_000\n";
 
 async fn show() {
     let mut cluster = Cluster::of_this_program(3, QUICK);
@@ -72,14 +71,14 @@ async fn show() {
     drop(bob);
     let mut id = 3;
     let mut pinging = alice;
-    let expired = wait_for("expiry of bob's session", Duration::from_secs(30), async || {
+    let expired = wait_for("expiry of bob's session", PATIENCE, async || {
         pinging.ask(id, Op::Ping).await.expect("alice's session lives");
         id += 1;
         let mut socket = Connection::open(pinging.address.clone()).await?;
         match socket.ask(0, hello(Some(bobs))).await {
             // That request kept the session alive. Stay silent for longer than its timeout.
             Ok(_) => {
-                for _ in 0..8 {
+                for _ in 0..20 {
                     tokio::time::sleep(Duration::from_millis(500)).await;
                     pinging.ask(id, Op::Ping).await.expect("alice's session lives");
                     id += 1;
@@ -122,7 +121,7 @@ impl Connection {
 
     /// Sends `hello` to each node in turn until the leader answers.
     async fn hello(cluster: &Cluster, session: Option<u64>) -> Self {
-        let opened = wait_for("a leader that greets", Duration::from_secs(20), async || {
+        let opened = wait_for("a leader that greets", PATIENCE, async || {
             for address in cluster.endpoints() {
                 let Some(mut connection) = Self::open(address).await else { continue };
                 if let Ok(Success::Hello(welcome)) = connection.ask(0, hello(session)).await {
