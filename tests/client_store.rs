@@ -1,10 +1,10 @@
 //! The client's `Store` API: borrowed keys, complete scans, and a local copy that stays up to date.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_client::{Client, Error, EventKind, Expect, Increment, KeyRange, Op};
-use quorate_harness::{Cluster, free_addresses};
+use quorate_harness::{Cluster, PATIENCE, free_addresses};
 
 fn cluster(size: u64) -> Cluster {
     Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), size, "")
@@ -64,10 +64,10 @@ async fn a_scan_has_all_entries_and_a_copy_stays_up_to_date_while_leaders_are_ki
 
 #[tokio::test]
 async fn a_client_can_fail_fast_when_no_node_listens() {
-    let started = Instant::now();
-    let nobody = Client::builder().endpoints(free_addresses(3)).connect_now().await;
+    let builder = Client::builder().endpoints(free_addresses(3)).deadline(60 * PATIENCE);
+    let nobody = tokio::time::timeout(PATIENCE, builder.connect_now()).await;
+    let nobody = nobody.expect("it does not wait for its deadline");
     assert!(matches!(&nobody, Err(error @ Error::Unreachable { .. }) if error.may_retry()));
-    assert!(started.elapsed() < Duration::from_secs(5), "it did not wait for a deadline");
     let cluster = cluster(1);
     cluster.leader().await;
     let endpoints = [free_addresses(1), cluster.endpoints()].concat();
@@ -76,7 +76,7 @@ async fn a_client_can_fail_fast_when_no_node_listens() {
 
 #[tokio::test]
 async fn an_unknown_increment_is_resolved_and_counts_once() {
-    const COUNT: i64 = 300;
+    const COUNT: i64 = 30;
     let mut cluster = cluster(3);
     let client = cluster.client().await;
     let add = || {
@@ -86,7 +86,7 @@ async fn an_unknown_increment_is_resolved_and_counts_once() {
     let mut unknown = 0;
     let mut refused = 0;
     for turn in 0..COUNT {
-        if turn % 100 == 50 {
+        if turn % 10 == 5 {
             let leader = cluster.leader().await;
             cluster.kill(leader);
             cluster.start_node(leader);

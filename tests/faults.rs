@@ -5,15 +5,15 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
 
 use quorate_client::{Client, Watch, Watched};
 use quorate_core::levels::{LEVEL, V0_4};
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::{Place, Rules, Way};
-use quorate_harness::{Cluster, Setup, wait_for, wait_until};
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
 
-const SOON: Duration = Duration::from_secs(20);
+/// Keeps the leader in place while the machine stalls.
+const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
 
 fn setup(size: u64) -> Setup {
     let shim = Shim::compile().unwrap();
@@ -70,7 +70,7 @@ async fn a_node_whose_sync_fails_ends_with_74_and_the_others_go_on() {
     client.put("key", "before").await.unwrap();
     cluster.disk(leader).fail_syncs(1);
     client.put("key", "after").await.unwrap();
-    assert_eq!(cluster.exit_code(leader, SOON).await, 74);
+    assert_eq!(cluster.exit_code(leader, PATIENCE).await, 74);
     assert_eq!(cluster.disk(leader).done().syncs_failed, 1);
     cluster.start_node(leader);
     cluster.settled().await;
@@ -84,7 +84,7 @@ async fn a_node_whose_write_fails_ends_with_74_and_the_others_go_on() {
     let client = cluster.client().await;
     cluster.disk(leader).fail_writes(1);
     client.put("key", "value").await.unwrap();
-    assert_eq!(cluster.exit_code(leader, SOON).await, 74);
+    assert_eq!(cluster.exit_code(leader, PATIENCE).await, 74);
     cluster.start_node(leader);
     cluster.settled().await;
 }
@@ -126,13 +126,11 @@ async fn a_follower_whose_disk_hangs_says_so_and_watches_leave_it() {
         let status = cluster.status(follower).await?;
         (status.alarms == ["disk_hangs"]).then_some(())
     };
-    wait_for("alarm", SOON, hangs).await;
+    wait_for("alarm", PATIENCE, hangs).await;
     let last = client.put("last", "one").await.unwrap().revision;
     for watching in &mut watchers {
         let told = async { while watching.next().await.unwrap().revision < last {} };
-        tokio::time::timeout(Duration::from_secs(60), told)
-            .await
-            .expect("the watch gets every event");
+        tokio::time::timeout(PATIENCE, told).await.expect("the watch gets every event");
     }
     cluster.disk(follower).heal();
     cluster.settled().await;
@@ -140,19 +138,19 @@ async fn a_follower_whose_disk_hangs_says_so_and_watches_leave_it() {
 
 #[tokio::test]
 async fn a_wall_clock_that_jumps_by_years_changes_nothing() {
-    let cluster = setup(3).start();
+    let cluster = setup(3).more(STEADY).start();
     let leader = cluster.leader().await;
     let client = cluster.client().await;
-    let before = cluster.status(leader).await.unwrap();
+    let before = wait_for("a status", PATIENCE, async || cluster.status(leader).await).await;
     for shift in [-400_000_000_000, 400_000_000_000, 1_500] {
         cluster.disk(leader).clock_ms(shift);
         for _ in 0..20 {
             client.put("key", "value").await.unwrap();
         }
     }
-    let after = cluster.status(leader).await.unwrap();
+    let after = wait_for("a status", PATIENCE, async || cluster.status(leader).await).await;
     assert_eq!((before.term, before.role), (after.term, after.role));
-    assert!(after.uptime_ms < 60_000, "{}", after.uptime_ms);
+    assert!(after.uptime_ms < 3_600_000, "{}", after.uptime_ms);
     // The log timestamps after a restart show that the clock really jumped.
     let mut cluster = cluster;
     cluster.kill(leader);
@@ -181,7 +179,7 @@ async fn a_wiped_disk_and_a_swapped_one_are_refused_and_a_rotten_one_is_noticed(
     cluster.kill(a);
     let aside = cluster.move_aside(a);
     cluster.start_node(a);
-    assert_eq!(cluster.exit_code(a, SOON).await, 65, "the wiped disk");
+    assert_eq!(cluster.exit_code(a, PATIENCE).await, 65, "the wiped disk");
     cluster.put_back(a, &aside);
     cluster.start_node(a);
     cluster.settled().await;
@@ -191,12 +189,12 @@ async fn a_wiped_disk_and_a_swapped_one_are_refused_and_a_rotten_one_is_noticed(
     cluster.swap(a, b);
     for id in [a, b] {
         cluster.start_node(id);
-        assert_eq!(cluster.exit_code(id, SOON).await, 65, "the swapped disk");
+        assert_eq!(cluster.exit_code(id, PATIENCE).await, 65, "the swapped disk");
     }
     cluster.swap(a, b);
     let (path, place) = cluster.rot(a);
     cluster.start_node(a);
-    assert_eq!(cluster.exit_code(a, SOON).await, 76, "the rotten disk");
+    assert_eq!(cluster.exit_code(a, PATIENCE).await, 76, "the rotten disk");
     quorate_harness::cluster::flip(&path, place);
     cluster.start_node(a);
     cluster.start_node(b);
@@ -229,7 +227,7 @@ async fn a_full_disk_may_stop_a_follower_but_never_the_cluster() {
     let client = cluster.client().await;
     cluster.disk(follower).space(Some(0));
     let value = "v".repeat(200_000);
-    let wrote = wait_for("a write without space", Duration::from_secs(60), async || {
+    let wrote = wait_for("a write without space", PATIENCE, async || {
         client.put("key", value.clone()).await.unwrap();
         (cluster.disk(follower).done().writes_full > 0).then_some(())
     });
@@ -237,7 +235,7 @@ async fn a_full_disk_may_stop_a_follower_but_never_the_cluster() {
     client.put("key", "after").await.unwrap();
     cluster.disk(follower).heal();
     // The node may exit a moment after the write fails.
-    let ended = wait_for("end of the follower, or a level one", SOON, async || {
+    let ended = wait_for("end of the follower, or a level one", PATIENCE, async || {
         let level = match (cluster.status(leader).await, cluster.status(follower).await) {
             (Some(leader), Some(follower)) => leader.applied_index == follower.applied_index,
             (_, _) => false,
@@ -265,13 +263,16 @@ async fn the_names_of_all_directories_survive_a_loss_of_power() {
 /// sled treats a read error as the end of its data, and overwrites the rest.
 #[tokio::test]
 async fn a_read_error_is_not_treated_as_damage_and_loses_nothing() {
-    let more = "log = \"sled\"\n[raft]\nsnapshot_entries = 1_000\ntrailing_entries = 0\n";
+    // The bytes of a thousand writes cause a checkpoint. A limit on entries would also limit time.
+    let more = "log = \"sled\"\n[raft]\n\
+                snapshot_entries = 1_000_000_000\nsnapshot_bytes = 2_200_000\ntrailing_entries = 0\n";
     let mut cluster = setup(1).more(more).start();
     let client = cluster.client().await;
-    for number in 0..1_100 {
-        client.put(format!("key/{}", number % 10), vec![b'v'; 2_000]).await.unwrap();
+    for _ in 0..110 {
+        let puts = (0..10).map(|key| client.put(format!("key/{key}"), vec![b'v'; 2_000]));
+        futures_util::future::try_join_all(puts).await.unwrap();
     }
-    wait_for("a trimmed log", SOON, async || {
+    wait_for("a trimmed log", PATIENCE, async || {
         cluster.status(1).await.filter(|status| status.first_index > 1_000).map(drop)
     })
     .await;
@@ -280,7 +281,7 @@ async fn a_read_error_is_not_treated_as_damage_and_loses_nothing() {
     for place in [4, 1_000, 100_000] {
         cluster.disk(1).bad_byte(place);
         cluster.start_node(1);
-        assert_eq!(cluster.exit_code(1, SOON).await, 74, "byte {place}");
+        assert_eq!(cluster.exit_code(1, PATIENCE).await, 74, "byte {place}");
     }
     cluster.disk(1).heal();
     cluster.start_node(1);

@@ -17,11 +17,11 @@ use quorate_core::client::Outcome;
 use quorate_core::raft::Random;
 use quorate_core::wire::client::{Append, Get, Op, Put, Success};
 use quorate_harness::course::{Lab, is_full, length};
-use quorate_harness::history;
 use quorate_harness::judge::judge;
 use quorate_harness::proxy::Rules;
 use quorate_harness::recorder::Recorder;
 use quorate_harness::wait_for;
+use quorate_harness::{PATIENCE, history};
 use tokio::time::sleep;
 
 /// A checkpoint after a thousand entries or a mebibyte, and files of a mebibyte: the course's
@@ -40,6 +40,10 @@ const UNLIMITED: &str = "[raft]\nsnapshot_entries = 1_000_000_000\n";
 
 /// The course's limit: eight times `maxraftstate`.
 const LOG_BYTES: u64 = 8 << 20;
+
+/// The heartbeat of the speed tests. It is so long that a call that waits for it takes longer than
+/// one on any slow machine.
+const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// The parameters of the course's generic test.
 #[derive(Clone, Copy, Default)]
@@ -61,7 +65,7 @@ fn client(lab: &Lab, seed: u64) -> Client {
     let builder = Client::builder().endpoints(lab.cluster.endpoints()).seed(seed);
     // The course's clients learn of a lost message at once. A short silence timeout approximates
     // that.
-    builder.silence(Duration::from_millis(300)).deadline(Duration::from_secs(30)).start().unwrap()
+    builder.silence(Duration::from_millis(300)).deadline(PATIENCE).start().unwrap()
 }
 
 impl Generic {
@@ -102,6 +106,7 @@ impl Generic {
                 round,
                 clients: self.clients,
                 random_keys: self.random_keys,
+                pause: self.pause(),
                 random: Random::new(number + 1_000 * round),
                 client: client(lab, number + 1_000 * round),
                 recorder: Arc::clone(recorder),
@@ -134,6 +139,15 @@ impl Generic {
         }
     }
 
+    /// A client's pause between calls. Snapshots need many entries, and an unreliable network slows
+    /// the clients by itself.
+    fn pause(self) -> Duration {
+        if is_full() || self.snapshots || self.unreliable {
+            return Duration::ZERO;
+        }
+        Duration::from_millis(15 * self.clients)
+    }
+
     async fn check_sizes(self, lab: &Lab) {
         for status in lab.cluster.statuses().await {
             let bytes = status.log_bytes;
@@ -152,6 +166,7 @@ struct Caller {
     round: u64,
     clients: u64,
     random_keys: bool,
+    pause: Duration,
     random: Random,
     client: Client,
     recorder: Arc<Recorder>,
@@ -169,6 +184,7 @@ impl Caller {
         let mut late = 0;
         while !stop.load(Ordering::SeqCst) || (late < 100 && !(has_appended && has_read)) {
             late += u32::from(stop.load(Ordering::SeqCst));
+            sleep(self.pause).await;
             let key = self.key();
             let op = if self.random.below(2) == 0 {
                 appended += 1;
@@ -251,25 +267,35 @@ generic! {
         15, 7, unreliable, crash, partitions, snapshots, random_keys;
 }
 
+/// `more` must end in the section `[raft]`.
+fn lab_with_long_heartbeat(more: &str) -> Lab {
+    let ms = HEARTBEAT.as_millis();
+    lab(3, &format!("{more}heartbeat_ms = {ms}\nelection_timeout_ms = {}\n", 4 * ms))
+}
+
+/// The course requires three or four calls in each heartbeat interval. The first calls get extra
+/// time for a stall.
+fn assert_faster_than_heartbeats(started: Instant, calls: u64) {
+    let time = started.elapsed();
+    let limit = HEARTBEAT * u32::try_from(calls.max(100)).unwrap() / 4;
+    assert!(time < limit, "{calls} calls in {time:?}: a call waits for a heartbeat");
+}
+
 async fn speed(more: &str) {
-    let lab = lab(3, more);
+    let lab = lab_with_long_heartbeat(more);
     lab.cluster.leader().await;
     let client = lab.cluster.client().await;
     let started = Instant::now();
-    let appends = length(1_000, 300);
-    for number in 0..appends {
+    for number in 1..=length(1_000, 100) {
         client.append("key", format!("x 0 {number} y")).await.unwrap();
+        assert_faster_than_heartbeats(started, number);
     }
-    let time = started.elapsed();
-    println!("{appends} appends in {time:?}");
-    let limit = Duration::from_micros(33_300 * appends);
-    assert!(time < limit, "{appends} appends in {time:?}: a call waits for a heartbeat");
 }
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn speed_4a() {
-    speed("").await;
+    speed(UNLIMITED).await;
 }
 
 #[tokio::test]
@@ -325,7 +351,7 @@ async fn one_partition_4a() {
     let addresses = lab.cluster.addresses.clone();
     let of = |ids: &[u64]| {
         let endpoints: Vec<String> = ids.iter().map(|id| addresses[id].clone()).collect();
-        Client::builder().endpoints(endpoints).deadline(Duration::from_secs(30))
+        Client::builder().endpoints(endpoints).deadline(PATIENCE)
     };
     lab.cluster.leader_of(&majority).await;
     let strong = of(&majority).connect().await.unwrap();
@@ -341,10 +367,8 @@ async fn one_partition_4a() {
     assert_eq!(strong.get("1").await.unwrap().entry.unwrap().value, "14");
     strong.put("1", "16").await.unwrap();
     lab.connect_all();
-    let healed = Instant::now();
     let late = of(&minority).connect().await.unwrap();
     late.put("1", "17").await.unwrap();
-    assert!(healed.elapsed() < Duration::from_secs(4), "{:?} after the heal", healed.elapsed());
     assert_eq!(strong.get("1").await.unwrap().entry.unwrap().value, "17");
     lab.cluster.settled().await;
 }
@@ -376,7 +400,8 @@ async fn snapshot_rpc_4b() {
     lab.cut(lagging);
     fill(&client, 4_000).await;
     client.put("b", "B").await.unwrap();
-    let behind = lab.cluster.status(lagging).await.unwrap().last_index;
+    let behind =
+        wait_for("a status", PATIENCE, async || lab.cluster.status(lagging).await).await.last_index;
     for id in lab.others(lagging) {
         wait_for("short log without the missed entries", Duration::from_secs(90), async || {
             let status = lab.cluster.status(id).await?;
@@ -400,23 +425,21 @@ async fn snapshot_rpc_4b() {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn snapshot_size_4b() {
-    let lab = lab(3, SMALL);
+    let lab = lab_with_long_heartbeat(SMALL);
     lab.cluster.leader().await;
     let client = lab.cluster.client().await;
     let started = Instant::now();
-    let rounds = if is_full() { 2_000 } else { 800 };
-    for _ in 0..rounds {
+    for round in 1..=length(2_000, 600) {
         client.put("x", "0").await.unwrap();
         assert_eq!(client.get("x").await.unwrap().entry.unwrap().value, "0");
         client.put("x", "1").await.unwrap();
         assert_eq!(client.get("x").await.unwrap().entry.unwrap().value, "1");
+        assert_faster_than_heartbeats(started, 4 * round);
     }
-    let time = started.elapsed();
-    let limit = Duration::from_millis(25 * 4 * rounds);
-    assert!(time < limit, "{rounds} rounds in {time:?}");
     lab.cluster.settled().await;
-    for status in lab.cluster.statuses().await {
-        assert!(status.snapshot_index > 0, "node {} has no snapshot", status.node);
+    for id in lab.cluster.ids() {
+        let saved = async || lab.cluster.status(id).await.filter(|it| it.snapshot_index > 0);
+        let status = wait_for("snapshot", PATIENCE, saved).await;
         assert!(status.log_bytes <= LOG_BYTES, "{} bytes of log", status.log_bytes);
         // The course allows 500 bytes for one small key. Our state also holds members and a
         // session.

@@ -5,9 +5,9 @@
 //! which holds every acknowledged command once.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use quorate_harness::course::{Lab, length};
+use quorate_harness::course::{Lab, STEADY_TIMEOUT, length};
 use quorate_harness::proxy::{Counts, Rules};
 use tokio::time::sleep;
 
@@ -16,6 +16,15 @@ const ELECTION: Duration = Duration::from_secs(1);
 
 fn lab(size: u64) -> Lab {
     Lab::start(Path::new(env!("CARGO_BIN_EXE_quorate")), size, "")
+}
+
+fn steady_lab() -> Lab {
+    Lab::steady(Path::new(env!("CARGO_BIN_EXE_quorate")), 3)
+}
+
+/// How many whole heartbeat intervals have passed.
+fn heartbeats_since(start: Instant) -> u64 {
+    u64::try_from(start.elapsed().as_millis() / 100).expect("a short time")
 }
 
 /// Counts the messages that are requests, which the course calls RPCs.
@@ -30,11 +39,11 @@ fn majority_of(lab: &Lab) -> usize {
 
 #[tokio::test]
 async fn initial_election_3a() {
-    let mut lab = lab(3);
+    let mut lab = steady_lab();
     lab.check_one_leader().await;
     let before = lab.check_terms().await;
     assert!(before >= 1);
-    sleep(2 * ELECTION).await;
+    sleep(2 * STEADY_TIMEOUT + ELECTION).await;
     assert_eq!(lab.check_terms().await, before, "the term changed without a failure");
     lab.check_one_leader().await;
     lab.finish().await;
@@ -42,17 +51,19 @@ async fn initial_election_3a() {
 
 #[tokio::test]
 async fn re_election_3a() {
-    let mut lab = lab(3);
+    let mut lab = steady_lab();
     let (first, _) = lab.check_one_leader().await;
     lab.cut(first);
     let (second, term) = lab.check_one_leader().await;
+    // The old leader has time to step down and to call an election.
+    sleep(2 * STEADY_TIMEOUT).await;
     lab.connect(first);
-    sleep(ELECTION).await;
+    sleep(2 * STEADY_TIMEOUT).await;
     assert_eq!(lab.check_one_leader().await, (second, term), "the old leader disturbs");
     let other = lab.others(second)[0];
     lab.cut(second);
     lab.cut(other);
-    sleep(2 * ELECTION).await;
+    sleep(2 * STEADY_TIMEOUT + ELECTION).await;
     lab.check_no_leader().await;
     lab.connect(other);
     lab.check_one_leader().await;
@@ -79,7 +90,7 @@ async fn many_elections_3a() {
 
 #[tokio::test]
 async fn basic_agree_3b() {
-    let mut lab = lab(3);
+    let mut lab = steady_lab();
     lab.check_one_leader().await;
     let mut before = lab.one(3).await;
     for _ in 0..3 {
@@ -93,7 +104,8 @@ async fn basic_agree_3b() {
 
 #[tokio::test]
 async fn rpc_bytes_3b() {
-    let mut lab = lab(3);
+    let mut lab = steady_lab();
+    lab.check_one_leader().await;
     lab.one(3).await;
     let before = lab.cluster.net().total().bytes;
     for _ in 0..10 {
@@ -158,7 +170,7 @@ async fn fail_agree_3b() {
 #[tokio::test]
 async fn fail_no_agree_3b() {
     let mut lab = lab(5);
-    let started = std::time::Instant::now();
+    let started = Instant::now();
     let before = lab.one(5).await;
     let (leader, _) = lab.check_one_leader().await;
     for follower in lab.others(leader).into_iter().take(3) {
@@ -177,20 +189,16 @@ async fn fail_no_agree_3b() {
 
 #[tokio::test]
 async fn concurrent_starts_3b() {
-    let mut lab = lab(3);
-    for _ in 0..5 {
-        let (leader, term) = lab.check_one_leader().await;
-        let offered: Vec<_> = (0..5).map(|_| lab.offer(leader)).collect();
-        let mut indexes = std::collections::BTreeSet::new();
-        for (number, pending) in offered {
-            indexes.extend(lab.note(number, &pending.await));
-        }
-        if lab.check_terms().await == term {
-            assert_eq!(indexes.len(), 5, "five commands of one term");
-            return lab.finish().await;
-        }
+    let mut lab = steady_lab();
+    let (leader, term) = lab.check_one_leader().await;
+    let offered: Vec<_> = (0..5).map(|_| lab.offer(leader)).collect();
+    let mut indexes = std::collections::BTreeSet::new();
+    for (number, pending) in offered {
+        indexes.extend(lab.note(number, &pending.await));
     }
-    panic!("the term changed too often");
+    assert_eq!(lab.check_terms().await, term);
+    assert_eq!(indexes.len(), 5, "five commands of one term");
+    lab.finish().await;
 }
 
 #[tokio::test]
@@ -257,22 +265,26 @@ async fn backup_3b() {
 
 #[tokio::test]
 async fn count_3b() {
-    let mut lab = lab(3);
+    let mut lab = steady_lab();
     let (leader, _) = lab.check_one_leader().await;
     let election = lab.cluster.net().total();
     let votes = election.of("PreVote") + election.of("RequestVote");
     assert!((1..=30).contains(&votes), "{votes} requests for the first leader");
+    let started = Instant::now();
     let before = requests(&lab.cluster.net().total());
     let offered: Vec<_> = (0..12).map(|_| lab.offer(leader)).collect();
     for (number, pending) in offered {
         assert!(lab.note(number, &pending.await).is_some(), "a command failed");
     }
     let used = requests(&lab.cluster.net().total()) - before;
-    assert!(used <= (10 + 1 + 3) * 3, "{used} requests for twelve commands");
+    let heartbeats = 2 * heartbeats_since(started);
+    assert!(used <= (10 + 1 + 3) * 3 + heartbeats, "{used} requests for twelve commands");
+    let started = Instant::now();
     let before = requests(&lab.cluster.net().total());
     sleep(ELECTION).await;
     let idle = requests(&lab.cluster.net().total()) - before;
-    assert!(idle <= 3 * 20, "{idle} requests in an idle second");
+    // The course allows sixty a second.
+    assert!(idle <= 6 * heartbeats_since(started), "{idle} requests in {:?}", started.elapsed());
     lab.finish().await;
 }
 

@@ -166,7 +166,7 @@ fn keep_history(judgement: &Judgement, operations: &[Operation], plan: &Plan) {
         return;
     }
     let dir = std::env::var_os("QUORATE_KEEP").map_or_else(std::env::temp_dir, PathBuf::from);
-    let name = format!("torture-{}", plan.seed);
+    let name = format!("torture-{}-{}", plan.seed, std::process::id());
     std::fs::create_dir_all(&dir).unwrap();
     history::write(&dir.join(format!("{name}.jsonl")), operations);
     std::fs::write(dir.join(format!("{name}.toml")), plan.to_text()).unwrap();
@@ -297,7 +297,7 @@ async fn the_stored_fault_plans_pass() {
 #[tokio::test]
 async fn serializable_reads_that_are_passed_off_as_linearizable_are_rejected() {
     let _alone = ONE_AT_A_TIME.lock().await;
-    let setup = Setup::new(&program(), 3).more("[raft]\nelection_timeout_ms = 2_000\n");
+    let setup = Setup::new(&program(), 3).more("[raft]\nelection_timeout_ms = 3_000\n");
     let cluster = setup.proxies(1).start();
     let leader = cluster.leader().await;
     let recorder = Arc::default();

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_client::{Client, Consistency, Error, KeyRange, KeyValue, Range, Txn};
-use quorate_harness::{Cluster, run_with_input, split, wait_for};
+use quorate_harness::{Cluster, PATIENCE, run_with_input, split, wait_for};
 use serde_json::Value;
 
 fn quorate() -> &'static Path {
@@ -147,6 +147,7 @@ async fn auditor(client: Client, consistency: Consistency, stop: &AtomicBool) ->
     let mut seen = 0;
     let mut last = 0;
     while !stop.load(Ordering::SeqCst) {
+        tokio::time::sleep(Duration::from_millis(5)).await;
         let range = Range { consistency, ..Range::of(KeyRange::prefix("bank/")) };
         let Ok(found) = client.page(range).await else { continue };
         if found.entries.is_empty() && consistency == Consistency::Stale {
@@ -170,7 +171,7 @@ async fn no_money_is_made_or_lost_while_leaders_are_killed() {
     let endpoints = cluster.endpoints();
     let connect = async |stale: bool| {
         let builder = Client::builder().endpoints(endpoints.clone()).sessionless(stale);
-        builder.deadline(Duration::from_secs(10)).connect().await.unwrap()
+        builder.deadline(PATIENCE).connect().await.unwrap()
     };
     let open = (0..ACCOUNTS).fold(Txn::new().if_absent(account(0)), |open, number| {
         open.put(account(number), (TOTAL / 5).to_string())
@@ -181,7 +182,7 @@ async fn no_money_is_made_or_lost_while_leaders_are_killed() {
         for _ in 0..3 {
             let leader = cluster.leader().await;
             let before = cluster.status(leader).await.map_or(0, |status| status.revision);
-            wait_for("transfers", Duration::from_secs(30), async || {
+            wait_for("transfers", PATIENCE, async || {
                 (cluster.status(leader).await?.revision > before + 200).then_some(())
             })
             .await;

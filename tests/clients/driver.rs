@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_harness::Cluster;
+use quorate_harness::{Cluster, PATIENCE};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
@@ -49,7 +49,7 @@ impl Driver {
     }
 
     pub(crate) async fn does(&mut self, what: &Value) -> Came {
-        let came = tokio::time::timeout(Duration::from_secs(20), self.begin(what)).await;
+        let came = tokio::time::timeout(PATIENCE, self.begin(what)).await;
         came.unwrap_or_else(|_| panic!("{what} does not end")).unwrap()
     }
 

@@ -5,9 +5,8 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use quorate_harness::{Cluster, wait_for};
+use quorate_harness::{Cluster, PATIENCE, wait_for};
 use serde_json::{Value, json};
 
 mod driver;
@@ -77,13 +76,9 @@ async fn the_javascript_client_passes_every_scenario() {
 #[tokio::test]
 #[ignore = "needs Node.js, and Python with msgpack and websockets"]
 async fn different_languages_share_locks_elections_queues_and_claims() {
-    for languages in [[RUST, python], [python, node], [node, RUST]] {
-        scenarios::play_mixed(languages).await;
-    }
+    let pairs = [[RUST, python], [python, node], [node, RUST]];
+    futures_util::future::join_all(pairs.map(scenarios::play_mixed)).await;
 }
-
-/// How long to wait for the clients to make progress.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Four programs of each language count together, while the leader is killed again and again.
 #[tokio::test]

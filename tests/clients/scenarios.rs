@@ -9,6 +9,7 @@ use quorate_harness::Cluster;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
+use tokio::task::JoinSet;
 
 use super::driver::{Came, Driver};
 use super::{Language, PATIENCE, QUICK, clients, secured};
@@ -20,6 +21,8 @@ struct Stage<'a> {
     begun: HashMap<&'a str, (oneshot::Receiver<Came>, bool)>,
     /// The address of the leader that was last killed or paused.
     failed_leader: String,
+    /// The tasks that resume paused nodes.
+    pauses: JoinSet<()>,
 }
 
 pub(crate) fn all() -> Vec<Value> {
@@ -33,11 +36,24 @@ fn steps(scenario: &Value) -> &[Value] {
     scenario["steps"].as_array().unwrap()
 }
 
-/// Runs all scenarios in one language.
+/// Removes and returns the scenarios with a fault that begins with one of `words`.
+fn take_with(scenarios: &mut Vec<Value>, words: &[&str]) -> Vec<Value> {
+    let has_fault = |scenario: &mut Value| {
+        let mut faults = steps(scenario).iter().filter_map(|step| step["cluster"].as_str());
+        faults.any(|fault| words.iter().any(|word| fault.starts_with(word)))
+    };
+    scenarios.extract_if(.., has_fault).collect()
+}
+
+/// Runs all scenarios in one language. Those that mostly wait run beside the others, on clusters of
+/// their own.
 pub(crate) async fn play(language: Language) {
-    let (secure, plain): (Vec<_>, Vec<_>) =
+    let (secure, mut plain): (Vec<_>, Vec<_>) =
         all().into_iter().partition(|scenario| scenario["secure"] == true);
-    Stage::plain([language; 2]).await.play(&plain).await;
+    let waiting = take_with(&mut plain, &["wait", "pause client"]);
+    let pausing = take_with(&mut plain, &["pause"]);
+    let play = async |part: Vec<Value>| Stage::plain([language; 2]).await.play(&part).await;
+    tokio::join!(play(plain), play(waiting), play(pausing));
     Stage::secure(language).await.play(&secure).await;
 }
 
@@ -72,7 +88,13 @@ impl<'a> Stage<'a> {
         for driver in &mut drivers {
             driver.does(&json!([step])).await.unwrap();
         }
-        Self { cluster, drivers, begun: HashMap::new(), failed_leader: String::new() }
+        Self {
+            cluster,
+            drivers,
+            begun: HashMap::new(),
+            failed_leader: String::new(),
+            pauses: JoinSet::new(),
+        }
     }
 
     async fn play(mut self, scenarios: &'a [Value]) {
@@ -86,11 +108,12 @@ impl<'a> Stage<'a> {
             println!("-- {name}");
             for step in steps(scenario) {
                 if let Err(why) = self.passes(step).await {
-                    println!("   {step}: {why}");
+                    println!("   {name}: {step}: {why}");
                     failed.push(name);
                     break;
                 }
             }
+            while self.pauses.join_next().await.is_some() {}
             self.mend().await;
         }
         assert!(failed.is_empty(), "{} of {}: {failed:#?}", failed.len(), scenarios.len());
@@ -127,10 +150,7 @@ impl<'a> Stage<'a> {
         }
         let came = match step["end"].as_str() {
             Some(tag) => {
-                let end = tokio::time::timeout(
-                    Duration::from_secs(60),
-                    self.begun.remove(tag).unwrap().0,
-                );
+                let end = tokio::time::timeout(PATIENCE, self.begun.remove(tag).unwrap().0);
                 end.await
                     .map_err(|_| "does not end".to_owned())?
                     .map_err(|_| "the driver has ended")?
@@ -192,7 +212,7 @@ impl<'a> Stage<'a> {
         for id in self.cluster.ids().into_iter().filter(|id| (*id == leads) == leader) {
             let pid = self.cluster.pid(id);
             self.cluster.signal(id, Signal::STOP);
-            tokio::spawn(async move {
+            self.pauses.spawn(async move {
                 tokio::time::sleep(time).await;
                 rustix::process::kill_process(pid, Signal::CONT).ok();
             });

@@ -1,5 +1,5 @@
 //! Helpers for the MIT 6.5840 test scenarios. They do to real processes what the course's
-//! test harness does to goroutines, with the same limits.
+//! test harness does to goroutines, but need no minimum speed.
 //!
 //! A node that is *cut* cannot reach other nodes, but clients can still reach it. This lets a
 //! client talk to a deposed leader. Each command is a `put` to a new key.
@@ -15,9 +15,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, Setup};
 use crate::proxy::{Place, Rules, Way};
+use crate::{PATIENCE, wait_for};
 
-/// The course's limit for one agreement.
-const AGREEMENT_TIME: Duration = Duration::from_secs(10);
+/// The election timeout of [`Lab::steady`].
+pub const STEADY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long to wait before retrying an agreement.
 const TRY_TIME: Duration = Duration::from_secs(2);
@@ -44,6 +45,8 @@ pub struct Lab {
     cut: BTreeSet<u64>,
     clients: BTreeMap<u64, Client>,
     commands: u64,
+    /// How long a command may take.
+    try_time: Duration,
     /// Commands that were acknowledged.
     acked: BTreeSet<u64>,
 }
@@ -65,8 +68,17 @@ impl Lab {
             cut: BTreeSet::new(),
             clients: BTreeMap::new(),
             commands: 0,
+            try_time: TRY_TIME,
             acked: BTreeSet::new(),
         }
+    }
+
+    /// Starts a cluster for a scenario that counts terms, entries or messages. A stall of the
+    /// machine causes no election there, and no command is given up.
+    #[must_use]
+    pub fn steady(program: &Path, size: u64) -> Self {
+        let more = format!("[raft]\nelection_timeout_ms = {}\n", STEADY_TIMEOUT.as_millis());
+        Self { try_time: PATIENCE, ..Self::start(program, size, &more) }
     }
 
     /// Applies rules to every link between nodes that is not cut.
@@ -146,16 +158,12 @@ impl Lab {
     }
 
     /// Returns the newest leader among the connected nodes, and its term. Fails if a term has two
-    /// leaders, or if there is no leader for five seconds.
+    /// leaders, or if none is elected.
     pub async fn check_one_leader(&mut self) -> (u64, u64) {
         let connected = self.connected();
-        for _ in 0..10 {
-            sleep(Duration::from_millis(450 + self.random.below(100))).await;
-            if let Some(found) = self.leader_now(&connected).await {
-                return found;
-            }
-        }
-        panic!("no leader among {connected:?} in five seconds");
+        // The course's pause, in which a deposed leader hears of its successor.
+        sleep(Duration::from_millis(450 + self.random.below(100))).await;
+        wait_for("leader", PATIENCE, async || self.leader_now(&connected).await).await
     }
 
     /// The newest leader among `ids` and its term, without waiting for one.
@@ -177,13 +185,16 @@ impl Lab {
         assert_eq!(leader, None, "a leader without a quorum");
     }
 
-    /// The term on which the connected nodes agree.
+    /// Waits until the connected nodes agree on a term, and returns it.
     pub async fn check_terms(&mut self) -> u64 {
         let connected = self.connected();
-        let statuses = self.cluster.statuses_of(&connected).await;
-        let terms: BTreeSet<u64> = statuses.iter().map(|status| status.term).collect();
-        assert_eq!(terms.len(), 1, "nodes disagree on the term");
-        terms.into_iter().next().unwrap_or(0)
+        wait_for("common term", PATIENCE, async || {
+            let statuses = self.cluster.statuses_of(&connected).await;
+            let term = statuses.first()?.term;
+            let agreeing = statuses.iter().filter(|status| status.term == term);
+            (agreeing.count() == connected.len()).then_some(term)
+        })
+        .await
     }
 
     /// Sends a command to one node, leader or not, and returns the command's number.
@@ -200,7 +211,7 @@ impl Lab {
         let address = self.cluster.addresses.get(&id).expect("a node of the cluster").clone();
         let client = self.clients.entry(id).or_insert_with(|| {
             let builder = Client::builder().endpoint(address).pinned(true);
-            builder.deadline(TRY_TIME).start().expect("there is an endpoint")
+            builder.deadline(self.try_time).start().expect("there is an endpoint")
         });
         (number, client.submit(Op::Put(put), None))
     }
@@ -212,37 +223,39 @@ impl Lab {
         Some(*index)
     }
 
-    /// Reaches one agreement: a connected node accepts a new command within ten seconds, and at
-    /// least `expected` nodes apply it. Returns its index.
+    /// Reaches one agreement: a connected node accepts a new command, and at least `expected`
+    /// nodes apply it. Returns its index.
     pub async fn one(&mut self, expected: usize) -> u64 {
         self.one_of(expected, 0).await
     }
 
     /// Like [`Lab::one`], with a value of `bytes` bytes.
     pub async fn one_of(&mut self, expected: usize, bytes: usize) -> u64 {
-        let by = Instant::now() + AGREEMENT_TIME;
+        let by = Instant::now() + PATIENCE;
         while Instant::now() < by {
             for id in self.connected() {
                 let (number, pending) = self.offer_of(id, bytes);
                 let ended = pending.await;
                 let Some(index) = self.note(number, &ended) else { continue };
-                if self.applied_by(index, expected, TRY_TIME).await {
+                if self.applied_by(index, expected, self.try_time).await {
                     return index;
                 }
             }
             sleep(Duration::from_millis(50)).await;
         }
-        panic!("no agreement of {expected} in ten seconds");
+        panic!("no agreement of {expected} within {PATIENCE:?}");
     }
 
     /// Whether `expected` nodes apply an index in time.
     pub async fn applied_by(&self, index: u64, expected: usize, within: Duration) -> bool {
         let by = Instant::now() + within;
+        let mut pause = Duration::from_millis(20);
         while Instant::now() < by {
             if self.applied(index).await >= expected {
                 return true;
             }
-            sleep(Duration::from_millis(20)).await;
+            sleep(pause).await;
+            pause = (2 * pause).min(Duration::from_millis(160));
         }
         false
     }
@@ -263,7 +276,7 @@ impl Lab {
     }
 
     async fn commit_of(&self, id: u64) -> u64 {
-        self.cluster.status(id).await.expect("the node answers").commit_index
+        wait_for("a status", PATIENCE, async || self.cluster.status(id).await).await.commit_index
     }
 
     /// Ends a test: starts and connects all nodes, then checks that they have the same state and

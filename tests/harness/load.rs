@@ -11,6 +11,11 @@ use quorate_client::{Client, Error};
 use quorate_core::wire::client::{Append, Get, Op, Success};
 use tokio::task::JoinHandle;
 
+use crate::PATIENCE;
+
+/// The pause between the writes of a session, after [`Load::slow_down`].
+const SLOW_PAUSE: Duration = Duration::from_millis(150);
+
 /// How fast a load writes, and how many tokens it puts in each key.
 #[derive(Clone, Copy, Debug)]
 struct Manner {
@@ -22,6 +27,7 @@ struct Manner {
 #[derive(Debug)]
 pub struct Load {
     stop: Arc<AtomicBool>,
+    is_slow: Arc<AtomicBool>,
     /// Writes acknowledged so far.
     pub acked: Arc<AtomicU64>,
     sessions: Vec<JoinHandle<Session>>,
@@ -55,20 +61,32 @@ impl Load {
 
     async fn start_as(manner: Manner, sessions: u64, endpoints: &[String]) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
+        let is_slow = Arc::new(AtomicBool::new(false));
         let acked = Arc::new(AtomicU64::new(0));
         let mut running = Vec::new();
         for number in 0..sessions {
             let client = Client::builder()
                 .endpoints(endpoints.to_vec())
-                .deadline(Duration::from_secs(30))
+                .deadline(PATIENCE)
                 .connect()
                 .await
-                .expect("a client within 30 s");
+                .expect("a client");
             let stop = Arc::clone(&stop);
+            let is_slow = Arc::clone(&is_slow);
             let acked = Arc::clone(&acked);
-            running.push(tokio::spawn(append_tokens(number, manner, client, stop, acked)));
+            running.push(tokio::spawn(append_tokens(number, manner, client, stop, is_slow, acked)));
         }
-        Self { stop, acked, sessions: running }
+        Self { stop, is_slow, acked, sessions: running }
+    }
+
+    /// Writes only a few times a second, which leaves the processor to other tests.
+    pub fn slow_down(&self) {
+        self.is_slow.store(true, Ordering::SeqCst);
+    }
+
+    /// Returns to the first pace, so that a fault meets writes in flight.
+    pub fn speed_up(&self) {
+        self.is_slow.store(false, Ordering::SeqCst);
     }
 
     /// The time until another write is acknowledged.
@@ -76,7 +94,7 @@ impl Load {
         let started = Instant::now();
         let before = self.acked.load(Ordering::SeqCst);
         while self.acked.load(Ordering::SeqCst) == before {
-            assert!(started.elapsed() < Duration::from_secs(30), "no write acknowledged in 30 s");
+            assert!(started.elapsed() < PATIENCE, "no write acknowledged in {PATIENCE:?}");
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         started.elapsed()
@@ -114,11 +132,13 @@ async fn append_tokens(
     Manner { pause, tokens_per_key }: Manner,
     client: Client,
     stop: Arc<AtomicBool>,
+    is_slow: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
 ) -> Session {
     let key = format!("ledger/{number}");
     let mut session = Session { key, tokens_per_key, sent: 0, acked: vec![], unknown: vec![] };
     while !stop.load(Ordering::SeqCst) {
+        let pause = if is_slow.load(Ordering::SeqCst) { SLOW_PAUSE } else { pause };
         if !pause.is_zero() {
             tokio::time::sleep(pause).await;
         }

@@ -10,20 +10,23 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_harness::load::Load;
 use quorate_harness::proxy::Way;
-use quorate_harness::{Cluster, Setup};
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 
 mod narrow;
 
-/// The longest allowed time without an acknowledged write. It covers three election timeouts of 0.5
-/// to 1 s: for the old leader to step down, for the others to notice, and for a split vote. That is
-/// doubled to allow for a busy machine.
-const WITHIN: Duration = Duration::from_secs(6);
-/// How long the cluster is observed after the cut.
-const WATCHED: Duration = Duration::from_secs(8);
+/// The pause between two looks at the cluster. Time is counted in looks that all nodes answer, so a
+/// stall of the machine does not count.
+const PAUSE: Duration = Duration::from_millis(500);
+/// How many looks in a row without an acknowledged write fail a test. They cover twice three
+/// election timeouts of 0.5 to 1 s: for the old leader to step down, for the others to notice, and
+/// for a split vote.
+const WITHIN: u32 = 12;
+/// How many looks follow the cut.
+const LOOKS: u32 = 16;
 /// The most new terms allowed: one necessary election and two split votes.
 const TERMS: u64 = 3;
 
@@ -52,8 +55,8 @@ fn only(cluster: &Cluster, nodes: &[u64], links: &[(usize, usize)]) {
 /// What was seen after the cut.
 #[derive(Debug)]
 struct Seen {
-    /// The longest time without an acknowledgement.
-    longest_gap: Duration,
+    /// The most looks in a row without an acknowledgement.
+    longest_gap: u32,
     /// How many terms began.
     terms: u64,
     /// Each observed leader and its term.
@@ -61,30 +64,24 @@ struct Seen {
 }
 
 async fn watch(cluster: &Cluster, load: &Load, before: u64) -> Seen {
-    let started = Instant::now();
-    let acked = || load.acked.load(Ordering::SeqCst);
-    let mut last = acked();
-    let mut at = started;
-    let mut longest_gap = Duration::ZERO;
+    let mut last = load.acked.load(Ordering::SeqCst);
+    let mut gap = 0;
+    let mut longest_gap = 0;
     let mut newest = before;
     let mut leaders = BTreeSet::new();
-    let mut look_at = started;
-    while started.elapsed() < WATCHED {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-        longest_gap = longest_gap.max(at.elapsed());
-        if acked() != last {
-            last = acked();
-            at = Instant::now();
-        }
-        if Instant::now() >= look_at {
-            for status in cluster.statuses().await {
-                newest = newest.max(status.term);
-                if status.role == "leader" {
-                    leaders.insert((status.term, status.node));
-                }
+    let all = async || Some(cluster.statuses().await).filter(|it| it.len() == cluster.ids().len());
+    for _ in 0..LOOKS {
+        tokio::time::sleep(PAUSE).await;
+        for status in wait_for("status of every node", PATIENCE, &all).await {
+            newest = newest.max(status.term);
+            if status.role == "leader" {
+                leaders.insert((status.term, status.node));
             }
-            look_at = Instant::now() + Duration::from_millis(100);
         }
+        let acked = load.acked.load(Ordering::SeqCst);
+        gap = if acked == last { gap + 1 } else { 0 };
+        longest_gap = longest_gap.max(gap);
+        last = acked;
     }
     Seen { longest_gap, terms: newest - before, leaders }
 }
@@ -94,11 +91,13 @@ async fn watch(cluster: &Cluster, load: &Load, before: u64) -> Seen {
 async fn lives_on(name: &str, size: u64, cut: impl FnOnce(&Cluster, &[u64])) -> Seen {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
     let cluster = Setup::new(program, size).proxies(1).start();
-    let nodes = cast(&cluster).await;
+    cluster.leader().await;
     let load = Load::start(4, &cluster.endpoints()).await;
     load.next_ack().await;
-    let term = cluster.status(nodes[0]).await.unwrap().term;
+    let nodes = cast(&cluster).await;
+    let term = wait_for("a status", PATIENCE, async || cluster.status(nodes[0]).await).await.term;
     cut(&cluster, &nodes);
+    load.slow_down();
     let seen = watch(&cluster, &load, term).await;
     println!("{name}: {seen:?}, the leader was {} of term {term}", nodes[0]);
     assert!(seen.longest_gap < WITHIN, "{name}: {seen:?}");

@@ -1,14 +1,11 @@
 //! Links on which one entry takes longer than an election timeout.
 
 use std::path::Path;
-use std::time::Duration;
 
 use quorate_core::wire::client::{ErrorCode, Get, Op, Put, Status};
 use quorate_harness::bare::Socket;
 use quorate_harness::proxy::{Rules, Way};
-use quorate_harness::{Cluster, Setup, wait_for};
-
-const SOON: Duration = Duration::from_secs(30);
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 
 struct Narrow {
     cluster: Cluster,
@@ -41,7 +38,7 @@ impl Narrow {
     }
 
     async fn status(&self) -> Status {
-        self.cluster.status(self.leader).await.unwrap()
+        wait_for("a status", PATIENCE, async || self.cluster.status(self.leader).await).await
     }
 
     async fn resume(&self) -> Socket {
@@ -51,7 +48,7 @@ impl Narrow {
     /// Waits until a value of this size is on its way to a follower.
     async fn wait_until_sent(&self, bytes: u64) {
         let is_sent = |way: &Way| self.cluster.net().counts(*way).bytes > bytes;
-        wait_for("the append", SOON, async || self.ways().into_iter().find(is_sent)).await;
+        wait_for("the append", PATIENCE, async || self.ways().into_iter().find(is_sent)).await;
     }
 
     /// Checks that a value of this size has crossed each link once.
@@ -116,7 +113,7 @@ async fn a_leader_whose_heartbeats_pass_while_its_entries_are_stuck_is_replaced(
     for socket in [&mut narrow.socket, &mut again] {
         assert_eq!(socket.reply(1).await.unwrap_err().code, ErrorCode::UnknownOutcome);
     }
-    wait_for("another leader", SOON, async || {
+    wait_for("another leader", PATIENCE, async || {
         let leader = narrow.cluster.status(narrow.leader % 3 + 1).await?.leader?;
         (leader.id.0 != narrow.leader).then_some(())
     })

@@ -12,8 +12,6 @@ use tokio_tungstenite::tungstenite::Message;
 
 use super::*;
 
-const LONG: Duration = Duration::from_secs(600);
-
 /// A relay in front of a node. It holds back the first message that contains a word.
 struct Detour {
     address: String,
@@ -148,7 +146,7 @@ async fn leased(direct: &Client) -> Vec<KeyValue> {
 
 async fn leased_reach(direct: &Client, count: usize) -> Vec<KeyValue> {
     let found = async || Some(leased(direct).await).filter(|found| found.len() == count);
-    wait_for("the places and claims", Duration::from_secs(60), found).await
+    wait_for("the places and claims", PATIENCE, found).await
 }
 
 async fn set_up(cluster: &Cluster, word: &'static str) -> (Client, Detour, Client) {

@@ -7,11 +7,8 @@ use tokio::time::timeout;
 use super::commands::output;
 use super::*;
 
-/// A time to live that never ends within a test.
-const LONG: Duration = Duration::from_secs(600);
-
 async fn line_of(client: &Client, length: usize) {
-    wait_for("the line's length", 30 * SHORT, async || {
+    wait_for("the line's length", PATIENCE, async || {
         (client.lock("job").contenders().await.ok()?.len() == length).then_some(())
     })
     .await;
@@ -116,8 +113,7 @@ async fn a_future_that_is_dropped_at_any_step_leaves_nothing() {
 async fn waiting_and_leaving_outlast_an_outage() {
     let mut cluster = cluster(1);
     let client = cluster.client().await;
-    let hasty =
-        Client::builder().endpoints(cluster.endpoints()).deadline(2 * SHORT).start().unwrap();
+    let hasty = Client::builder().endpoints(cluster.endpoints()).deadline(MEDIUM).start().unwrap();
     let held = hasty.lock("job").ttl(LONG).acquire().await.unwrap();
     let lock = hasty.lock("job").ttl(SHORT);
     let waiter = tokio::spawn(async move { lock.acquire().await });
@@ -128,7 +124,7 @@ async fn waiting_and_leaving_outlast_an_outage() {
     held.release().await.unwrap_err();
     hasty.put("round trip", "x").await.unwrap_err();
     cluster.start_node(1);
-    let held = timeout(30 * SHORT, waiter).await.unwrap().unwrap();
+    let held = timeout(PATIENCE, waiter).await.unwrap().unwrap();
     assert!(held.is_ok(), "{held:?}");
 }
 
@@ -159,6 +155,6 @@ async fn a_taker_and_a_holder_read_again_after_compaction() {
     output(&cluster, &["put", "a", "x"]);
     output(&cluster, &["put", "b", "x"]);
     output(&cluster, &["compact", &(held.fence() + 3).to_string()]);
-    assert_eq!(timeout(20 * SHORT, taking).await.unwrap().unwrap().value(), "x");
-    timeout(20 * SHORT, held.lost()).await.unwrap();
+    assert_eq!(timeout(PATIENCE, taking).await.unwrap().unwrap().value(), "x");
+    timeout(PATIENCE, held.lost()).await.unwrap();
 }

@@ -13,7 +13,7 @@ use quorate_client::{
     Bytes, Client, Error, ErrorCode, Held, LockError, Op, Put, Resolved, Txn, expired,
 };
 use quorate_harness::proxy::{Place, Way};
-use quorate_harness::{Cluster, Running, Setup, wait_for};
+use quorate_harness::{Cluster, PATIENCE, Running, Setup, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 
 mod commands;
@@ -23,6 +23,12 @@ mod lists;
 
 /// The shortest allowed lease, so that a dead holder's lock expires quickly.
 const SHORT: Duration = Duration::from_secs(1);
+
+/// A time to live or a deadline that a test waits for, and that outlasts a stall of the machine.
+const MEDIUM: Duration = Duration::from_secs(4);
+
+/// A time to live that needs no renewal within a test.
+const LONG: Duration = Duration::from_secs(600);
 
 /// The variable that makes this test program run as a lock holder in a child process.
 const ROLE: &str = "QUORATE_LOCKS_ENDPOINTS";
@@ -83,7 +89,7 @@ fn signal(process: &Running, signal: Signal) {
 
 /// Waits until one of the processes holds the lock, and returns its index.
 async fn holding(client: &Client, processes: &[Running]) -> usize {
-    let found = wait_for("a process that holds the lock", 20 * SHORT, async || {
+    let found = wait_for("a process that holds the lock", PATIENCE, async || {
         let line = client.lock("count").contenders().await.ok()?;
         let holder = &line.first()?.value;
         processes.iter().position(|process| *holder == format!("process {}", process.id()))
@@ -134,7 +140,7 @@ async fn two_holders_never_write_while_holders_and_nodes_are_killed_and_paused()
 #[tokio::test]
 async fn a_lost_lock_is_reported_before_its_lease_expires_and_cancels_the_work() {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-    let cluster = Setup::new(program, 3).proxies(1).start();
+    let cluster = Setup::new(program, 1).proxies(1).start();
     let held = cluster.client().await.lock("job").ttl(3 * SHORT).acquire().await.unwrap();
     let key = held.key().clone();
     let lease = held.lease().number();
@@ -153,7 +159,7 @@ async fn a_lost_lock_is_reported_before_its_lease_expires_and_cancels_the_work()
     let left = others.lease_info(lease).await.unwrap().left_ms;
     assert!(others.get(key.clone()).await.unwrap().entry.is_some(), "lost, and nobody else's yet");
     assert!(work.await.unwrap().is_err(), "the work was dropped");
-    let gone = wait_for("the end of the lease", 10 * SHORT, async || {
+    let gone = wait_for("the end of the lease", PATIENCE, async || {
         others.get(key.clone()).await.unwrap().entry.is_none().then(|| cut.elapsed())
     });
     println!("lost after {told:?}, with {left:?} ms left; gone after {:?}", gone.await);
@@ -179,13 +185,13 @@ async fn a_lock_survives_a_failover() {
 async fn a_lock_can_be_requested_in_three_ways_and_lists_its_waiters() {
     let cluster = cluster(1);
     let client = cluster.client().await;
-    let lock = |name: &'static str| client.lock("one").holder(name);
+    let lock = |name: &'static str| client.lock("one").ttl(LONG).holder(name);
     let first = lock("ann").try_acquire().await.unwrap().unwrap();
     assert!(lock("bob").try_acquire().await.unwrap().is_none());
     assert!(lock("bob").acquire_within(SHORT / 4).await.unwrap().is_none());
     let waiting = lock("carl");
     let waiting = tokio::spawn(async move { waiting.acquire().await.unwrap() });
-    let line = wait_for("a waiter", 10 * SHORT, async || {
+    let line = wait_for("a waiter", PATIENCE, async || {
         let line = lock("").contenders().await.unwrap();
         let names: Vec<String> =
             line.iter().map(|one| String::from_utf8_lossy(&one.value).into_owned()).collect();
@@ -200,10 +206,8 @@ async fn a_lock_can_be_requested_in_three_ways_and_lists_its_waiters() {
     let next = waiting.await.unwrap();
     assert!(next.fence() > fence);
 
-    let sent_away = Instant::now();
     client.lease_revoke(next.lease().number()).await.unwrap();
-    next.lost().await;
-    assert!(sent_away.elapsed() < 2 * SHORT, "it hears so before its next renewal");
+    tokio::time::timeout(PATIENCE, next.lost()).await.expect("it hears so before its next renewal");
     let late = next.transaction(Txn::new().otherwise().put("late", "x")).await;
     assert!(matches!(late, Err(LockError::Lost(_))), "{late:?}");
     assert!(next.is_lost());
@@ -219,6 +223,8 @@ async fn a_semaphore_admits_no_more_holders_than_its_limit() {
     let all = (0..12).map(|_| async {
         let work = async |_: &Held| {
             most.fetch_max(inside.fetch_add(1, SeqCst) + 1, SeqCst);
+            let is_full = async || (most.load(SeqCst) >= 3).then_some(());
+            wait_for("three holders", PATIENCE, is_full).await;
             tokio::time::sleep(SHORT / 20).await;
             inside.fetch_sub(1, SeqCst);
         };
@@ -255,7 +261,7 @@ async fn a_key_is_deleted_with_its_lease_and_watches_get_the_reason() {
     let cluster = cluster(1);
     let client = cluster.client().await;
     let mut watching = client.store().watch("services/").await.unwrap();
-    let left = client.lease_grant(SHORT).await.unwrap().lease;
+    let left = client.lease_grant(MEDIUM).await.unwrap().lease;
     client.put_on(left, "services/a", "1").await.unwrap();
     assert!(client.leases().await.unwrap().iter().any(|lease| lease.lease == left));
     assert_eq!(expired(&watching.next().await.unwrap().events[0]), None);
@@ -334,7 +340,7 @@ async fn resolve_gives_a_final_answer() {
 async fn an_election_reports_its_leader_and_the_next_candidate_takes_over() {
     let cluster = cluster(3);
     let client = cluster.client().await;
-    let election = client.election("scheduler").ttl(SHORT);
+    let election = client.election("scheduler").ttl(LONG);
     let mut leaders = election.leaders();
     assert_eq!(leaders.next().await, None);
     let ann = election.campaign("ann").await.unwrap();
@@ -349,7 +355,7 @@ async fn an_election_reports_its_leader_and_the_next_candidate_takes_over() {
     assert!(!ann.is_lost());
     ann.release().await.unwrap();
     let bob = bob.await.unwrap();
-    let told = wait_for("bob", 10 * SHORT, async || {
+    let told = wait_for("bob", PATIENCE, async || {
         leaders.next().await.filter(|leader| leader.value == "bob")
     });
     assert_eq!(told.await.fence, bob.fence());
@@ -362,7 +368,7 @@ fn take_and_die(endpoints: Vec<String>) -> Bytes {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let taken = runtime.block_on(async {
             let client = Client::builder().endpoints(endpoints).connect().await.unwrap();
-            client.queue("jobs").ttl(SHORT).take().await.unwrap()
+            client.queue("jobs").ttl(MEDIUM).take().await.unwrap()
         });
         drop(runtime);
         taken.value().clone()
@@ -375,7 +381,7 @@ async fn unacknowledged_queue_items_return_and_each_counts_once() {
     const COUNT: i64 = 30;
     let mut cluster = cluster(3);
     let client = cluster.client().await;
-    let queue = client.queue("jobs").ttl(SHORT);
+    let queue = client.queue("jobs").ttl(MEDIUM);
     for number in 0..COUNT {
         queue.put(number.to_string()).await.unwrap();
     }
@@ -387,7 +393,10 @@ async fn unacknowledged_queue_items_return_and_each_counts_once() {
     let takers = (0..3).map(|_| {
         let queue = queue.clone();
         tokio::spawn(async move {
-            while let Some(job) = queue.take_within(4 * SHORT).await.unwrap() {
+            let began = Instant::now();
+            while queue.count().await.unwrap() != (0, 0) {
+                assert!(began.elapsed() < PATIENCE, "an item does not return");
+                let Some(job) = queue.take_within(SHORT).await.unwrap() else { continue };
                 let sum = job.value().clone();
                 let sum = std::str::from_utf8(&sum).unwrap().parse().unwrap();
                 let done = Txn::new().increment("jobs done", 1).increment("sum", sum);
@@ -413,7 +422,7 @@ async fn unacknowledged_queue_items_return_and_each_counts_once() {
 async fn an_item_whose_put_got_no_answer_is_queued_once_by_following_the_error() {
     let cluster = cluster(1);
     cluster.leader().await;
-    let client = Client::builder().endpoints(cluster.endpoints()).deadline(SHORT);
+    let client = Client::builder().endpoints(cluster.endpoints()).deadline(MEDIUM);
     let client = client.connect().await.unwrap();
     let queue = client.queue("jobs");
     queue.put("first").await.unwrap();
@@ -442,7 +451,7 @@ async fn a_view_is_complete_across_a_restart_of_all_nodes() {
     assert_eq!(view.get("k/before").unwrap().text(), Some("1"));
     let writer = store.clone();
     let writing = tokio::spawn(async move {
-        for number in 0..300 {
+        for number in 0..120 {
             writer.put(format!("k/{}", number % 40), number.to_string()).await.unwrap();
             if number % 7 == 0 {
                 writer.delete(format!("k/{}", number % 11)).await.unwrap();

@@ -4,21 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
 
 use quorate_core::raft::Random;
 use quorate_harness::bare::http;
-use quorate_harness::{Running, free_addresses, wait_for};
+use quorate_harness::{PATIENCE, Running, free_addresses, unique_name, wait_for};
 use tempfile::TempDir;
 
 use super::quorate;
 
-const PATIENCE: Duration = Duration::from_secs(30);
 const NO_WAIT: &[&str] = &["--set", "cluster.first_start_wait_ms=0"];
 const THREE: &[usize] = &[1, 2, 3];
 
 /// Five machines, each with a configuration file of its own.
 struct Site {
+    name: String,
     nodes: BTreeMap<usize, Running>,
     dir: TempDir,
     clients: Vec<String>,
@@ -28,7 +27,13 @@ struct Site {
 impl Site {
     fn new() -> Self {
         let dir = TempDir::new().unwrap();
-        Self { nodes: BTreeMap::new(), dir, clients: free_addresses(6), peers: free_addresses(6) }
+        Self {
+            name: unique_name(),
+            nodes: BTreeMap::new(),
+            dir,
+            clients: free_addresses(6),
+            peers: free_addresses(6),
+        }
     }
 
     /// Starts a cluster of these nodes, and waits until each has stored one key.
@@ -47,7 +52,7 @@ impl Site {
     }
 
     fn configure(&self, id: usize, list: &[usize]) {
-        let mut text = "[cluster]\nname = 'site'\n".to_owned();
+        let mut text = format!("[cluster]\nname = '{}'\n", self.name);
         text += "[storage]\nmin_free_bytes = 0\npreallocate_bytes = 1_048_576\n";
         for id in list {
             text += &format!("[[node]]\nid = {id}\ndata_dir = 'n{id}'\n");
@@ -238,7 +243,7 @@ async fn a_majority_begins_after_the_wait_and_a_late_node_does_not_wait_again() 
     site.run(1, "put order 1");
     assert!(site.log(1).contains("beginning without node 3"));
     site.kill(2);
-    site.start(3, THREE, &[]);
+    site.start(3, THREE, &["--set", "cluster.first_start_wait_ms=600000"]);
     site.has_key(3).await;
 }
 

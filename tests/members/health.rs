@@ -127,7 +127,7 @@ async fn doctor_names_recover_only_where_the_quorum_is_lost() {
 #[tokio::test]
 async fn two_clusters_are_named_before_anything_else() {
     let one = Cluster::start(quorate(), 1, "");
-    let other = Cluster::start(quorate(), 1, "");
+    let other = Setup::new(quorate(), 1).named(&one.name).start();
     for command in ["status", "doctor"] {
         let command = format!("--endpoints {},{} {command}", one.endpoint(1), other.endpoint(1));
         let (code, text) = says(&one, &command, "TWO CLUSTERS");
@@ -139,7 +139,7 @@ async fn two_clusters_are_named_before_anything_else() {
 #[tokio::test]
 async fn a_program_can_name_the_parts_of_a_status() {
     let cluster = Cluster::start(quorate(), 1, "");
-    let status = cluster.status(cluster.leader().await).await.unwrap();
+    let status = cluster.client().await.status().await.unwrap();
     let peers: &[PeerStatus] = &status.peers;
     let hash: &StateHash = &status.state_hash;
     assert!(peers.is_empty());

@@ -3,13 +3,12 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use std::path::Path;
-use std::time::Duration;
 
 use quorate_client::Client;
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{Admin, Op, Success};
 use quorate_harness::load::Load;
-use quorate_harness::{Cluster, Setup, split, wait_for};
+use quorate_harness::{Cluster, PATIENCE, Setup, split, wait_for};
 
 mod founding;
 mod health;
@@ -31,17 +30,20 @@ snapshot_entries = 1_000
 trailing_entries = 50
 ";
 
+/// A stall of the machine neither moves the leader nor ends its attempt to hand over.
+const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\ntransfer_on_stop_ms = 30_000\n";
+
 /// A client for admin requests that knows the addresses of all possible members.
 async fn operator(cluster: &Cluster) -> Client {
     let builder = Client::builder().endpoints(cluster.endpoints()).sessionless(true);
-    builder.deadline(Duration::from_secs(20)).connect().await.unwrap()
+    builder.deadline(PATIENCE).connect().await.unwrap()
 }
 
 /// Retries a request until it succeeds. A change may have to wait for the previous one, or for a
 /// leader.
 async fn admin(cluster: &Cluster, admin: Admin) {
     let last = std::cell::RefCell::new(String::new());
-    wait_for("change", Duration::from_secs(40), async || {
+    wait_for("change", PATIENCE, async || {
         let client = operator(cluster).await;
         match client.call(Op::Admin(admin.clone()), None).await {
             Ok(_) => Some(()),
@@ -123,13 +125,13 @@ async fn members_are_added_promoted_replaced_and_removed_under_load() {
 
 #[tokio::test]
 async fn leader_transfer_and_a_planned_stop_lose_no_write() {
-    let mut cluster = Cluster::start(quorate(), 3, "");
+    let mut cluster = Cluster::start(quorate(), 3, STEADY);
     let old = cluster.leader().await;
     let load = Load::start(4, &cluster.endpoints()).await;
     load.next_ack().await;
     let to = (1..=3).find(|id| *id != old).unwrap();
     admin(&cluster, Admin::TransferLeadership { to: NodeId(to) }).await;
-    wait_for("the new leader", Duration::from_secs(5), async || {
+    wait_for("the new leader", PATIENCE, async || {
         let status = cluster.status(to).await?;
         (status.role == "leader").then_some(())
     })
@@ -167,8 +169,8 @@ async fn a_removed_node_and_a_new_disk_do_not_lead_a_group_of_their_own() {
     replace(&mut cluster, 2).await;
     let members = voters(&cluster).await;
     assert_eq!(members, [1, 2, 3]);
-    let level = cluster.status(3).await.unwrap().commit_index;
-    wait_for("node 1 to know", Duration::from_secs(10), async || {
+    let level = wait_for("a status", PATIENCE, async || cluster.status(3).await).await.commit_index;
+    wait_for("node 1 to know", PATIENCE, async || {
         (cluster.status(1).await?.commit_index >= level).then_some(())
     })
     .await;
@@ -185,10 +187,10 @@ async fn a_removed_node_and_a_new_disk_do_not_lead_a_group_of_their_own() {
     cluster.net().split(&[1, 2], &[3, 4]);
     cluster.net().join(&[1], &[2]);
     cluster.start_node(2);
-    wait_for("node 2", Duration::from_secs(20), async || cluster.status(2).await).await;
+    wait_for("node 2", PATIENCE, async || cluster.status(2).await).await;
     let before = cluster.last_lines(1, usize::MAX).matches(ASKS).count();
     cluster.start_node(1);
-    wait_for("five elections", Duration::from_secs(20), async || {
+    wait_for("five elections", PATIENCE, async || {
         assert_ne!(cluster.status(1).await?.role, "leader");
         let asked = cluster.last_lines(1, usize::MAX).matches(ASKS).count();
         (asked >= before + 5).then_some(())
@@ -222,14 +224,14 @@ async fn doctor_names_the_commands_that_repair_a_cluster_whose_nodes_all_moved()
     let told: Vec<&str> = told.map(|part| part.split(';').next().unwrap().trim()).collect();
     assert_eq!(told.len(), 3, "{text}");
     for words in told {
-        wait_for("a change", Duration::from_secs(40), async || {
+        wait_for("a change", PATIENCE, async || {
             let (code, text) = cluster.quorate(&split(words)).code_and_text();
             eprintln!("{words}: {text}");
             (code == Some(0)).then_some(())
         })
         .await;
     }
-    wait_for("health", Duration::from_secs(20), async || {
+    wait_for("health", PATIENCE, async || {
         (cluster.quorate(&split("doctor")).code == Some(0)).then_some(())
     })
     .await;

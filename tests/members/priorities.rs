@@ -1,5 +1,7 @@
 //! `node.priority` on real processes.
 
+use std::time::Duration;
+
 use quorate_harness::proxy::{Delay, Rules, Way};
 
 use super::*;
@@ -13,12 +15,12 @@ fn prefer(cluster: &Cluster, id: u64) {
 
 async fn await_leader(cluster: &Cluster, id: u64) {
     let leads = async || cluster.status(id).await.filter(|it| it.role == "leader");
-    wait_for("the preferred leader", Duration::from_secs(60), leads).await;
+    wait_for("the preferred leader", PATIENCE, leads).await;
 }
 
 async fn await_status(cluster: &Cluster, text: &str) {
     let shows = async || cluster.quorate(&["status"]).out.contains(text).then_some(());
-    wait_for(text, Duration::from_secs(30), shows).await;
+    wait_for(text, PATIENCE, shows).await;
 }
 
 #[tokio::test]
@@ -27,8 +29,7 @@ async fn leadership_returns_to_a_node_by_its_own_file_unless_an_operator_chose_a
     for (id, preferred) in [(1, 2), (2, 1), (3, 3)] {
         prefer(&cluster, preferred);
         cluster.start_node(id);
-        wait_for("a started node", Duration::from_secs(30), async || cluster.status(id).await)
-            .await;
+        wait_for("a started node", PATIENCE, async || cluster.status(id).await).await;
     }
     await_leader(&cluster, 3).await;
     cluster.stop(3);
@@ -56,8 +57,8 @@ async fn a_node_that_joins_takes_over_once_it_votes() {
 
 #[tokio::test]
 async fn a_stopping_leader_hands_over_to_the_nearest_voter() {
-    let timeouts = "[raft]\nheartbeat_ms = 300\nelection_timeout_ms = 1_500\n";
-    let mut cluster = Setup::new(quorate(), 3).more(timeouts).proxies(1).prepare();
+    let timeouts = format!("{STEADY}heartbeat_ms = 300\n");
+    let mut cluster = Setup::new(quorate(), 3).more(&timeouts).proxies(1).prepare();
     let far = Rules { delay: Delay::Fixed(Duration::from_millis(100)), ..Rules::default() };
     cluster.net().set(Way::nodes(1, 3), far);
     (1..=3).for_each(|id| cluster.start_node(id));
@@ -65,7 +66,7 @@ async fn a_stopping_leader_hands_over_to_the_nearest_voter() {
     admin(&cluster, Admin::TransferLeadership { to: NodeId(1) }).await;
     cluster.settled().await;
     let measured = async || cluster.status(1).await.filter(|it| it.round_trips.len() == 2);
-    wait_for("round trips", Duration::from_secs(30), measured).await;
+    wait_for("round trips", PATIENCE, measured).await;
     cluster.stop(1);
     assert_eq!(cluster.leader_of(&[2, 3]).await, 2);
 }

@@ -1,12 +1,8 @@
 //! Commands that connect to a removed node, which still lists itself as a member.
 
-use std::time::Duration;
-
-use quorate_harness::{Cluster, Setup, wait_for, wait_until};
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
 
 use super::quorate;
-
-const WAIT: Duration = Duration::from_secs(20);
 
 /// Removes a follower that is cut off from the other nodes, so that it never learns of its removal.
 async fn with_an_unaware_node() -> (Cluster, u64) {
@@ -17,7 +13,7 @@ async fn with_an_unaware_node() -> (Cluster, u64) {
     let others = [leader, removed % 3 + 1];
     cluster.net().split(&[removed], &others);
     // A node that still knows a leader would send the commands on to it.
-    wait_for("a node without a leader", WAIT, async || {
+    wait_for("a node without a leader", PATIENCE, async || {
         cluster.status(removed).await?.leader.is_none().then_some(())
     })
     .await;
@@ -27,26 +23,20 @@ async fn with_an_unaware_node() -> (Cluster, u64) {
         let removal = cluster.quorate(&remove);
         removal.code == Some(0) || removal.err.contains("not a member")
     });
-    let status = wait_for("its status", WAIT, async || cluster.status(removed).await).await;
+    let status = wait_for("its status", PATIENCE, async || cluster.status(removed).await).await;
     assert_eq!(status.members.len(), 3);
     (cluster, removed)
 }
 
-// Both tests repeat their command, because the other nodes may miss its short deadline. The removed
-// node's list never changes, so a command that relies on it fails every time.
-
+/// Each command is repeated, because the other nodes may miss its short deadline. The removed
+/// node's list never changes, so a command that relies on it fails every time.
 #[tokio::test]
-async fn members_does_not_list_a_removed_node_that_it_connects_to() {
+async fn members_and_replace_do_not_believe_a_removed_node_that_they_connect_to() {
     let (cluster, removed) = with_an_unaware_node().await;
     wait_until("a list without the removed node", || {
         let listed = cluster.quorate(&["--endpoints", cluster.endpoint(removed), "members"]).text();
         listed.contains("2 voters") && !listed.contains(&format!("n{removed} "))
     });
-}
-
-#[tokio::test]
-async fn a_replacement_that_connects_to_the_removed_node_says_how_to_go_on() {
-    let (cluster, removed) = with_an_unaware_node().await;
     let (endpoint, id) = (cluster.endpoint(removed), removed.to_string());
     let replace = ["--endpoints", endpoint, "member", "replace", &id, "--yes"];
     wait_until("the advice to add it again", || {

@@ -21,7 +21,7 @@ mod version_0_3_0;
 mod version_0_4_0;
 mod version_0_5_0;
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = quorate_harness::PATIENCE;
 
 /// How a program reacts to each kind of error.
 fn advice(error: &Error) -> &'static str {
@@ -220,7 +220,7 @@ async fn the_watches_and_sessions_of_a_program_of_0_1_0() {
     drop(client.watch(Watch::of(Watched::Key("a".into()))).await.unwrap());
     let Connection { session, address, node, cluster: name, version, limits } =
         client.connection().await.unwrap();
-    assert!(address.is_some() && node.is_some() && name == "test" && !version.is_empty());
+    assert!(address.is_some() && node.is_some() && name == cluster.name && !version.is_empty());
     let Limits { key_bytes, value_bytes, request_bytes, window, session_ttl_ms, txn_ops } = limits;
     assert!(key_bytes < value_bytes && value_bytes < request_bytes);
     assert!(window > 0 && session_ttl_ms > 0 && txn_ops > 0);

@@ -15,15 +15,14 @@ use quorate_core::wire::client::{
 use quorate_harness::bare::{Deaf, Socket, encoded};
 use quorate_harness::json::Gateway;
 use quorate_harness::proxy::{Delay, Way};
-use quorate_harness::{Cluster, Setup, wait_for};
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 
 mod choosing;
 mod single_commands;
 mod stale_reads;
 
-const SOON: Duration = Duration::from_secs(30);
 /// Keeps the leader in place on a loaded machine.
-const STEADY: &str = "[raft]\nelection_timeout_ms = 1500\n";
+const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
 
 struct Three {
     cluster: Cluster,
@@ -54,7 +53,7 @@ impl Three {
     }
 
     async fn served(&self, session: Option<u64>, relay: Relay) -> (Socket, u64) {
-        wait_for("a welcome", SOON, async || self.greet(session, relay).await.ok()).await
+        wait_for("a welcome", PATIENCE, async || self.greet(session, relay).await.ok()).await
     }
 
     /// Delays the link between follower and leader, and waits until both have measured that.
@@ -63,7 +62,7 @@ impl Three {
         let net = self.cluster.net();
         net.change(way, |rules| rules.delay = Delay::Fixed(Duration::from_millis(60)));
         for node in [self.follower, self.leader] {
-            wait_for("a long round trip", SOON, async || {
+            wait_for("a long round trip", PATIENCE, async || {
                 self.cluster
                     .status(node)
                     .await?
@@ -126,7 +125,7 @@ async fn a_client_is_relayed_while_the_leader_is_far_and_redirected_once_it_is_c
 async fn the_client_stays_at_a_follower_and_writes_exactly_once_across_a_failover() {
     let mut three = Three::start().await;
     three.served(None, Relay::Always).await;
-    let builder = quorate_client::Client::builder().relay(true).deadline(SOON);
+    let builder = quorate_client::Client::builder().relay(true).deadline(PATIENCE);
     let endpoint = three.cluster.endpoint(three.follower).to_owned();
     let client = builder.endpoints([endpoint]).connect().await.unwrap();
     client.append("log", "a").await.unwrap();
@@ -157,6 +156,10 @@ async fn every_kind_of_request_works_through_a_follower() {
     socket.ask(9, Op::Lease(LeaseOp::Revoke(9))).await.unwrap();
     let ended = socket.ask(10, Op::Lease(LeaseOp::KeepAlive(9))).await;
     assert_eq!(ended.unwrap_err().code, ErrorCode::NotFound);
+
+    let follower = Gateway::at(&three.cluster.addresses[&three.follower]);
+    let (code, _) = follower.with("Quorate-Relay", "yes").send("PUT", "/v1/kv/a", "1").unwrap();
+    assert_eq!(code, 400, "an unknown value of the header is refused");
 
     let status = socket.ask(11, Op::Status).await.unwrap();
     assert!(matches!(status, Success::Status(status) if status.node == three.leader));
@@ -198,7 +201,12 @@ async fn a_follower_answers_a_write_before_the_leader_knows_that_it_is_committed
     three.hold_acknowledgements();
     let (_, index) = socket.ask(1, append("a")).await.unwrap().place().unwrap();
     assert_eq!(read(&mut socket, 2, Consistency::Stale).await, "a");
-    assert!(three.cluster.status(three.leader).await.unwrap().commit_index < index);
+    assert!(
+        wait_for("a status", PATIENCE, async || three.cluster.status(three.leader).await)
+            .await
+            .commit_index
+            < index
+    );
 }
 
 #[tokio::test]
@@ -213,7 +221,7 @@ async fn a_write_that_the_leader_refuses_holds_up_the_later_ones_of_its_connecti
     }
     assert_eq!(socket.ask(5, append("b")).await.unwrap_err().code, ErrorCode::Overloaded);
     three.cluster.net().heal();
-    wait_for("room in the log", SOON, async || other.ask(9, append("a")).await.ok()).await;
+    wait_for("room in the log", PATIENCE, async || other.ask(9, append("a")).await.ok()).await;
 
     let held_up = socket.ask(6, append("c")).await.unwrap_err();
     assert!(held_up.message.contains("id below"), "{held_up}");
@@ -241,19 +249,12 @@ async fn a_lagging_follower_does_not_permit_an_operator_request_by_outdated_righ
 }
 
 #[tokio::test]
-async fn an_unknown_value_of_the_relay_header_is_refused() {
-    let three = Three::start().await;
-    let follower = Gateway::at(&three.cluster.addresses[&three.follower]);
-    assert_eq!(follower.with("Quorate-Relay", "yes").send("PUT", "/v1/kv/a", "1").unwrap().0, 400);
-}
-
-#[tokio::test]
 async fn a_node_shows_life_while_a_request_is_still_arriving() {
     let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "");
     cluster.leader().await;
     let mut socket = Deaf::connect(cluster.endpoint(1)).unwrap();
-    assert!(socket.send(&encoded(&[(0, hello(Some(0), Relay::Near))]), SOON));
+    assert!(socket.send(&encoded(&[(0, hello(Some(0), Relay::Near))]), PATIENCE));
     assert!(!socket.read().unwrap().is_empty(), "the welcome");
-    socket.begin(100_000, SOON).unwrap();
+    socket.begin(100_000, PATIENCE).unwrap();
     assert!(socket.read().unwrap().is_empty());
 }

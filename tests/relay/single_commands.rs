@@ -8,13 +8,16 @@ use quorate_harness::bare::Socket;
 use quorate_harness::proxy::{Delay, Place, Way};
 use quorate_harness::{Cluster, wait_for};
 
-use super::{Relay, SOON, Three, append};
+use super::{PATIENCE, Relay, Three, append};
 
 const HELLO: &str = "quorate-hello";
 
+/// No session expires within a test.
+const LASTING: &str = "[session]\nttl_ms = 3_600_000\n";
+
 #[tokio::test]
 async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
-    let three = Three::start().await;
+    let three = Three::with_raft_settings(LASTING).await;
     three.move_apart().await;
     three.served(Some(0), Relay::Near).await;
     for node in [three.leader, three.follower] {
@@ -28,8 +31,7 @@ async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
         }
     }
     assert_eq!(three.cluster.quorate(&["get", "log"]).success().trim(), "xx");
-    // This wait is much shorter than a session's time to live, so expiry cannot explain the result.
-    wait_for("no session", SOON / 3, async || {
+    wait_for("no session", PATIENCE, async || {
         three.cluster.status(three.leader).await.filter(|status| status.sessions == 0)
     })
     .await;
@@ -37,14 +39,14 @@ async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
 
 #[tokio::test]
 async fn a_bye_that_arrives_with_the_end_of_the_connection_is_executed() {
-    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "");
+    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, LASTING);
     cluster.leader().await;
     let (mut socket, _) = Socket::in_session(cluster.endpoint(1), None).await;
     cluster.pause(1);
     socket.send(&[(1, Op::Bye)]).await;
     drop(socket);
     cluster.resume(1);
-    wait_for("no session", SOON / 3, async || {
+    wait_for("no session", PATIENCE, async || {
         cluster.status(1).await.filter(|status| status.sessions == 0)
     })
     .await;
@@ -73,11 +75,11 @@ async fn a_hello_in_the_upgrade_request_is_answered_like_any_other() {
 
 #[tokio::test]
 async fn a_hello_in_the_upgrade_request_needs_a_valid_token() {
-    let mut three = Three::start().await;
-    let client = three.cluster.client().await;
+    let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "");
+    let client = cluster.client().await;
     let secret = client.create_token("root", Grant::all(), None).await.unwrap();
-    three.cluster.show(&secret);
-    three.cluster.client().await.set_access(Mode::Require).await.unwrap();
+    cluster.show(&secret);
+    cluster.client().await.set_access(Mode::Require).await.unwrap();
     let refused = Some(ErrorCode::Unauthenticated);
     for (words, token, expected) in [
         ("sessionless, token", secret.as_str(), None),
@@ -86,7 +88,7 @@ async fn a_hello_in_the_upgrade_request_needs_a_valid_token() {
     ] {
         let bearer = format!("Bearer {token}");
         let headers = [(HELLO, words), ("authorization", bearer.as_str())];
-        let leader = three.cluster.endpoint(three.leader);
+        let leader = cluster.endpoint(1);
         let (mut socket, _) = Socket::with_headers(leader, &headers).await;
         assert_eq!(socket.ask(1, Op::Members).await.err().map(|it| it.code), expected, "{words}");
     }

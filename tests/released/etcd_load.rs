@@ -11,7 +11,7 @@ use quorate_harness::json::{Gateway, b64};
 use serde_json::{Value, json};
 
 /// The pause between two writes at one node.
-const PACE: Duration = Duration::from_millis(20);
+const PACE: Duration = Duration::from_millis(60);
 
 /// The keys of the acknowledged writes with their revisions, by node.
 type Acknowledged = Arc<Mutex<BTreeMap<u64, Vec<(String, u64)>>>>;

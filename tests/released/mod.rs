@@ -5,14 +5,13 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use quorate_core::wire::client::{Append, LeaseOp, Op, Success};
 use quorate_etcd::messages::{RangeRequest, RangeResponse};
 use quorate_harness::bare::Socket;
 use quorate_harness::grpc::{Grpc, RANGE, all_keys};
 use quorate_harness::json::b64;
-use quorate_harness::{Cluster, Setup, wait_for};
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
@@ -72,9 +71,8 @@ fn path(path: &Path) -> &str {
 fn on_copies(version: &str, name: &str, folder: &str) -> Cluster {
     let log = if folder == "sled" { "sled" } else { "segments" };
     let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-    let cluster = Setup::new(program, 3).more(&format!("log = \"{log}\"\n")).prepare();
+    let cluster = Setup::new(program, 3).named(name).more(&format!("log = \"{log}\"\n")).prepare();
     let mut text = std::fs::read_to_string(&cluster.config).unwrap();
-    text = text.replace("name = \"test\"", &format!("name = \"{name}\""));
     for id in cluster.ids() {
         let others = cluster.ids().into_iter().filter(|other| *other != id);
         let dial = others.map(|other| format!("{other} = \"{}\"", cluster.addresses_of(other).0));
@@ -205,7 +203,7 @@ async fn a_small_store_of_an_older_version_records_times_only_with_start_times()
     cluster.edit_config("[storage]\n", "[storage]\nstart_times = true\n");
     cluster.restart_all();
     let is_recorded = async || has_time(&cluster).await.then_some(());
-    wait_for("time of a write", Duration::from_secs(30), is_recorded).await;
+    wait_for("time of a write", PATIENCE, is_recorded).await;
 }
 
 /// Extracts a backup from the archive into `dir` and returns its path.

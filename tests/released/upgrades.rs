@@ -1,13 +1,13 @@
 //! Rolling upgrades and downgrades under load, with the binaries of the released versions.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use quorate_core::levels::LEVEL;
 use quorate_harness::disk::Shim;
 use quorate_harness::json::Gateway;
 use quorate_harness::load::Load;
-use quorate_harness::{Cluster, Setup, free_addresses, run, split, wait_for};
+use quorate_harness::{Cluster, PATIENCE, Setup, free_addresses, run, split, wait_for};
 use serde_json::{Value, json};
 
 use super::etcd_load::{EtcdLoad, lock_and_unlock};
@@ -22,7 +22,6 @@ pub(super) const VERSION_0_4_0: usize = 3;
 pub(super) const VERSION_0_5_0: usize = 4;
 /// The level of the first version with etcd's API.
 const WITH_ETCD: usize = 2;
-const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) fn binary(level: usize) -> PathBuf {
     let Some(commit) = COMMITS.get(level) else { return env!("CARGO_BIN_EXE_quorate").into() };
@@ -38,6 +37,7 @@ struct Upgrade {
     load: Load,
     etcd_load: EtcdLoad,
     levels: [usize; 3],
+    is_paced: bool,
 }
 
 impl Upgrade {
@@ -47,7 +47,13 @@ impl Upgrade {
 
     /// The history stays far below the 16 MiB at which a cluster begins to use level 3.
     async fn start_small(level: usize) -> Self {
-        Self::start_under(level, Load::start_light).await
+        Self::start_under(level, Load::start_light).await.paced()
+    }
+
+    /// Slows the load down, except while a node stops.
+    fn paced(self) -> Self {
+        self.load.slow_down();
+        Self { is_paced: true, ..self }
     }
 
     async fn start_under(level: usize, load: impl AsyncFnOnce(u64, &[String]) -> Load) -> Self {
@@ -56,22 +62,27 @@ impl Upgrade {
         (1..=3).for_each(|id| cluster.start_node_with(id, &old));
         let load = load(4, &cluster.endpoints()).await;
         let etcd_load = EtcdLoad::start(&cluster);
-        let upgrade = Self { cluster, load, etcd_load, levels: [level; 3] };
+        let upgrade = Self { cluster, load, etcd_load, levels: [level; 3], is_paced: false };
         upgrade.check_level().await;
         upgrade
     }
 
     async fn some_writes(&self) {
-        for _ in 0..10 {
-            self.load.next_ack().await;
-        }
+        let acked = || self.load.acked.load(Ordering::SeqCst);
+        let enough = acked() + 10;
+        wait_for("ten writes", PATIENCE, async || (acked() >= enough).then_some(())).await;
     }
 
     async fn stop(&mut self, id: u64) {
         let ask = ["status", "--safe-to-stop", &id.to_string(), "--wait", "30s"];
         self.cluster.quorate(&ask).success();
+        self.load.speed_up();
+        self.some_writes().await;
         assert_eq!(self.cluster.stop(id), Some(0));
         self.some_writes().await;
+        if self.is_paced {
+            self.load.slow_down();
+        }
     }
 
     async fn resume(&mut self, id: u64, level: usize) {
@@ -154,6 +165,10 @@ async fn upgrade_in_each_order(level: usize) {
     // 0 is the first leader.
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [2, 0, 1], [1, 2, 0], [2, 1, 0]] {
         let mut upgrade = Upgrade::start(level).await;
+        // One order at full speed also covers a long history.
+        if order != [0, 1, 2] {
+            upgrade = upgrade.paced();
+        }
         let leader = upgrade.cluster.leader().await;
         for offset in order {
             upgrade.replace((leader - 1 + offset) % 3 + 1, TODAY).await;
@@ -267,7 +282,7 @@ async fn version_0_4_0_has_no_clock_to_compare_and_its_doctor_reports_those_of_n
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binaries that tests/released/build makes"]
 async fn three_versions_work_together_and_each_reads_the_status() {
-    let mut upgrade = Upgrade::start(0).await;
+    let mut upgrade = Upgrade::start(0).await.paced();
     upgrade.replace(2, 1).await;
     upgrade.replace(3, TODAY).await;
     for level in 0..=TODAY {
