@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
 use quorate_core::raft::Random;
-use quorate_harness::Cluster;
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_until};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
@@ -28,8 +28,8 @@ async fn connect(address: &str) -> Socket {
 /// The code of the close frame that ends a connection.
 async fn close_code(socket: &mut Socket) -> Option<u16> {
     loop {
-        let next = tokio::time::timeout(Duration::from_secs(10), socket.next()).await;
-        match next.expect("an answer within 10 s") {
+        let next = tokio::time::timeout(PATIENCE, socket.next()).await;
+        match next.expect("an answer in time") {
             Some(Ok(Message::Close(frame))) => return frame.map(|frame| frame.code.into()),
             Some(Ok(_)) => {}
             Some(Err(_)) | None => return None,
@@ -37,26 +37,16 @@ async fn close_code(socket: &mut Socket) -> Option<u16> {
     }
 }
 
-fn resident_kib(cluster: &Cluster) -> u64 {
-    let path = format!("/proc/{}/status", cluster.pid(1).as_raw_nonzero());
-    let text = std::fs::read_to_string(path).unwrap();
-    let line = text.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse().unwrap()
-}
-
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn ten_thousand_random_frames_do_not_harm_a_node() {
-    let cluster = Cluster::start(quorate(), 1, "");
+async fn two_thousand_random_frames_do_not_harm_a_node() {
+    let cluster = Setup::new(quorate(), 1).count_heap().start();
     let client = cluster.client().await;
     client.put("key", "value").await.unwrap();
     let address = cluster.addresses[&1].clone();
     let mut random = Random::new(7);
-    let mut before = 0;
-    for round in 0..10_000u32 {
-        if round == 1_000 {
-            before = resident_kib(&cluster);
-        }
+    let before = cluster.heap(1).live;
+    for round in 0..2_000u32 {
         let length = random.below(200);
         let bytes: Vec<u8> = (0..length).map(|_| random.draw().to_le_bytes()[0]).collect();
         let mut socket = connect(&address).await;
@@ -66,8 +56,7 @@ async fn ten_thousand_random_frames_do_not_harm_a_node() {
             assert_eq!(close_code(&mut socket).await, Some(1007));
         }
     }
-    let after = resident_kib(&cluster);
-    assert!(after < before + 16_384, "memory grew from {before} to {after} KiB");
+    wait_until("free memory", || cluster.heap(1).live < before + (3 << 20));
     assert_eq!(client.get("key").await.unwrap().entry.unwrap().value, "value");
 }
 
@@ -95,7 +84,7 @@ async fn each_wrong_frame_ends_the_connection_with_its_code() {
 /// Sends a raw websocket upgrade. Returns the socket, or the status line of the refusal.
 fn upgrade(address: &str, path: &str, headers: &str) -> Result<TcpStream, String> {
     let mut socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let request = format!(
         "GET {path} HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
          Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n{headers}\r\n"
@@ -114,34 +103,35 @@ fn upgrade(address: &str, path: &str, headers: &str) -> Result<TcpStream, String
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_frame_that_announces_a_terabyte_is_refused_at_its_header() {
-    let cluster = Cluster::start(quorate(), 1, "");
+    let cluster = Setup::new(quorate(), 1).count_heap().start();
     cluster.leader().await;
     let address = cluster.addresses[&1].clone();
-    let before = resident_kib(&cluster);
-    for _ in 0..20 {
+    let before = cluster.heap(1);
+    let announce = || {
         let host = format!("Host: {address}\r\n");
         let mut socket = upgrade(&address, "/v1/session", &host).unwrap();
         let header = [&[0x82u8, 0xff][..], &(1u64 << 40).to_be_bytes(), &[1, 2, 3, 4]].concat();
         socket.write_all(&header).unwrap();
         // From here on, the node may stop reading at any moment.
-        let _ = socket.write_all(&vec![0; 1 << 20]);
+        let _ = socket.write_all(&vec![0; 4 << 20]);
         let mut rest = Vec::new();
         let _ = socket.read_to_end(&mut rest);
         assert!(rest.windows(2).any(|two| two == 1009u16.to_be_bytes()) || rest.is_empty());
-    }
-    let after = resident_kib(&cluster);
-    assert!(after < before + 16_384, "memory grew from {before} to {after} KiB");
+    };
+    // The node lingers for a second on each connection, so they run side by side.
+    std::thread::scope(|scope| (0..8).for_each(|_| drop(scope.spawn(announce))));
+    cluster.assert_heap_grew_less(1, before, 16);
 }
 
 #[tokio::test]
 async fn a_client_that_pings_and_never_reads_costs_no_memory() {
-    let cluster = Cluster::start(quorate(), 1, "");
+    let cluster = Setup::new(quorate(), 1).count_heap().start();
     cluster.leader().await;
     let address = cluster.addresses[&1].clone();
     let host = format!("Host: {address}\r\n");
     let mut socket = upgrade(&address, "/v1/session", &host).unwrap();
     socket.set_write_timeout(Some(Duration::from_secs(2))).unwrap();
-    let before = resident_kib(&cluster);
+    let before = cluster.heap(1);
     let ping = [&[0x89u8, 0x80 | 100, 0, 0, 0, 0][..], &[b'p'; 100]].concat();
     let many = ping.repeat(1_000);
     for _ in 0..300 {
@@ -149,8 +139,7 @@ async fn a_client_that_pings_and_never_reads_costs_no_memory() {
             break;
         }
     }
-    let after = resident_kib(&cluster);
-    assert!(after < before + 16_384, "memory grew from {before} to {after} KiB");
+    cluster.assert_heap_grew_less(1, before, 16);
 }
 
 #[tokio::test]

@@ -1,11 +1,13 @@
 //! Checks that `bench` and `fsync` report what really happened. Speed itself is not checked.
+//!
+//! A run without `--rate` fills the processors, so only tests of the closed loop leave it out.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use std::path::Path;
 use std::process::Command;
 
-use quorate_harness::{Cluster, run, split};
+use quorate_harness::{Cluster, PATIENCE, free_addresses, run, split, wait_for};
 use serde_json::Value;
 
 fn quorate() -> &'static Path {
@@ -43,7 +45,7 @@ fn count(found: &Value, place: &str) -> u64 {
 /// The store's revision after all nodes have caught up.
 async fn revision(cluster: &Cluster) -> u64 {
     cluster.settled().await;
-    cluster.statuses().await.iter().map(|status| status.revision).max().unwrap()
+    wait_for("a status", PATIENCE, async || cluster.status(1).await).await.revision
 }
 
 #[tokio::test]
@@ -93,13 +95,16 @@ async fn reads_change_nothing_and_say_when_they_find_nothing() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let before = revision(&cluster).await;
-    let empty = bench(&cluster, "get --keys 50");
+    let empty = bench(&cluster, "get --rate 200 --keys 50");
     assert_eq!(count(&empty, "/not_found"), count(&empty, "/completed"));
-    let text = cluster.quorate(&split("bench get --keys 50 --seconds 1 --warm-up 0")).out;
+    let text =
+        cluster.quorate(&split("bench get --rate 200 --keys 50 --seconds 1 --warm-up 0")).out;
     assert!(text.contains("found no key: --prefill writes all keys first"), "{text}");
     assert_eq!(revision(&cluster).await, before);
     for consistency in ["linearizable", "lease", "stale"] {
-        let words = format!("get --keys 50 --key-bytes 20 --prefill --consistency {consistency}");
+        let words = format!(
+            "get --rate 200 --keys 50 --key-bytes 20 --prefill --consistency {consistency}"
+        );
         let full = bench(&cluster, &words);
         assert_eq!((count(&full, "/not_found"), count(&full, "/conflicts")), (0, 0));
         assert_eq!(full["settings"]["consistency"], consistency);
@@ -140,9 +145,9 @@ async fn only_runs_of_the_same_kind_are_compared() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let file = cluster.dir.path().join("old.json");
-    let old = bench(&cluster, "put --keys 100");
+    let old = bench(&cluster, "put --rate 200 --keys 100");
     std::fs::write(&file, old.to_string()).unwrap();
-    let compare = format!("--keys 100 --compare {}", file.display());
+    let compare = format!("--rate 200 --keys 100 --compare {}", file.display());
     let new = bench(&cluster, &format!("put {compare}"));
     let rate = &new["compared"]["per_second"];
     assert_eq!((&rate["old"], &rate["new"]), (&old["per_second"], &new["per_second"]));
@@ -183,8 +188,9 @@ async fn an_impossible_measurement_is_refused_with_a_reason() {
         assert!(said.starts_with("quorate: --") && said.lines().count() == 1, "{words}: {said}");
         assert!(flag == "--clients" || said.contains(flag), "{words}: {said}");
     }
-    let away =
-        cluster.quorate(&split("--endpoints 127.0.0.1:1 --timeout-ms 300 bench put --seconds 1"));
+    let nobody = free_addresses(1).remove(0);
+    let words = format!("--endpoints {nobody} --timeout-ms 300 bench put --seconds 1");
+    let away = cluster.quorate(&split(&words));
     assert_eq!(away.code, Some(69), "{}", away.err);
 }
 
@@ -216,20 +222,22 @@ async fn the_benchmark_runs_again_over_its_own_keys_and_beside_others() {
         client.put(key, "mine").await.unwrap();
     }
     for words in ["append --value-bytes 3", "put"] {
-        bench(&cluster, &format!("{words} --keys 20 --key-bytes 8"));
+        bench(&cluster, &format!("{words} --rate 200 --keys 20 --key-bytes 8"));
         cluster.quorate(&split("bench watch --watchers 1 --seconds 1")).success();
     }
-    bench(&cluster, "get --keys 21 --key-bytes 8");
-    bench(&cluster, "put --keys 21 --key-bytes 9");
+    bench(&cluster, "get --rate 200 --keys 21 --key-bytes 8");
+    bench(&cluster, "put --rate 200 --keys 21 --key-bytes 9");
 }
 
 #[tokio::test]
 async fn nodes_without_metrics_are_unknown() {
     let cluster = Cluster::start(quorate(), 1, "[metrics]\nenabled = false\n");
     cluster.leader().await;
-    let put = bench(&cluster, "put");
+    let put = bench(&cluster, "put --rate 200");
     assert_eq!(put["servers"][0]["cpu_seconds"], Value::Null, "{put}");
-    let text = cluster.quorate(&split("bench put --seconds 1 --warm-up 0 --fsync-in nowhere")).out;
+    let text = cluster
+        .quorate(&split("bench put --rate 200 --seconds 1 --warm-up 0 --fsync-in nowhere"))
+        .out;
     assert!(text.contains("n1 unknown") && text.contains("sync time unknown: nowhere"), "{text}");
 }
 

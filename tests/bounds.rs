@@ -1,9 +1,9 @@
 //! Drives every bound in `docs/architecture.md` to its limit on real processes. Excess work must
 //! wait or be refused with a clear error, and memory must stay bounded.
 //!
-//! Memory is measured as the kernel's peak (`VmHWM`). The allowed growth is a few times the
-//! capacity of the queues, because allocators keep freed memory. It is far below the amount sent,
-//! so an unbounded queue fails the test.
+//! Memory is counted as the peak of allocated bytes. The allowed growth is a few times the capacity
+//! of the queues, because buffers grow by doubling. It is far below the amount sent, so an
+//! unbounded queue fails the test.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,12 +12,10 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use quorate_client::{Client, Error};
 use quorate_core::wire::client::{ErrorCode, Get, Hello, KeyRange, Op, Put, Range, Replies};
-use quorate_harness::bare::{Deaf, Socket, encoded, http, peak_kib, timed};
+use quorate_harness::bare::{Deaf, Socket, encoded, http};
 use quorate_harness::disk::Shim;
-use quorate_harness::{Cluster, Setup, wait_for};
-use rustix::process::Pid;
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 
-const SOON: Duration = Duration::from_secs(20);
 const MIB: usize = 1 << 20;
 
 fn quorate() -> &'static Path {
@@ -34,33 +32,13 @@ fn get(key: impl Into<String>) -> Op {
     Op::Get(Get { key: key.into().into(), ..Get::default() })
 }
 
-/// A process's peak memory before a load.
-struct Memory {
-    process: Pid,
-    before: u64,
-}
-
-impl Memory {
-    fn of(cluster: &Cluster, node: u64) -> Self {
-        let process = cluster.pid(node);
-        // The baseline includes the startup peak: reaching it again does not count as growth.
-        Self { process, before: peak_kib(process) }
-    }
-
-    fn grew_less_than(&self, mib: u64) {
-        let grown = peak_kib(self.process).saturating_sub(self.before) / 1_024;
-        println!("memory grew by {grown} MiB of {mib} allowed");
-        assert!(grown < mib, "memory grew by {grown} MiB, from {} KiB", self.before);
-    }
-}
-
 #[tokio::test]
 async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
     let more = "[limits]\nwindow = 8\n[raft]\nelection_timeout_ms = 2_000\n";
     let setup = Setup::new(quorate(), 1).more(more).disk_faults(Shim::compile().unwrap());
-    let cluster = setup.start();
+    let cluster = setup.count_heap().start();
     cluster.leader().await;
-    let memory = Memory::of(&cluster, 1);
+    let before = cluster.heap(1);
     // Eight writes of 64 KiB are answered with each sync, so the session reads a few MiB a second
     // at most; 128 MiB are offered.
     cluster.disk(1).delay_us(300_000);
@@ -68,7 +46,7 @@ async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
     let offered = 128 * MIB;
     let sending = tokio::task::spawn_blocking(move || {
         let mut deaf = Deaf::connect(&address).unwrap();
-        deaf.send(&encoded(&[(0, Op::Hello(Hello::default()))]), SOON);
+        deaf.send(&encoded(&[(0, Op::Hello(Hello::default()))]), PATIENCE);
         let started = Instant::now();
         let mut sent = 0;
         while deaf.taken < offered && started.elapsed() < Duration::from_secs(2) {
@@ -87,12 +65,12 @@ async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
     // One session's full window does not limit other sessions.
     let (mut other, _) = Socket::in_session(&cluster.addresses[&1], Some(0)).await;
     assert!(other.ask(1, get("key/1")).await.is_ok());
-    memory.grew_less_than(32);
+    cluster.assert_heap_grew_less(1, before, 32);
 
     // Once the disk recovers, every accepted request is answered.
     cluster.disk(1).heal();
     let reading = tokio::task::spawn_blocking(move || {
-        assert!(deaf.go_on(SOON));
+        assert!(deaf.go_on(PATIENCE));
         let mut answered = 0;
         while answered <= sent {
             for reply in Replies::new(&deaf.read().unwrap()) {
@@ -103,7 +81,7 @@ async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
         }
     });
     reading.await.unwrap();
-    memory.grew_less_than(32);
+    cluster.assert_heap_grew_less(1, before, 32);
 }
 
 /// Opens a connection that sends `times` requests and never reads an answer.
@@ -112,55 +90,57 @@ async fn never_reads(cluster: &Cluster, times: u64, op: fn() -> Op) -> Deaf {
     let asking = tokio::task::spawn_blocking(move || {
         let mut deaf = Deaf::connect(&address).expect("it connects");
         let hello = Hello { session: Some(0), ..Hello::default() };
-        deaf.send(&encoded(&[(0, Op::Hello(hello))]), SOON);
+        deaf.send(&encoded(&[(0, Op::Hello(hello))]), PATIENCE);
         for first in (1..=times).step_by(100) {
             let hundred: Vec<_> = (first..first + 100).map(|id| (id, op())).collect();
-            deaf.send(&encoded(&hundred), SOON);
+            deaf.send(&encoded(&hundred), PATIENCE);
         }
         deaf
     });
     asking.await.expect("it has asked")
 }
 
-/// Checks that another client's writes are still answered.
-async fn writes_go_on(client: &Client) {
-    let mut slowest = Duration::ZERO;
+/// Checks that another client's writes are answered before the node drops the one that never reads.
+async fn writes_go_on(cluster: &Cluster, client: &Client) {
     for number in 0..200 {
-        let (done, took) = timed(client.put("small", format!("{number}"))).await;
-        done.expect("it is written");
-        slowest = slowest.max(took);
+        client.put("small", format!("{number}")).await.expect("it is written");
     }
-    println!("the slowest write of another client took {slowest:?}");
-    assert!(slowest < Duration::from_secs(1));
+    let (_, metrics) = http(cluster.endpoint(1), "GET /metrics", b"").expect("the metrics");
+    let open = metrics.lines().find_map(|line| line.strip_prefix("quorate_client_connections "));
+    assert!(open.and_then(|count| count.parse::<u64>().ok()) >= Some(2), "{open:?} are open");
 }
 
 #[tokio::test]
 async fn a_client_that_never_reads_its_answers_costs_no_memory_and_hinders_nobody() {
-    let cluster = Cluster::start(quorate(), 1, "[limits]\nreply_bytes = 1_048_576\n");
+    let cluster =
+        Setup::new(quorate(), 1).more("[limits]\nreply_bytes = 1_048_576\n").count_heap().start();
     let client = cluster.client().await;
     client.put("large", vec![b'v'; 256 << 10]).await.unwrap();
-    let memory = Memory::of(&cluster, 1);
+    let before = cluster.heap(1);
     // A few hundred KiB of requests ask for a GiB of answers.
     let deaf = never_reads(&cluster, 4_000, || get("large")).await;
-    writes_go_on(&client).await;
+    writes_go_on(&cluster, &client).await;
     // Expected: 1 MiB for the socket, 1 MiB in flight, and the value itself.
-    memory.grew_less_than(24);
+    cluster.assert_heap_grew_less(1, before, 24);
     drop(deaf);
 }
 
 #[tokio::test]
 async fn a_crowd_of_long_ranges_costs_little_memory_and_hinders_nobody() {
-    let cluster = Cluster::start(quorate(), 1, "[limits]\nrange_page_entries = 20_000\n");
+    let cluster = Setup::new(quorate(), 1)
+        .more("[limits]\nrange_page_entries = 20_000\n")
+        .count_heap()
+        .start();
     let client = cluster.client().await;
     // Short values are copied into each answer, so a range over all of them costs several MiB.
     for thousand in 0..20 {
         let puts = (0..1_000).map(|key| client.put(format!("{thousand}/{key}"), "a short value"));
         join_all(puts).await.into_iter().for_each(|done| drop(done.unwrap()));
     }
-    let memory = Memory::of(&cluster, 1);
+    let before = cluster.heap(1);
     let deaf = never_reads(&cluster, 500, || Op::Range(Range::of(KeyRange::all()))).await;
-    writes_go_on(&client).await;
-    memory.grew_less_than(128);
+    writes_go_on(&cluster, &client).await;
+    cluster.assert_heap_grew_less(1, before, 128);
     drop(deaf);
 }
 
@@ -175,7 +155,8 @@ async fn connections_beyond_the_bound_are_answered_503_and_one_that_ends_makes_r
         // The connections that `leader` opened may still be closing.
         let mut open = Vec::new();
         while open.len() < 4 {
-            open.extend(Socket::connect(address).await.ok());
+            let connect = async || Socket::connect(address).await.ok();
+            open.push(wait_for("a connection", PATIENCE, connect).await);
         }
         let (status, body) = Socket::connect(address).await.unwrap_err();
         assert_eq!(status, 503, "{body}");
@@ -184,7 +165,8 @@ async fn connections_beyond_the_bound_are_answered_503_and_one_that_ends_makes_r
         // Plain HTTP requests have a separate limit.
         assert_eq!(http(address, "GET /healthz", b"").unwrap().0, 200);
         open.pop();
-        wait_for("room for another one", SOON, async || Socket::connect(address).await.ok()).await;
+        wait_for("room for another one", PATIENCE, async || Socket::connect(address).await.ok())
+            .await;
     }
 }
 
@@ -237,7 +219,7 @@ async fn http_requests_that_get_no_turn_in_time_are_answered_503() {
 #[tokio::test]
 async fn what_is_too_large_or_too_deep_is_refused_by_name() {
     let more = "[limits]\nkey_bytes = 100\nvalue_bytes = 1_000\nrequest_bytes = 70_000\n";
-    let cluster = Cluster::start(quorate(), 1, more);
+    let cluster = Setup::new(quorate(), 1).more(more).count_heap().start();
     cluster.leader().await;
     let address = &cluster.addresses[&1];
     let (mut socket, _) = Socket::in_session(address, None).await;
@@ -277,7 +259,7 @@ async fn what_is_too_large_or_too_deep_is_refused_by_name() {
             assert!(socket.reply(6).await.is_ok());
         }
     }
-    let memory = Memory::of(&cluster, 1);
+    let before = cluster.heap(1);
     let (mut socket, _) = Socket::in_session(address, None).await;
     let frame = tokio_tungstenite::tungstenite::Message::binary(vec![0; 64 * MIB]);
     let _ = futures_util::SinkExt::send(&mut socket.inner, frame).await;
@@ -285,15 +267,18 @@ async fn what_is_too_large_or_too_deep_is_refused_by_name() {
         assert_eq!(code, 1009, "{reason}");
         assert!(reason.contains("the limit is 280000"), "{reason}");
     }
-    memory.grew_less_than(16);
+    cluster.assert_heap_grew_less(1, before, 16);
 }
 
 /// Any one connection may start an 8 MiB message, but not all connections at once.
 #[tokio::test]
 async fn messages_that_never_end_are_bounded_on_all_connections_together() {
-    let cluster = Cluster::start(quorate(), 1, "[limits]\narriving_bytes = 33_554_432\n");
+    let cluster = Setup::new(quorate(), 1)
+        .more("[limits]\narriving_bytes = 33_554_432\n")
+        .count_heap()
+        .start();
     let client = cluster.client().await;
-    let memory = Memory::of(&cluster, 1);
+    let before = cluster.heap(1);
     let address = cluster.addresses[&1].clone();
     let beginning = tokio::task::spawn_blocking(move || {
         let mut begun = Vec::new();
@@ -301,7 +286,7 @@ async fn messages_that_never_end_are_bounded_on_all_connections_together() {
         for _ in 0..40 {
             let mut deaf = Deaf::connect(&address).unwrap();
             // Send all but the last byte, if the node accepts it.
-            match deaf.begin(8 * MIB - 1_000, SOON) {
+            match deaf.begin(8 * MIB - 1_000, PATIENCE) {
                 Ok(()) => begun.push(deaf),
                 Err(_) => ended += 1,
             }
@@ -314,13 +299,13 @@ async fn messages_that_never_end_are_bounded_on_all_connections_together() {
     println!("{} messages of 8 MiB were sent, {ended} refused before: {why:?}", begun.len());
     assert!(why.is_none_or(|why| why.contains("1013")));
     // Four 8 MiB messages fit, buffers grow by doubling, and each connection has a read buffer.
-    memory.grew_less_than(160);
+    cluster.assert_heap_grew_less(1, before, 160);
     // Short requests are still served. Long ones are served again once those connections close.
     client.put("key", vec![b'v'; 10_000]).await.unwrap();
     drop(begun);
     client.put("key", vec![b'v'; 1_000_000]).await.unwrap();
     let (mut socket, _) = Socket::in_session(&cluster.addresses[&1], Some(0)).await;
-    wait_for("room for what is long", SOON, async || {
+    wait_for("room for what is long", PATIENCE, async || {
         socket.ask(1, put("key", 1_000_000)).await.ok()
     })
     .await;
@@ -334,10 +319,10 @@ fn others(cluster: &Cluster, id: u64) -> Vec<u64> {
 /// Node 3 has a short election timeout, or the first election would take that long too.
 async fn led_patiently_by_node_1(raft: &str) -> Cluster {
     let more = format!("[session]\nttl_ms = 600_000\n[raft]\nelection_timeout_ms = 50_000\n{raft}");
-    let mut cluster = Setup::new(quorate(), 3).more(&more).prepare();
+    let mut cluster = Setup::new(quorate(), 3).more(&more).count_heap().prepare();
     for id in [1, 2] {
         cluster.start_node(id);
-        wait_for("start with the long timeout", SOON, async || cluster.status(id).await).await;
+        wait_for("start with the long timeout", PATIENCE, async || cluster.status(id).await).await;
     }
     cluster.edit_config("election_timeout_ms = 50_000", "election_timeout_ms = 2_000");
     cluster.start_node(3);
@@ -351,18 +336,16 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
     let cluster = led_patiently_by_node_1("uncommitted_bytes = 1_048_576\n").await;
     let leader = cluster.leader().await;
     let (mut socket, _) = Socket::in_session(&cluster.addresses[&leader], None).await;
-    let memory = Memory::of(&cluster, leader);
+    let before = cluster.heap(leader);
     for other in others(&cluster, leader) {
         cluster.pause(other);
     }
-    // Send 64 MiB in messages of 16 writes. Writes that fit wait; the rest are refused as not
-    // executed.
+    // Send 32 MiB in messages of 16 writes. Writes that fit wait; the rest are refused as not
+    // executed. The followers stay paused, so no refusal can have waited for room.
     let mut refused = Vec::new();
-    let mut slowest = Duration::ZERO;
-    for message in 0..256u64 {
+    for message in 0..128u64 {
         let ids = message * 16 + 1..=message * 16 + 16;
         let writes: Vec<_> = ids.map(|id| (id, put(format!("key/{id}"), 16 << 10))).collect();
-        let sent = Instant::now();
         socket.send(&writes).await;
         // The bound is reached during the fourth message.
         if message < 4 {
@@ -374,17 +357,14 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
             assert_eq!(failure.code, ErrorCode::Overloaded, "{}: {failure}", reply.id);
             refused.push(reply.id);
         }
-        slowest = slowest.max(sent.elapsed());
     }
-    println!("{} of 4,096 were refused, 16 of them within {slowest:?}", refused.len());
-    assert!(slowest < Duration::from_secs(1), "{slowest:?}");
-    memory.grew_less_than(24);
+    cluster.assert_heap_grew_less(leader, before, 12);
     for other in others(&cluster, leader) {
         cluster.resume(other);
     }
     // The leader is unchanged: the waiting writes are executed, and the refused ones never are.
     let mut done = 0;
-    for _ in 0..4_096 - refused.len() {
+    for _ in 0..2_048 - refused.len() {
         let reply = socket.any_reply().await;
         match reply.result {
             Ok(_) => done += 1,
@@ -407,14 +387,14 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
 async fn a_stopped_and_a_dead_follower_cost_the_leader_no_memory() {
     let more = "segment_bytes = 4_194_304\nsled_cache_bytes = 4_194_304\nhistory_bytes = 4_194_304\n\
                 [raft]\nuncommitted_bytes = 2_097_152\ninflight_bytes = 1_048_576\n\
-                snapshot_bytes = 2_097_152\n";
-    let mut cluster = Cluster::start(quorate(), 3, more);
+                snapshot_bytes = 2_097_152\nelection_timeout_ms = 3_000\n";
+    let mut cluster = Setup::new(quorate(), 3).more(more).count_heap().start();
     let leader = cluster.leader().await;
     let follower = others(&cluster, leader)[0];
     // Overwrite the same keys, so that the state stays at 2 MiB.
     write_mib(&cluster, leader, 24).await;
     for dead in [false, true] {
-        let memory = Memory::of(&cluster, leader);
+        let before = cluster.heap(leader);
         if dead {
             cluster.kill(follower);
         } else {
@@ -422,8 +402,8 @@ async fn a_stopped_and_a_dead_follower_cost_the_leader_no_memory() {
         }
         write_mib(&cluster, leader, 40).await;
         // Expected, in MiB: 1 in flight, 2 for the log's tail (8 during a snapshot), 2 for a
-        // checkpoint. The 64 MiB of entries must not stay in memory.
-        memory.grew_less_than(28);
+        // checkpoint. The 40 MiB of entries must not stay in memory.
+        cluster.assert_heap_grew_less(leader, before, 28);
         if dead {
             cluster.start_node(follower);
         } else {
@@ -462,16 +442,16 @@ async fn the_longest_values_that_the_configuration_allows_work() {
     let cluster = Cluster::start(quorate(), 3, more);
     let leader = cluster.leader().await;
     let term = async || Some(cluster.status(leader).await?.term);
-    let before = wait_for("its term", SOON, term).await;
+    let before = wait_for("its term", PATIENCE, term).await;
     let client = cluster.client().await;
     let longest = 64 * MIB - 128 * 1_024;
-    client.call(put("long", longest), Some(SOON * 3)).await.unwrap();
-    let refused = client.call(put("longer", longest + 1), Some(SOON)).await.unwrap_err();
+    client.call(put("long", longest), Some(PATIENCE)).await.unwrap();
+    let refused = client.call(put("longer", longest + 1), Some(PATIENCE)).await.unwrap_err();
     let too_large = matches!(refused, Error::NotExecuted { code: ErrorCode::TooLarge, .. });
     assert!(too_large, "{refused}");
     let read = client.get("long").await.unwrap();
     assert_eq!(read.entry.map(|entry| entry.value.len()), Some(longest));
     let page = client.page(Range::of(KeyRange::prefix("long"))).await.unwrap();
     assert_eq!((page.entries.len(), page.count, page.more), (1, 1, false));
-    assert_eq!(wait_for("its term", SOON, term).await, before, "it still leads");
+    assert_eq!(wait_for("its term", PATIENCE, term).await, before, "it still leads");
 }

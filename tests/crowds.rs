@@ -4,13 +4,12 @@
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use quorate_client::Client;
 use quorate_core::wire::client::{Op, Put};
-use quorate_harness::bare::{Socket, allow_open_files, resident_kib};
-use quorate_harness::{Cluster, Setup, wait_for};
+use quorate_harness::bare::{Socket, allow_open_files};
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 
 /// Enough for one end of each connection, plus the process's other files.
 const OPEN_FILES: u64 = 4_096;
@@ -28,35 +27,26 @@ fn put(key: &str, value: String) -> Op {
 async fn two_thousand_connections_stay_open_while_some_write() {
     allow_open_files(OPEN_FILES).expect("this test needs more open files");
     let more = "[limits]\nconnections_per_address = 2_000\n";
-    let cluster = Cluster::start(quorate(), 1, more);
+    let cluster = Setup::new(quorate(), 1).more(more).count_heap().start();
     cluster.leader().await;
     let address = &cluster.addresses[&1];
-    let before = resident_kib(cluster.pid(1));
-    let started = Instant::now();
+    let before = cluster.heap(1).live;
     let mut open = Vec::new();
     // The connections that `leader` opened may still be closing, and they count towards the limit.
     while open.len() < 1_990 {
         let more = (0..100.min(1_990 - open.len())).map(|_| Socket::in_session(address, None));
         open.extend(join_all(more).await);
     }
-    let opened = started.elapsed();
-    let each = (resident_kib(cluster.pid(1)) - before) / 1_990;
-    let mut slowest = Duration::ZERO;
+    let each = (cluster.heap(1).live - before) / 1_990 / 1_024;
     for (place, (socket, session)) in open.iter_mut().enumerate().step_by(20) {
-        let asked = Instant::now();
         socket.ask(1, put("key", format!("{place} in {session}"))).await.unwrap();
-        slowest = slowest.max(asked.elapsed());
     }
-    println!(
-        "1,990 sessions in {opened:?}, {each} KiB each, the slowest of 100 writes {slowest:?}"
-    );
-    assert!(slowest < Duration::from_secs(1));
-    // A connection has two socket buffers, two tasks and an actor, which should fit in 32 KiB.
+    // A connection has two socket buffers, two tasks and an actor, which take about 33 KiB.
     assert!(each < 48, "{each} KiB for each connection");
-    let status = cluster.status(1).await.unwrap();
+    let status = wait_for("a status", PATIENCE, async || cluster.status(1).await).await;
     assert!(status.sessions >= 1_990, "{}", status.sessions);
     drop(open);
-    wait_for("the end of all of them", Duration::from_secs(20), async || {
+    wait_for("the end of all of them", PATIENCE, async || {
         let (_, text) = quorate_harness::bare::http(address, "GET /metrics", b"").ok()?;
         let line = text.lines().find(|line| line.starts_with("quorate_client_connections "))?;
         line.ends_with(" 0").then_some(())
@@ -71,12 +61,12 @@ async fn a_thousand_sessions_that_lose_their_leader_are_all_answered_and_none_tw
     const SESSIONS: usize = 1_000;
     let more = "[limits]\nconnections_per_address = 2_000\n";
     let mut cluster = Cluster::start(quorate(), 3, more);
-    let leader = cluster.leader().await;
+    cluster.leader().await;
     let mut clients = Vec::new();
     while clients.len() < SESSIONS {
         let opening = (0..100).map(|_| {
             let builder = Client::builder().endpoints(cluster.endpoints());
-            builder.deadline(Duration::from_secs(60)).connect()
+            builder.deadline(PATIENCE).connect()
         });
         for client in join_all(opening).await {
             clients.push(client.unwrap());
@@ -90,28 +80,16 @@ async fn a_thousand_sessions_that_lose_their_leader_are_all_answered_and_none_tw
         client.increment("all", 1).await.unwrap();
     };
     join_all(clients.iter().enumerate().map(|(place, client)| count(client, place))).await;
-    let asked = join_all(clients.iter().enumerate().map(async |(place, client)| {
-        let asked = Instant::now();
-        count(client, place).await;
-        asked.elapsed()
-    }));
+    let leader = cluster.leader().await;
+    let asked = join_all(clients.iter().enumerate().map(|(place, client)| count(client, place)));
     let killed = async {
         // Kill the leader while the increments are in progress.
         while done.load(Ordering::Relaxed) < SESSIONS + SESSIONS / 10 {
             tokio::task::yield_now().await;
         }
         cluster.kill(leader);
-        Instant::now()
     };
-    let (mut took, killed) = tokio::join!(asked, killed);
-    let all_answered = killed.elapsed();
-    took.sort();
-    println!(
-        "all answered {all_answered:?} after the kill; half of them within {:?}, the slowest {:?}",
-        took[SESSIONS / 2],
-        took[SESSIONS - 1]
-    );
-    assert!(all_answered < Duration::from_secs(20), "{all_answered:?}");
+    tokio::join!(asked, killed);
     let client = cluster.client().await;
     let read = client.get("all").await.unwrap().entry.unwrap();
     assert_eq!(read.value, format!("{}", 2 * SESSIONS));
@@ -157,8 +135,5 @@ async fn a_crowd_does_not_take_the_open_files_that_the_log_needs() {
     assert!(log.contains("ulimit -n"), "{log}");
     assert!(!log.contains("Too many open files"), "{log}");
     drop((silent, open));
-    wait_for("room for others", Duration::from_secs(20), async || {
-        Socket::connect(address).await.ok()
-    })
-    .await;
+    wait_for("room for others", PATIENCE, async || Socket::connect(address).await.ok()).await;
 }

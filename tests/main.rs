@@ -42,3 +42,24 @@ mod torture;
 mod transactions;
 mod ui;
 mod watch;
+
+use peak_alloc::PeakAlloc;
+use quorate::cli;
+use quorate_harness::heap::{self, Heap};
+
+#[global_allocator]
+static ALLOCATOR: PeakAlloc = PeakAlloc;
+
+#[test]
+#[ignore = "the child process of another test"]
+fn child_that_counts_its_heap() {
+    let count = || Heap { live: ALLOCATOR.current_usage(), peak: ALLOCATOR.peak_usage() };
+    heap::run_as_child(run_command_line, count);
+}
+
+fn run_command_line(words: &[&str]) -> i32 {
+    let parsed = cli::args::parsing::parse(words.iter().map(Into::into).collect());
+    let Err(failed) = cli::run(parsed.expect("valid arguments")) else { return 0 };
+    failed.print(false);
+    failed.exit
+}

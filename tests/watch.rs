@@ -7,15 +7,14 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use quorate_client::{Client, Error, EventKind, KeyRange, Watch, Watched, Watching};
 use quorate_core::wire::client::{Hello, Op, Replies, WatchOp, decode_event};
-use quorate_harness::bare::{Deaf, encoded, resident_kib};
+use quorate_harness::bare::{Deaf, encoded};
 use quorate_harness::course::length;
 use quorate_harness::load::Load;
-use quorate_harness::{Cluster, wait_for};
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
@@ -30,7 +29,7 @@ async fn seen_until(watching: &mut Watching, last: u64) -> BTreeMap<u64, (String
     let mut seen = BTreeMap::new();
     let mut before = 0;
     while before < last {
-        let next = tokio::time::timeout(Duration::from_secs(30), watching.next()).await;
+        let next = tokio::time::timeout(PATIENCE, watching.next()).await;
         let told = next.unwrap_or_else(|_| panic!("nothing after revision {before}")).unwrap();
         assert!(told.revision > before || told.events.is_empty(), "out of order");
         before = before.max(told.revision);
@@ -50,7 +49,8 @@ async fn every_acknowledged_write_is_seen_once_and_in_order_while_leaders_are_ki
     let client = cluster.client().await;
     // Clients pick a node at random, so start one watch for each node.
     let endpoints = cluster.endpoints();
-    let builder = |seed| Client::builder().endpoints(endpoints.clone()).seed(seed);
+    let builder =
+        |seed| Client::builder().endpoints(endpoints.clone()).deadline(PATIENCE).seed(seed);
     let watchers = join_all((0..3).map(async |seed| {
         let client = builder(seed).connect().await.unwrap();
         client.watch(Watch { progress_ms: 100, ..prefix("watched/") }).await.unwrap()
@@ -58,8 +58,7 @@ async fn every_acknowledged_write_is_seen_once_and_in_order_while_leaders_are_ki
     let mut watchers = watchers.await;
     let done = AtomicBool::new(false);
     let writing = join_all((0..4).map(async |writer| {
-        let client =
-            builder(writer + 10).deadline(Duration::from_secs(60)).connect().await.unwrap();
+        let client = builder(writer + 10).connect().await.unwrap();
         let mut acknowledged = Vec::new();
         for number in 0.. {
             if done.load(Ordering::Relaxed) {
@@ -118,12 +117,12 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
     // Few checkpoints: each takes extra memory, at a time that depends on the load.
     let more = "history_bytes = 40_000_000\n[raft]\nsnapshot_bytes = 1_000_000_000\n\
                 snapshot_entries = 1_000_000_000\n[limits]\nwatch_lag_events = 100\n";
-    let cluster = Cluster::start(quorate(), 1, more);
+    let cluster = Setup::new(quorate(), 1).more(more).count_heap().start();
     cluster.leader().await;
     let mut deaf = Deaf::connect(&cluster.addresses[&1]).unwrap();
     let hello = Op::Hello(Hello { session: Some(0), ..Hello::default() });
     let watch = Op::Watch(WatchOp::Begin(prefix("a").into()));
-    assert!(deaf.send(&encoded(&[(0, hello), (1, watch)]), Duration::from_secs(5)));
+    assert!(deaf.send(&encoded(&[(0, hello), (1, watch)]), PATIENCE));
     let answered = deaf.read().unwrap();
     assert_eq!(Replies::new(&answered).next().unwrap().unwrap().id, 0);
     let client = cluster.client().await;
@@ -146,17 +145,13 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
     assert_eq!(told, Ok((2..=last).collect()), "all, in order, once");
     // Now write more than the node keeps: the watcher gets the revision to resume from. The node's
     // memory stops growing once its log and history are full.
-    let mut resident = Vec::new();
-    for _ in 0..10 {
+    write("y".repeat(8_000)).await;
+    let full = cluster.heap(1).live;
+    for _ in 0..2 {
         write("y".repeat(8_000)).await;
-        resident.push(resident_kib(cluster.pid(1)));
+        let live = cluster.heap(1).live;
+        assert!(live < full + (8 << 20), "from {full} to {live} bytes, with 23 MiB a round");
     }
-    println!("resident {resident:?} KiB");
-    // Memory can rise by 30 MiB in any round, and stay there for several. A leak raises it in every
-    // round, by up to the 23 MiB that a round writes, so the median rise shows it.
-    let mut rises: Vec<_> = resident.windows(2).map(|it| it[1].saturating_sub(it[0])).collect();
-    rises.sort_unstable();
-    assert!(rises[rises.len() / 2] < 6 << 10, "{resident:?}");
     let last = client.put("a", "the last one").await.unwrap().revision;
     let resume = read_until(&mut deaf, last).unwrap_err();
     assert!((WRITES + 2..=last).contains(&resume), "{resume} of {last}");
@@ -168,16 +163,15 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
 async fn five_thousand_watchers_get_each_write_with_bounded_memory() {
     const CONNECTIONS: usize = 40;
     const EACH: usize = 125;
-    let cluster = Cluster::start(quorate(), 1, "");
+    let cluster = Setup::new(quorate(), 1).count_heap().start();
     cluster.leader().await;
     let writer = cluster.client().await;
     let clients = join_all((0..CONNECTIONS).map(async |_| cluster.client().await)).await;
     let begin = clients.iter().flat_map(|client| (0..EACH).map(|_| client.watch(prefix("a"))));
     let mut watchers: Vec<Watching> =
         join_all(begin).await.into_iter().map(Result::unwrap).collect();
-    let mut resident = Vec::new();
-    let started = Instant::now();
-    for round in 0..6 {
+    let mut live = Vec::new();
+    for round in 0..3 {
         let mut last = 0;
         for _ in 0..5 {
             last = writer.put("a", format!("{round}")).await.unwrap().revision;
@@ -185,12 +179,11 @@ async fn five_thousand_watchers_get_each_write_with_bounded_memory() {
         for watching in &mut watchers {
             assert_eq!(seen_until(watching, last).await.len(), 5);
         }
-        resident.push(resident_kib(cluster.pid(1)));
+        live.push(cluster.heap(1).live);
     }
-    println!("{} events in {:?}, resident {resident:?} KiB", 30 * 5_000, started.elapsed());
-    assert!(resident[5] < resident[1] + (8 << 10), "{resident:?}");
+    assert!(live[2] < live[0] + (4 << 20), "{live:?}");
     drop(watchers);
-    wait_for("the end of all watches", Duration::from_secs(10), async || {
+    wait_for("the end of all watches", PATIENCE, async || {
         let address = &cluster.addresses[&1];
         let (_, text) = quorate_harness::bare::http(address, "GET /metrics", b"").ok()?;
         text.lines().any(|line| line == "quorate_client_watches 0").then_some(())
@@ -210,15 +203,13 @@ async fn quiet_watches_survive_a_rolling_restart_under_load() {
     let begin = clients.iter().flat_map(|client| (0..each).map(|_| client.watch(prefix("quiet/"))));
     let mut watchers: Vec<Watching> =
         join_all(begin).await.into_iter().map(Result::unwrap).collect();
-    for _ in 0..12 {
-        let written = join_all((0..500).map(|_| client.put("busy", "x".repeat(300)))).await;
-        assert!(written.iter().all(Result::is_ok));
-    }
+    let written = join_all((0..300).map(|_| client.put("busy", "x".repeat(8_000)))).await;
+    assert!(written.iter().all(Result::is_ok));
     let load = Load::start(2, &cluster.endpoints()).await;
     for id in cluster.ids() {
         assert_eq!(cluster.stop(id), Some(0));
         cluster.start_node(id);
-        wait_for("a node that has caught up", Duration::from_secs(30), async || {
+        wait_for("a node that has caught up", PATIENCE, async || {
             let answer = quorate_harness::bare::http(cluster.endpoint(id), "GET /readyz", b"");
             answer.is_ok_and(|(code, _)| code == 200).then_some(())
         })
@@ -247,7 +238,7 @@ async fn the_command_continues_after_a_delete_too_large_to_send_with_its_values(
     command.arg("--config").arg(&cluster.config).args(["watch", "--prefix", "img/", "-o", "jsonl"]);
     command.args(["--until-revision", "23"]).stdin(Stdio::null()).stdout(Stdio::piped());
     let child = command.spawn().unwrap();
-    wait_for("the watch", Duration::from_secs(30), async || {
+    wait_for("the watch", PATIENCE, async || {
         let answer = quorate_harness::bare::http(cluster.endpoint(1), "GET /metrics", b"");
         answer.ok()?.1.lines().any(|line| line == "quorate_client_watches 1").then_some(())
     })

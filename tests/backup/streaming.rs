@@ -5,17 +5,16 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::kv::backup::Writer;
 use quorate_core::kv::{self, StateMachine, WriteOp};
 use quorate_core::types::{ClusterId, Entry, Payload, Term};
-use quorate_harness::{Setup, run, run_with_input, wait_for};
+use quorate_harness::{Setup, heap, run, run_with_input};
 
 use super::{names, quorate};
 
-fn backup_of(keys: u64, value_bytes: usize) -> Vec<u8> {
+fn backup_of(keys: usize, value_bytes: usize) -> Vec<u8> {
     let mut state = StateMachine::new();
     for number in 0..keys {
         let key = Bytes::from(format!("key/{number:016}"));
@@ -49,42 +48,24 @@ fn save(backups: &[&[u8]], target: impl AsRef<Path>) -> Command {
     command
 }
 
-/// Runs a command that must succeed, and returns the highest peak of memory seen meanwhile.
-async fn peak_mib(command: &mut Command) -> u64 {
-    let mut child = command.stdout(Stdio::null()).spawn().unwrap();
-    let status = format!("/proc/{}/status", child.id());
-    let peak_kib = || {
-        let status = std::fs::read_to_string(&status).ok()?;
-        status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse::<u64>().ok()
-    };
-    let mut peak = None;
-    let ended = wait_for("end of the command", Duration::from_secs(120), async || {
-        peak = peak_kib().or(peak);
-        child.try_wait().unwrap()
-    })
-    .await;
-    assert!(ended.success(), "{command:?}");
-    peak.unwrap() >> 10
-}
-
 #[tokio::test]
 async fn no_command_holds_a_backup_in_memory_and_a_node_holds_it_once() {
-    const MIB: u64 = 128;
+    const MIB: usize = 128;
     let backup = backup_of(MIB * 32, 32 << 10);
-    let mut cluster = Setup::new(quorate(), 1).prepare();
+    let mut cluster = Setup::new(quorate(), 1).named("test").count_heap().prepare();
     let file = cluster.dir.path().join("all.backup");
     let peaks = [
-        peak_mib(&mut save(&[&backup], &file)).await,
-        peak_mib(&mut save(&[&backup], "-")).await,
-        peak_mib(cluster.command(&["backup", "verify"]).arg(&file)).await,
-        peak_mib(cluster.command(&["restore", "-"]).stdin(File::open(&file).unwrap())).await,
+        heap::peak_of(&save(&[&backup], &file), Stdio::null()),
+        heap::peak_of(&save(&[&backup], "-"), Stdio::null()),
+        heap::peak_of(cluster.command(&["backup", "verify"]).arg(&file), Stdio::null()),
+        heap::peak_of(&cluster.command(&["restore", "-"]), File::open(&file).unwrap()),
     ];
-    assert!(peaks.iter().all(|peak| *peak < MIB), "{peaks:?}");
+    assert!(peaks.iter().all(|peak| *peak < MIB << 20), "{peaks:?}");
     cluster.start_node(1);
     cluster.leader().await;
     let last = cluster.client().await.get(format!("key/{:016}", MIB * 32 - 1)).await.unwrap();
     assert_eq!(last.entry.unwrap().value.len(), 32 << 10);
-    let peak = cluster.peak_memory_mib(1);
+    let peak = cluster.heap(1).peak >> 20;
     assert!(peak < 2 * MIB, "{peak} MiB");
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use pollster::block_on;
 use quorate_client::{Client, Error, Grant, Role};
-use quorate_harness::{Cluster, Setup, free_addresses, run, wait_for};
+use quorate_harness::{Cluster, PATIENCE, Setup, free_addresses, run, wait_for};
 use quorate_node::{Config, Ended, ErrorKind, Node, Verdict};
 use tempfile::TempDir;
 
@@ -20,8 +20,6 @@ mod managing;
 mod observing;
 mod one_copy;
 mod process;
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
@@ -153,11 +151,11 @@ async fn a_node_without_a_majority_says_so_and_can_be_stopped() {
 async fn a_stop_ends_the_connections_of_waiting_clients() {
     let node = Node::start(Config::temporary().unwrap()).await.unwrap();
     let mut idle = TcpStream::connect(node.address()).unwrap();
-    let client = node.client_builder().deadline(Duration::from_millis(500)).start().unwrap();
+    let client = node.client_builder().deadline(PATIENCE).start().unwrap();
     let _watch = client.store().watch("").await.unwrap();
     node.stop().await;
     assert!(!matches!(std::io::Read::read(&mut idle, &mut [0]), Ok(1)));
-    assert!(client.get("key").await.is_err());
+    assert!(client.with_deadline(Duration::from_millis(500)).get("key").await.is_err());
 }
 
 #[tokio::test]
@@ -217,8 +215,9 @@ async fn a_node_joins_a_cluster_of_binaries_and_hears_that_it_was_removed() {
     cluster.quorate(&["member", "add", "4", "--client", address, "--peer", peer]).success();
     let dir = TempDir::new().unwrap();
     let toml = format!(
-        "[cluster]\nname = 'test'\njoin = ['{}']\n[[node]]\nid = 4\nclient = '{address}'\n\
+        "[cluster]\nname = '{}'\njoin = ['{}']\n[[node]]\nid = 4\nclient = '{address}'\n\
          peer = '{peer}'\ndata_dir = '{}'",
+        cluster.name,
         cluster.endpoint(1),
         dir.path().display()
     );

@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use peak_alloc::PeakAlloc;
 use pollster::block_on;
 use quorate_harness::{Finished, run, wait_for, wait_until};
 use quorate_node::{Config, Node};
@@ -10,6 +11,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 
 use crate::{PATIENCE, start_all, use_a_node};
+
+#[global_allocator]
+static ALLOCATOR: PeakAlloc = PeakAlloc;
 
 const IS_OWN_PROCESS: &str = "QUORATE_TEST_OWN_PROCESS";
 
@@ -50,8 +54,8 @@ pub(crate) async fn wait_for_at_most(before: &(Vec<String>, usize)) {
     wait_for("end of the last threads", PATIENCE, is_back).await;
 }
 
-fn resident_mib() -> u64 {
-    quorate::process::used().resident_bytes.unwrap() >> 20
+fn heap_mib() -> usize {
+    ALLOCATOR.current_usage() >> 20
 }
 
 /// Alternates between new nodes and restarts, and between stopping a node and dropping it.
@@ -88,15 +92,15 @@ fn a_thousand_starts_and_stops_leave_no_thread_descriptor_or_file() {
         lanes.into_iter().for_each(|lane| lane.join().unwrap());
     };
     in_parallel(50);
-    let memory = resident_mib();
+    let memory = heap_mib();
     in_parallel(200);
     block_on(start_all(&Config::temporary_cluster(3).unwrap()));
-    println!("{before:?}, then {:?}; {memory} MiB, then {}", held(), resident_mib());
+    println!("{before:?}, then {:?}; {memory} MiB, then {}", held(), heap_mib());
     wait_until("end of the last threads", || {
         held().0.len() <= before.0.len() && held().1 <= before.1
     });
     // Each of the 800 nodes had a buffer of 8 MiB in sled alone.
-    assert!(resident_mib() < memory + 400);
+    assert!(heap_mib() < memory + 400);
 }
 
 /// The masks of the signals that this process ignores and catches.

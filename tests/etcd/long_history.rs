@@ -10,6 +10,7 @@ use quorate_harness::{Cluster, heavy, wait_until};
 use serde_json::json;
 
 use crate::etcd::grpc::client::{RANGE, WATCH, all_keys};
+use crate::etcd::memory::start_counted;
 use crate::etcd::{Gateway, Grpc, b64, start};
 
 /// The length of each value ends in the number of its put, which identifies the value.
@@ -38,7 +39,8 @@ async fn assert_all_events(cluster: &Cluster, id: u64, puts: usize) {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn recent_changes_stay_on_disk_through_restarts_and_snapshots_until_a_client_compacts() {
-    let mut cluster = start(3, "[raft]\nsnapshot_bytes = 8_388_608\ncatch_up_bytes = 8_388_608\n");
+    let mut cluster =
+        start_counted(3, "[raft]\nsnapshot_bytes = 8_388_608\ncatch_up_bytes = 8_388_608\n");
     cluster.kill(3);
     let leader = cluster.leader_of(&[1, 2]).await;
     overwrite(&Grpc::at(cluster.endpoint(leader)).await, 200).await;
@@ -47,7 +49,8 @@ async fn recent_changes_stay_on_disk_through_restarts_and_snapshots_until_a_clie
     assert!(cluster.last_lines(3, 1_000).contains("snapshot: "));
     for id in cluster.ids() {
         assert_all_events(&cluster, id, 200).await;
-        assert!(cluster.peak_memory_mib(id) < 170, "{} MiB", cluster.peak_memory_mib(id));
+        let peak = cluster.heap(id).peak >> 20;
+        assert!(peak < 170, "{peak} MiB");
     }
     cluster.restart_all();
     assert_all_events(&cluster, 3, 200).await;

@@ -12,7 +12,7 @@ use quorate_etcd::messages::{
 };
 use quorate_harness::grpc::{RANGE, all_keys, entry};
 use quorate_harness::heavy::{self, Reader};
-use quorate_harness::{Cluster, wait_for};
+use quorate_harness::{Cluster, PATIENCE, wait_for};
 
 use crate::etcd::{Grpc, start};
 
@@ -21,7 +21,8 @@ const COSTLY_CALLS: i64 = 200;
 /// The term and the address of the leader.
 async fn leader(cluster: &Cluster) -> (u64, String) {
     let leader = cluster.leader().await;
-    (cluster.status(leader).await.unwrap().term, cluster.endpoint(leader).to_owned())
+    let status = wait_for("a status", PATIENCE, async || cluster.status(leader).await).await;
+    (status.term, cluster.endpoint(leader).to_owned())
 }
 
 async fn count(node: &Grpc) -> (i64, i64) {

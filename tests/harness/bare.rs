@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
@@ -18,8 +18,7 @@ use tokio_tungstenite::tungstenite::http::HeaderMap;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
-/// How long to wait for an answer.
-const ANSWER_TIME: Duration = Duration::from_secs(30);
+use crate::PATIENCE;
 
 /// Encodes requests as one websocket message.
 #[must_use]
@@ -105,7 +104,7 @@ impl Socket {
     }
 
     async fn hear(&mut self) {
-        let next = tokio::time::timeout(ANSWER_TIME, self.inner.next()).await;
+        let next = tokio::time::timeout(PATIENCE, self.inner.next()).await;
         match next.expect("an answer in time").expect("an answer").expect("an answer") {
             Message::Binary(frame) => {
                 for reply in Replies::new(&frame) {
@@ -142,7 +141,7 @@ impl Socket {
     /// The code and reason of the close frame that ends the connection.
     pub async fn closed(&mut self) -> Option<(u16, String)> {
         loop {
-            let next = tokio::time::timeout(ANSWER_TIME, self.inner.next()).await;
+            let next = tokio::time::timeout(PATIENCE, self.inner.next()).await;
             match next.expect("an end in time") {
                 Some(Ok(Message::Close(frame))) => {
                     return frame.map(|frame| (frame.code.into(), frame.reason.to_string()));
@@ -171,7 +170,7 @@ impl Deaf {
     /// The status line if the node refuses the connection, or an I/O error.
     pub fn connect(address: &str) -> io::Result<Self> {
         let mut stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(ANSWER_TIME))?;
+        stream.set_read_timeout(Some(PATIENCE))?;
         let request = format!(
             "GET /v1/session HTTP/1.1\r\nHost: {address}\r\nConnection: Upgrade\r\n\
              Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
@@ -278,7 +277,7 @@ impl Deaf {
 /// If connecting, writing or reading fails.
 pub fn http(address: &str, head: &str, body: &[u8]) -> io::Result<(u16, String)> {
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(ANSWER_TIME))?;
+    stream.set_read_timeout(Some(PATIENCE))?;
     let length = body.len();
     let head = format!(
         "{head} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"
@@ -298,22 +297,12 @@ pub fn http(address: &str, head: &str, body: &[u8]) -> io::Result<(u16, String)>
     Ok((status.unwrap_or(0), body.unwrap_or_default()))
 }
 
-/// The peak resident memory of a process, in KiB.
-#[must_use]
-pub fn peak_kib(pid: Pid) -> u64 {
-    memory(pid, "VmHWM:")
-}
-
 /// The current resident memory of a process, in KiB.
 #[must_use]
 pub fn resident_kib(pid: Pid) -> u64 {
-    memory(pid, "VmRSS:")
-}
-
-fn memory(pid: Pid, name: &str) -> u64 {
     let path = format!("/proc/{}/status", pid.as_raw_nonzero());
     let text = std::fs::read_to_string(path).expect("the process lives");
-    let line = text.lines().find_map(|line| line.strip_prefix(name)).expect("a line");
+    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a line");
     line.split_whitespace().next().and_then(|kib| kib.parse().ok()).expect("a number")
 }
 
@@ -331,10 +320,4 @@ pub fn allow_open_files(count: u64) -> Result<(), String> {
     }
     let wanted = Rlimit { current: Some(count), maximum };
     setrlimit(Resource::Nofile, wanted).map_err(|error| error.to_string())
-}
-
-/// Awaits a future and measures how long it takes.
-pub async fn timed<T>(doing: impl Future<Output = T>) -> (T, Duration) {
-    let started = Instant::now();
-    (doing.await, started.elapsed())
 }

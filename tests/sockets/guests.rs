@@ -8,6 +8,7 @@ use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wire::peer::{
     Handshake, PROTOCOL_VERSION, PeerHello, Prover, RAFT_PATH, decode_handshake, encode_handshake,
 };
+use quorate_harness::free_addresses;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
@@ -43,7 +44,7 @@ fn identity(cluster: &Cluster, id: u64, key: &str) -> Option<u64> {
 fn hello(cluster: &Cluster, to: u64, from: u64, address: &str) -> PeerHello {
     PeerHello {
         version: PROTOCOL_VERSION,
-        cluster: "test".to_owned(),
+        cluster: cluster.name.clone(),
         cluster_id: ClusterId(identity(cluster, to, "cluster_id").unwrap()),
         from: NodeId(from),
         to: NodeId(to),
@@ -83,7 +84,7 @@ async fn a_guest_is_dialled_for_as_long_as_it_is_connected() {
     let second = introduce(&cluster, 9, &address).await.unwrap();
     drop(first);
     for _ in 0..5 {
-        assert!(is_dialled(&listener, Duration::from_secs(5)).await, "it has a connection left");
+        assert!(is_dialled(&listener, PATIENCE).await, "it has a connection left");
     }
     drop(second);
     // Dial attempts are less than a second apart, so two quiet seconds mean that they have stopped.
@@ -99,9 +100,10 @@ async fn a_guest_is_dialled_for_as_long_as_it_is_connected() {
 async fn no_more_than_sixteen_guests_are_dialled_and_none_of_an_id_that_cannot_be() {
     let cluster = Cluster::start(quorate(), 1, "");
     let (_socket, _) = at_leader(&cluster, &[1]).await;
+    let nobody = free_addresses(1).remove(0);
     let mut guests = Vec::new();
     for id in 10..26 {
-        guests.push(introduce(&cluster, id, "127.0.0.1:9").await.unwrap());
+        guests.push(introduce(&cluster, id, &nobody).await.unwrap());
     }
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -109,15 +111,11 @@ async fn no_more_than_sixteen_guests_are_dialled_and_none_of_an_id_that_cannot_b
     assert!(!is_dialled(&listener, Duration::from_secs(1)).await, "a seventeenth is dialled");
     drop(one_more);
     drop(guests.pop());
-    let mut dialled = false;
-    for _ in 0..50 {
+    wait_for("room for another guest", PATIENCE, async || {
         let _again = introduce(&cluster, 26, &address).await.unwrap();
-        dialled = is_dialled(&listener, Duration::from_millis(200)).await;
-        if dialled {
-            break;
-        }
-    }
-    assert!(dialled, "there is room again");
+        is_dialled(&listener, Duration::from_secs(1)).await.then_some(())
+    })
+    .await;
     for id in [0, 65_536] {
         let refused = introduce(&cluster, id, &address).await.unwrap_err();
         assert!(refused.contains("node ids must be from 1 to 65535"), "{refused}");
@@ -137,6 +135,7 @@ async fn sessions_are_numbered_as_the_oldest_member_reads_it() {
     for _ in 0..2 {
         assert!(at_leader(&cluster, &[1, 2]).await.1 >= DRAWN);
     }
+    let nobody = free_addresses(1).remove(0);
     // Node 3 returns without a level header, like version 0.1.0, and is then upgraded.
     for upgraded in [false, true] {
         let mut third = Vec::new();
@@ -147,10 +146,12 @@ async fn sessions_are_numbered_as_the_oldest_member_reads_it() {
             }
             let (guest, answer) = connect_async(request).await.unwrap();
             assert_eq!(answer.headers()[HEADER], LEVEL.to_string());
-            third.push(shake_hands(guest, hello(&cluster, to, 3, "127.0.0.1:9")).await.unwrap());
+            third.push(shake_hands(guest, hello(&cluster, to, 3, &nobody)).await.unwrap());
         }
         // The node records the level only after it has sent its welcome.
-        let told = async { while (at_leader(&cluster, &[1, 2]).await.1 >= DRAWN) != upgraded {} };
-        timeout(Duration::from_secs(20), told).await.expect("its level is known");
+        wait_for("a session of that level", PATIENCE, async || {
+            ((at_leader(&cluster, &[1, 2]).await.1 >= DRAWN) == upgraded).then_some(())
+        })
+        .await;
     }
 }

@@ -14,7 +14,7 @@ struct Http(TcpStream);
 impl Http {
     fn connect(address: &str) -> Self {
         let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         Self(stream)
     }
 
@@ -92,11 +92,8 @@ async fn a_client_that_reads_nothing_loses_its_connection_and_its_place() {
     let connect = async || Socket::connect(cluster.endpoint(1)).await.ok();
     let mut other = wait_for("a free place", LONGER_THAN_ITS_PATIENCE, connect).await;
     assert!(other.hello(Some(0)).await.is_ok());
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while stuck.inner.send(Message::Ping(bytes::Bytes::new())).await.is_ok() {
-        assert!(Instant::now() < deadline, "the socket is held");
-        tokio::task::yield_now().await;
-    }
+    let ping = async || stuck.inner.send(Message::Ping(bytes::Bytes::new())).await.err();
+    wait_for("end of the socket", PATIENCE, ping).await;
 }
 
 #[tokio::test]
@@ -138,6 +135,8 @@ async fn two_backups_at_a_time_and_one_that_nobody_takes_ends() {
         .map(|_| {
             let mut http = Http::connect(address);
             http.send("GET /v1/backup HTTP/1.1\r\nHost: localhost\r\n\r\n");
+            // The first byte shows that this backup has its place before a third asks for one.
+            http.0.read_exact(&mut [0]).unwrap();
             http
         })
         .collect();

@@ -4,17 +4,20 @@
 
 use std::path::Path;
 use std::pin::pin;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
 use quorate_core::wire::client::{Append, Consistency, ErrorCode, Get, Op, Put, Success};
 use quorate_harness::bare::Socket;
 use quorate_harness::disk::Shim;
-use quorate_harness::{Cluster, Setup, wait_for};
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use tokio_tungstenite::tungstenite::Message;
 
 mod guests;
 mod limits;
+
+/// A plain socket does not follow a new leader, so a stall of the machine must not elect one.
+const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
@@ -22,7 +25,7 @@ fn quorate() -> &'static Path {
 
 /// A socket with a new session at whichever of these nodes leads.
 async fn at_leader(cluster: &Cluster, among: &[u64]) -> (Socket, u64) {
-    wait_for("a session at the leader", Duration::from_secs(30), async || {
+    wait_for("a session at the leader", PATIENCE, async || {
         for id in among {
             let Ok(mut socket) = Socket::connect(cluster.endpoint(*id)).await else { continue };
             if let Ok(session) = socket.hello(None).await {
@@ -57,7 +60,7 @@ fn value(success: &Success) -> Option<String> {
 
 #[tokio::test]
 async fn three_nodes_execute_a_retried_request_once() {
-    let cluster = Cluster::start(quorate(), 3, "");
+    let cluster = Cluster::start(quorate(), 3, STEADY);
     let (mut socket, session) = at_leader(&cluster, &[1, 2, 3]).await;
     let first = socket.ask(1, append("log", "x")).await.unwrap();
     let again = socket.ask(1, append("log", "x")).await.unwrap();
@@ -71,7 +74,8 @@ async fn three_nodes_execute_a_retried_request_once() {
 
 #[tokio::test]
 async fn pipelined_requests_after_hello_are_all_answered() {
-    let cluster = Cluster::start(quorate(), 3, "");
+    let cluster = Cluster::start(quorate(), 3, STEADY);
+    cluster.leader().await;
     cluster.settled().await;
     for id in cluster.ids() {
         let mut socket = Socket::connect(cluster.endpoint(id)).await.unwrap();
@@ -152,19 +156,13 @@ async fn a_read_that_may_be_so_old_is_not_answered_from_an_older_state() {
 
 /// A follower refuses a read with a maximum age while the leader's last heartbeat is older than that.
 async fn read_once_the_leader_is_heard(follower: &mut Socket, read: &Op) -> String {
-    let deadline = Instant::now() + Duration::from_secs(20);
     let mut id = 0;
-    loop {
+    let answer = wait_for("a recent heartbeat", PATIENCE, async || {
         id += 1;
         match follower.ask(id, read.clone()).await {
-            Ok(read) => return value(&read).expect("the key exists"),
-            Err(why) => {
-                assert!(
-                    [ErrorCode::NotLeader, ErrorCode::NoLeader].contains(&why.code)
-                        && Instant::now() < deadline,
-                    "{why}"
-                );
-            }
+            Err(why) if [ErrorCode::NotLeader, ErrorCode::NoLeader].contains(&why.code) => None,
+            answer => Some(answer.unwrap()),
         }
-    }
+    });
+    value(&answer.await).expect("the key exists")
 }

@@ -2,9 +2,9 @@
 
 use prost::Message;
 use quorate_etcd::messages::RangeRequest;
-use quorate_harness::bare::peak_kib;
 
 use super::client::{Grpc, PUT, RANGE, all_keys, code, entry, framed, until};
+use crate::etcd::memory::start_counted;
 use crate::etcd::start;
 
 const LITTLE_MEMORY: &str = "[limits]\narriving_bytes = 8_388_608\nreply_bytes = 4_000_000\n";
@@ -37,7 +37,7 @@ async fn sixteen_calls_may_wait_for_each_slot() {
     let cluster = start(1, "[limits]\nhttp_requests = 2\n");
     let node = Grpc::at(cluster.endpoint(1)).await;
     let unfinished: Vec<_> = (0..33).map(|_| node.open(PUT)).collect();
-    assert_eq!(code(node.with("grpc-timeout", "2S").put("a", 1).await), 8);
+    assert_eq!(code(node.put("a", 1).await), 8);
     Grpc::at(cluster.endpoint(1)).await.put("a", 1).await.unwrap();
     // Together these exceed the connection's window.
     let request = framed(&entry("a", 300_000).encode_to_vec());
@@ -119,12 +119,12 @@ fn field(number: u8, content: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn a_request_cannot_grow_to_hundreds_of_megabytes_when_it_is_decoded() {
-    let cluster = start(1, "");
+    let cluster = start_counted(1, "");
     let node = Grpc::at(cluster.endpoint(1)).await;
     let txn = |bytes: &[u8]| node.open("/etcdserverpb.KV/Txn").sending(framed(bytes), true);
     let nested = |txn: &[u8]| field(3, &field(4, txn));
     let empty = |number, count| field(number, &[]).repeat(count);
-    let before = peak_kib(cluster.pid(1));
+    let before = cluster.heap(1);
     for request in [
         empty(1, 1_000_000),
         empty(2, 1_000_000),
@@ -133,7 +133,7 @@ async fn a_request_cannot_grow_to_hundreds_of_megabytes_when_it_is_decoded() {
     ] {
         assert_eq!(txn(&request).status().await.0, 3);
     }
-    assert!(peak_kib(cluster.pid(1)) < before + 50_000);
+    cluster.assert_heap_grew_less(1, before, 48);
     // The bytes of a value do not count as operations, even if they look like operations.
     let put = [field(1, b"a"), field(2, &empty(2, 500_000))].concat();
     txn(&field(2, &field(2, &put))).only::<()>().await.unwrap();

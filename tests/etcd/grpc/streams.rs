@@ -4,12 +4,12 @@ use prost::Message;
 use quorate_etcd::messages::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, LockRequest, WatchResponse,
 };
-use quorate_harness::bare::resident_kib;
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::client::{Grpc, code, framed, until};
 use crate::etcd::grpc::from_json::FromJson;
+use crate::etcd::memory::start_counted;
 use crate::etcd::start;
 
 const CHECK: &str = "/grpc.health.v1.Health/Check";
@@ -36,20 +36,20 @@ async fn a_waiter_leaves_the_queue_when_it_cancels_or_its_deadline_passes() {
 
 #[tokio::test]
 async fn slow_watchers_cost_little_memory_and_miss_nothing() {
-    let cluster = start(1, "[limits]\nwatch_lag_bytes = 65_536\n");
+    let cluster = start_counted(1, "[limits]\nwatch_lag_bytes = 65_536\n");
     let node = Grpc::at(cluster.endpoint(1)).await;
     let mut slow = Vec::new();
     for _ in 0..50 {
         slow.push(node.watch("a").await.unwrap());
     }
     let mut fast = node.watch("a").await.unwrap();
-    let before = resident_kib(cluster.pid(1));
+    let before = cluster.heap(1);
     for _ in 0..100 {
         node.put("a", 50_000).await.unwrap();
         assert_eq!(fast.next::<WatchResponse>().await.unwrap().events.len(), 1);
     }
     // The unread events are 250 MB.
-    assert!(resident_kib(cluster.pid(1)) < before + 100_000);
+    cluster.assert_heap_grew_less(1, before, 96);
     let mut versions = Vec::new();
     while versions.len() < 100 {
         let events = slow[0].next::<WatchResponse>().await.unwrap().events;
