@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_core::wire::client::Status;
 use quorate_harness::disk::Shim;
 use quorate_harness::json::{Gateway, b64};
-use quorate_harness::{Cluster, Setup, wait_for, wait_until};
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
 use serde_json::{Value, json};
 
 use crate::etcd::chunks::Chunks;
@@ -84,7 +84,7 @@ async fn a_write_outlasts_the_usual_deadline_when_every_sync_takes_three_seconds
     let is_synced = |it: &Status| {
         it.role == "leader" && it.peers.iter().all(|peer| peer.match_index == it.last_index)
     };
-    wait_for("an idle log", Duration::from_secs(20), async || {
+    wait_for("an idle log", PATIENCE, async || {
         cluster.statuses().await.into_iter().find(is_synced)
     })
     .await;
@@ -107,7 +107,7 @@ async fn a_node_whose_disk_hangs_refuses_calls_and_ends_watches_until_the_disk_i
     let (status, error) = node.post("/kv/range", &json!({"key": b64("k")}));
     assert_eq!((status, &error["message"]), (503, &json!("etcdserver: no leader")));
     assert_eq!(watch.error()["message"], "quorate: this node cannot keep up with its leader");
-    assert!(cluster.last_lines(hung, 1_000).contains("alarm: disk_hangs"));
+    wait_until("an alarm", || cluster.last_lines(hung, 1_000).contains("alarm: disk_hangs"));
     // Calls that need no up-to-date state still work.
     node.ok("/kv/range", &json!({"key": b64("k"), "serializable": true}));
     node.ok("/maintenance/status", &json!({}));

@@ -2,11 +2,11 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
+use quorate_harness::PATIENCE;
 use serde_json::{Value, json};
 
-use crate::etcd::{Gateway, b64, start};
+use crate::etcd::{Gateway, b64, start, steady};
 
 fn entry(key: &str, value: &str) -> Value {
     json!({"key": b64(key), "value": b64(value)})
@@ -14,7 +14,7 @@ fn entry(key: &str, value: &str) -> Value {
 
 #[test]
 fn every_node_serves_keys_and_leases_and_shows_its_own_writes_at_once() {
-    let cluster = start(3, "[http]\nenabled = false\nui = false\n");
+    let cluster = steady::start("[http]\nenabled = false\nui = false\n");
     let read = json!({"key": b64("a"), "serializable": true});
     for address in cluster.endpoints() {
         let node = Gateway::at(&address);
@@ -40,7 +40,7 @@ async fn the_api_is_absent_from_the_peer_address_and_when_it_is_turned_off() {
     let off =
         quorate_harness::Cluster::start(crate::etcd::quorate(), 1, "[etcd]\nenabled = false\n");
     off.leader().await;
-    let peer = &on.status(1).await.unwrap().members[0].peer;
+    let peer = &on.addresses_of(1).0;
     for node in [Gateway::at(peer), Gateway::at(off.endpoint(1))] {
         assert_eq!(node.post("/kv/put", &entry("a", "1")).0, 404);
         assert_eq!(node.get("/health").0, 404);
@@ -68,7 +68,7 @@ fn programs_may_use_any_host_name_and_foreign_pages_are_refused() {
 
 #[tokio::test]
 async fn a_write_with_an_idempotency_key_runs_once_on_whichever_nodes_it_arrives() {
-    let cluster = start(3, "");
+    let cluster = steady::start("");
     let leader = Gateway::at(cluster.endpoint(cluster.leader().await));
     let session = leader.send("POST", "/v1/session", "").unwrap().1["session"].take();
     let keyed = |node: &Gateway, id: u64| node.with("Idempotency-Key", &format!("{session}/{id}"));
@@ -123,7 +123,7 @@ fn renew_raw(socket: &mut BufReader<TcpStream>, version: &str, lease: u64) -> (S
 fn streams_are_framed_like_those_of_etcd_and_keep_their_connection() {
     let cluster = start(1, "");
     let socket = TcpStream::connect(cluster.endpoint(1)).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let mut socket = BufReader::new(socket);
     // Lease ids of 16 different lengths make every hexadecimal digit appear in a chunk size.
     for lease in (0..16).map(|digits| 10_u64.pow(digits)) {

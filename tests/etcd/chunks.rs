@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use quorate_harness::PATIENCE;
 use quorate_harness::json::b64;
 use serde_json::{Value, json};
 
@@ -16,7 +17,7 @@ impl Chunks {
     /// Starts a call whose body is sent piece by piece. Each of `headers` ends with `\r\n`.
     pub(crate) fn open(address: &str, path: &str, headers: &str) -> Self {
         let mut socket = TcpStream::connect(address).unwrap();
-        socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
         socket.set_nodelay(true).unwrap();
         let head = format!("Host: {address}\r\nTransfer-Encoding: chunked\r\n{headers}");
         write!(socket, "POST /v3{path} HTTP/1.1\r\n{head}\r\n").unwrap();
@@ -72,8 +73,8 @@ impl Chunks {
         let length = usize::from_str_radix(&self.line(), 16).unwrap();
         let mut chunk = vec![0; length + 2];
         self.socket.read_exact(&mut chunk).unwrap();
-        (length > 0)
-            .then(|| serde_json::from_slice(chunk.strip_suffix(b"\n\r\n").unwrap()).unwrap())
+        let text = String::from_utf8(chunk).unwrap();
+        (length > 0).then(|| text.strip_suffix("\n\r\n").unwrap().parse().unwrap())
     }
 
     #[track_caller]

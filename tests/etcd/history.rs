@@ -4,7 +4,7 @@ use quorate_harness::wait_until;
 use serde_json::{Value, json};
 
 use crate::etcd::members::assert_refused;
-use crate::etcd::{Gateway, b64, start};
+use crate::etcd::{Gateway, b64, start, steady};
 
 #[test]
 fn a_range_larger_than_any_page_is_complete_now_and_at_an_old_revision() {
@@ -66,7 +66,7 @@ fn requests_for_a_revision_that_is_gone_log_the_setting_once() {
 
 #[tokio::test]
 async fn a_revision_from_the_leader_is_not_a_future_one_on_a_follower() {
-    let cluster = start(3, "");
+    let cluster = steady::start("");
     let id = cluster.leader().await;
     let leader = Gateway::at(cluster.endpoint(id));
     let follower = Gateway::at(cluster.endpoint(id % 3 + 1));

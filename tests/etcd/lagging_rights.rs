@@ -1,13 +1,13 @@
 //! A grant or a revocation holds at once, also at a follower that has not applied it yet.
 
 use quorate_harness::proxy::{Rules, Way};
-use quorate_harness::{Cluster, Setup, wait_until};
+use quorate_harness::{Cluster, wait_until};
 use serde_json::{Value, json};
 
 use crate::etcd::chunks::Chunks;
 use crate::etcd::rights_table::{FOR_ANYBODY, first_message, prepare, send, table};
 use crate::etcd::users::{enable, key, log_in, user};
-use crate::etcd::{Gateway, b64, quorate};
+use crate::etcd::{Gateway, b64, steady};
 
 /// Three nodes with the users `root`, `ann` and `bob`, who has the role `root`.
 struct Lagging {
@@ -21,8 +21,7 @@ struct Lagging {
 impl Lagging {
     /// Returns the cluster and the login of `name`. The follower gets no entries from now on.
     async fn start(name: &str) -> (Self, String) {
-        let setup = Setup::new(quorate(), 3).more("[raft]\nelection_timeout_ms = 2_000\n");
-        let cluster = setup.proxies(1).start();
+        let cluster = steady::with_proxies();
         let leader = cluster.leader().await;
         let follower = leader % 3 + 1;
         let node = Gateway::at(&cluster.addresses[&leader]);

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::{Delay, Rules, Way};
-use quorate_harness::{Setup, wait_until};
+use quorate_harness::wait_until;
 use serde_json::{Value, json};
 
 use crate::etcd::chunks::Chunks;
-use crate::etcd::{quorate, start};
+use crate::etcd::{start, steady};
 
 fn number(text: &Value) -> u64 {
     text.as_str().map_or(0, |text| text.parse().unwrap())
@@ -17,8 +17,7 @@ fn number(text: &Value) -> u64 {
 
 #[tokio::test]
 async fn a_lease_ends_on_time_while_another_is_renewed_over_slow_links() {
-    let setup = Setup::new(quorate(), 3).more("[raft]\nelection_timeout_ms = 3_000\n");
-    let cluster = setup.proxies(1).start();
+    let cluster = steady::with_proxies();
     let leader = cluster.leader().await;
     let rules = Rules { delay: Delay::Fixed(Duration::from_millis(100)), ..Rules::default() };
     for other in (1..=3).filter(|other| *other != leader) {

@@ -5,11 +5,11 @@ use std::thread;
 
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::Way;
-use quorate_harness::{Cluster, Setup, wait_until};
+use quorate_harness::{Cluster, wait_until};
 use serde_json::{Value, json};
 
 use crate::etcd::chunks::Chunks;
-use crate::etcd::quorate;
+use crate::etcd::steady;
 use crate::etcd::streams::wait_for_watches;
 use crate::etcd::watches::{put, start};
 
@@ -26,7 +26,7 @@ fn wait_for_contenders(gateway: &Gateway, count: &str) {
 
 #[test]
 fn a_lock_has_one_holder_across_all_nodes() {
-    let (cluster, _) = start(3, "");
+    let cluster = steady::start("");
     let is_held = &AtomicBool::new(false);
     thread::scope(|scope| {
         for lease in 1..=6 {
@@ -117,7 +117,7 @@ fn an_observer_sees_each_leader_and_its_proclamations() {
 
 #[tokio::test]
 async fn an_abandoned_call_does_not_release_a_lock_that_its_retry_got_at_once() {
-    let (cluster, _) = start(3, "");
+    let cluster = steady::start("");
     let leader = cluster.leader().await;
     let follower = leader % 3 + 1;
     let gateway = Gateway::at(cluster.endpoint(leader));
@@ -140,7 +140,7 @@ async fn an_abandoned_call_does_not_release_a_lock_that_its_retry_got_at_once() 
 
 /// A cluster in which lease 1 holds `n`, with clients of the leader and of a follower.
 async fn held_by_another() -> (Cluster, Gateway, u64, Value) {
-    let cluster = Setup::new(quorate(), 3).proxies(1).start();
+    let cluster = steady::with_proxies();
     let leader = cluster.leader().await;
     let gateway = Gateway::at(cluster.endpoint(leader));
     let held = gateway.ok("/lock/lock", &contender(&gateway, 1));

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::etcd::members::{assert_refused, member};
 use crate::etcd::rights::{as_root, require_tokens};
-use crate::etcd::{Gateway, b64, quorate, start};
+use crate::etcd::{Gateway, b64, quorate, start, steady};
 
 const ALARM: &str = "/maintenance/alarm";
 
@@ -29,7 +29,9 @@ fn assert_out_of_space(node: &Gateway, id: &Value) {
     }
     assert_eq!(ask(node, "alarm")["alarms"], json!([{"memberID": id, "alarm": "NOSPACE"}]));
     assert_eq!(node.ok(ALARM, &json!({"alarm": "CORRUPT"}))["alarms"], Value::Null);
-    assert_eq!(node.get("/health").1["reason"], "ALARM NOSPACE");
+    assert_eq!(node.post("/kv/put", &key).0, 429);
+    assert_eq!(node.get("/health"), (503, json!({"health": "false", "reason": "ALARM NOSPACE"})));
+    assert_eq!(node.get("/health?exclude=NOSPACE").0, 200);
     assert_eq!(node.ok("/kv/range", &key)["count"], "1");
     assert_eq!(node.ok("/kv/deleterange", &key)["deleted"], "1");
     node.ok("/lease/revoke", &json!({"ID": 7}));
@@ -38,21 +40,27 @@ fn assert_out_of_space(node: &Gateway, id: &Value) {
 
 #[test]
 fn the_alarm_of_a_leader_that_is_short_of_space_cannot_be_cleared_and_ends_by_itself() {
-    let mut cluster = start(3, "min_free_bytes = 0\n[raft]\nstep_aside = false\n");
+    let setup = Setup::new(quorate(), 3).more(steady::RAFT).more("step_aside = false\n");
+    let mut cluster = steady::start_from(setup);
     let node = Gateway::at(cluster.endpoint(2));
     store_key_and_lease(&node);
     let id = member(&node, 1)["ID"].clone();
     let config = std::fs::read_to_string(&cluster.config).unwrap();
     let mut lead_with_reserve = |bytes: u64| {
         cluster.kill(1);
+        // The alarm of a leader ends with its leadership.
+        node.wait_until_healthy();
         let text = config.replace("min_free_bytes = 0", &format!("min_free_bytes = {bytes}"));
         std::fs::write(&cluster.config, text).unwrap();
         cluster.start_node(1);
+        let restarted = Gateway::at(cluster.endpoint(1));
+        let health = || restarted.send("GET", "/health?exclude=NOSPACE", "");
+        wait_until("a node that serves", || matches!(health(), Ok((200, _))));
         let target = json!({"targetID": id});
         wait_until("a transfer", || {
             node.post("/maintenance/transfer-leadership", &target).0 == 200
         });
-        Gateway::at(cluster.endpoint(1))
+        restarted
     };
     let leader = lead_with_reserve(1 << 60);
     let clear = json!({"action": "DEACTIVATE", "memberID": id, "alarm": "NOSPACE"});

@@ -3,7 +3,7 @@
 use quorate_harness::{Cluster, wait_until};
 use serde_json::{Value, json};
 
-use crate::etcd::{Gateway, b64, quorate, start};
+use crate::etcd::{Gateway, b64, quorate, steady};
 
 /// The row of node `id` in a response with members.
 fn row(response: &Value, id: u64) -> Value {
@@ -23,7 +23,7 @@ pub(crate) fn assert_refused(node: &Gateway, path: &str, request: &Value, words:
 
 #[tokio::test]
 async fn a_follower_lists_members_moves_the_leadership_and_removes_the_leader() {
-    let cluster = start(3, "");
+    let cluster = steady::start("");
     let asked = cluster.leader().await % 3 + 1;
     let target = asked % 3 + 1;
     let node = Gateway::at(cluster.endpoint(asked));
@@ -51,7 +51,7 @@ async fn a_follower_lists_members_moves_the_leadership_and_removes_the_leader() 
 
 #[tokio::test]
 async fn a_follower_answers_the_call_that_removes_it() {
-    let cluster = start(3, "");
+    let cluster = steady::start("");
     let asked = cluster.leader().await % 3 + 1;
     let node = Gateway::at(cluster.endpoint(asked));
     let left = node.ok("/cluster/member/remove", &json!({"ID": member(&node, asked)["ID"]}));

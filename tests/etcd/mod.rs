@@ -44,6 +44,7 @@ mod reused_ids;
 mod rights;
 mod rights_table;
 mod space;
+pub(crate) mod steady;
 mod streams;
 mod translation;
 mod users;

@@ -8,7 +8,7 @@ use quorate_etcd::messages::{LockRequest, LockResponse};
 use quorate_harness::{free_addresses, wait_until};
 use serde_json::{Value, json};
 
-use crate::etcd::{Gateway, Grpc, b64, start};
+use crate::etcd::{Gateway, Grpc, b64, start, steady};
 
 /// The sum of the series that have this name and all these labels.
 fn sum(node: &Gateway, name: &str, labels: &[&str]) -> f64 {
@@ -26,7 +26,7 @@ fn id(value: &Value) -> u64 {
 
 #[tokio::test]
 async fn member_ids_differ_as_doubles_and_those_of_0_3_0_are_accepted() {
-    let cluster = start(3, "");
+    let cluster = steady::start("");
     let node = Gateway::at(cluster.endpoint(1));
     let members = node.ok("/cluster/member/list", &json!({}))["members"].take();
     let doubles = members.as_array().unwrap().iter().map(|it| (id(&it["ID"]) as f64).to_bits());

@@ -4,23 +4,22 @@ use std::time::Duration;
 
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::{Delay, Rules, Way};
-use quorate_harness::{Cluster, Setup, wait_for};
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 use serde_json::json;
 
-use crate::etcd::quorate;
+use crate::etcd::{quorate, steady};
 
 /// A cluster whose nodes have measured that they are apart.
 async fn spread(size: u64) -> Cluster {
-    let setup = Setup::new(quorate(), size).more("[raft]\nelection_timeout_ms = 2_000\n");
+    let setup = Setup::new(quorate(), size).more(steady::RAFT);
     let mut cluster = setup.proxies(1).prepare();
     let rules = Rules { delay: Delay::Fixed(Duration::from_millis(5)), ..Rules::default() };
     for from in 1..=size {
         (1..=size).for_each(|to| cluster.net().set(Way::nodes(from, to), rules.clone()));
-        cluster.start_node(from);
     }
-    cluster.leader().await;
+    steady::start_nodes(&mut cluster);
     for node in 1..=size {
-        wait_for("measured round trips", Duration::from_secs(30), async || {
+        wait_for("measured round trips", PATIENCE, async || {
             cluster.status(node).await.filter(|it| it.round_trips.len() as u64 == size - 1)
         })
         .await;

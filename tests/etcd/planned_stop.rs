@@ -4,17 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use quorate_etcd::messages::{PutResponse, WatchResponse};
-use quorate_harness::{Cluster, wait_until};
+use quorate_harness::{Cluster, PATIENCE, wait_until};
 use quorate_net::tls::Security;
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::task::JoinHandle;
 
 use crate::etcd::grpc::client::{BROKEN, PUT, Status, entry, until};
-use crate::etcd::{Gateway, Grpc, b64, start};
-
-/// A stall of a busy machine must not cause an election.
-const CALM: &str = "[raft]\nelection_timeout_ms = 2_000\n";
+use crate::etcd::{Gateway, Grpc, b64, start, steady};
 
 /// Puts until a call fails. gRPC's clients send a call elsewhere if the node never accepted it.
 fn writer(node: &Grpc, written: &Arc<AtomicI64>) -> JoinHandle<Status> {
@@ -48,7 +45,7 @@ async fn stop_under_load(cluster: &mut Cluster, stopped: u64) {
         assert_eq!(code, BROKEN, "{text}");
     }
     assert_eq!(watch.next::<WatchResponse>().await.unwrap_err().0, 14);
-    assert_eq!(cluster.exit_code(stopped, std::time::Duration::from_secs(30)).await, 0);
+    assert_eq!(cluster.exit_code(stopped, PATIENCE).await, 0);
     let before = elsewhere.load(Ordering::SeqCst);
     until("later writes", async || {
         staying.is_finished() || elsewhere.load(Ordering::SeqCst) > before
@@ -71,14 +68,14 @@ async fn stop_under_load(cluster: &mut Cluster, stopped: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopping_follower_answers_every_call_that_it_has_accepted() {
-    let mut cluster = start(3, CALM);
+    let mut cluster = steady::start("");
     let follower = cluster.leader().await % 3 + 1;
     stop_under_load(&mut cluster, follower).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopping_leader_fails_no_call_at_any_node() {
-    let mut cluster = start(3, CALM);
+    let mut cluster = steady::start("");
     let leader = cluster.leader().await;
     stop_under_load(&mut cluster, leader).await;
 }

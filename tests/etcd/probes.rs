@@ -1,6 +1,6 @@
 //! `/version`, `/health`, `/livez` and `/readyz`.
 
-use quorate_harness::{Cluster, wait_until};
+use quorate_harness::Cluster;
 use serde_json::json;
 
 use crate::etcd::{Gateway, b64, start};
@@ -48,26 +48,6 @@ fn a_node_serves_what_its_version_promises() {
     assert_eq!(node.post("/lease/grant", &json!({"TTL": 60.5})).0, 400);
     node.ok("/kv/put", &json!({"key": "-_8", "value": "YQ"}));
     assert_eq!(node.ok("/kv/range", &json!({"key": "+/8="}))["kvs"][0]["value"], "YQ==");
-}
-
-#[test]
-fn a_follower_is_not_healthy_while_its_leader_is_short_of_space() {
-    let mut cluster = start(3, "min_free_bytes = 0\n[raft]\nstep_aside = false\n");
-    let node = Gateway::at(cluster.endpoint(2));
-    let key = json!({"key": b64("a")});
-    node.ok("/kv/put", &key);
-    cluster.kill(1);
-    cluster.edit_config("min_free_bytes = 0", "min_free_bytes = 1_000_000_000_000_000");
-    cluster.start_node(1);
-    wait_until("a refused write", || {
-        cluster.quorate(&["leader", "transfer", "--to", "1"]);
-        node.post("/kv/put", &key).0 == 429
-    });
-    assert_eq!(node.get("/health"), (503, json!({"health": "false", "reason": "ALARM NOSPACE"})));
-    assert_eq!(node.get("/health?exclude=NOSPACE").0, 200);
-    assert_eq!(node.ok("/kv/deleterange", &key)["deleted"], "1");
-    cluster.kill(1);
-    node.wait_until_healthy();
 }
 
 fn followers(cluster: &Cluster, leader: u64) -> Vec<u64> {

@@ -3,14 +3,13 @@
 
 use quorate_harness::bare::http;
 use quorate_harness::greedy::is_no_space;
-use quorate_harness::{Cluster, Setup, heavy, wait_for, wait_until};
+use quorate_harness::{Cluster, PATIENCE, Setup, heavy, wait_for, wait_until};
 use serde_json::{Value, json};
 
-use crate::etcd::{Gateway, Grpc, b64, quorate, start};
+use crate::etcd::{Gateway, Grpc, b64, quorate, start, steady};
 
 const MIB: u64 = 1 << 20;
 
-/// Puts values of 100 KB until one is refused, and returns how many were accepted.
 /// Puts values until one is refused, and returns how many fit. That count is exact only at the
 /// leader: a follower may answer a put before the leader has applied it and knows the new size.
 pub(crate) async fn fill(node: &Grpc) -> u64 {
@@ -33,12 +32,12 @@ fn alarms(node: &Gateway) -> Value {
 
 async fn await_quota(cluster: &Cluster, id: u64, bytes: u64) {
     let has_it = async || cluster.status(id).await.filter(|status| status.quota_bytes == bytes);
-    wait_for("the quota", std::time::Duration::from_secs(30), has_it).await;
+    wait_for("the quota", PATIENCE, has_it).await;
 }
 
 #[tokio::test]
 async fn at_the_quota_only_writes_that_add_data_are_refused_until_there_is_room() {
-    let cluster = start(3, "quota_bytes = 2_000_000\n");
+    let cluster = steady::start("quota_bytes = 2_000_000\n");
     let leader = cluster.leader().await;
     let follower = cluster.endpoint(leader % 3 + 1);
     let (node, gateway) = (Grpc::at(follower).await, Gateway::at(follower));
@@ -49,7 +48,7 @@ async fn at_the_quota_only_writes_that_add_data_are_refused_until_there_is_room(
     let status = gateway.ok("/maintenance/status", &json!({}));
     assert_eq!(status["dbSizeQuota"], "2000000");
     assert!(status["dbSize"].as_str().unwrap().parse::<u64>().unwrap() >= 2_000_000);
-    let refused = cluster.quorate(&["--timeout-ms", "1000", "put", "a", "b"]);
+    let refused = cluster.quorate(&["--timeout-ms", "60000", "put", "a", "b"]);
     assert!(refused.err.contains("storage.quota_bytes"), "{}", refused.err);
     for command in ["status", "doctor"] {
         let finished = cluster.quorate(&[command]);

@@ -12,7 +12,7 @@ use quorate_harness::{Cluster, Finished, Running, Setup, free_addresses, run, ru
 use serde_json::Value;
 
 use crate::etcd::bad_days::{faulty_cluster, follower_and_others, wait_for_refusal};
-use crate::etcd::{Gateway, quorate, start};
+use crate::etcd::{Gateway, quorate, start, steady};
 
 /// Where Debian installs the sources of Go libraries.
 const GOPATH: &str = "/usr/share/gocode";
@@ -56,11 +56,11 @@ fn saved_in(snapshot: &Path) -> String {
     restored.quorate(&["get", "saved"]).trimmed().success()
 }
 
-/// Builds `go_client/`. Tests run side by side, so each has its own `name` for the program.
-fn go_client(name: &str) -> PathBuf {
+/// Builds `go_client/` into `dir`.
+fn go_client(dir: &Path) -> PathBuf {
     let sources = format!("{GOPATH}/src/go.etcd.io/etcd/clientv3");
     assert!(Path::new(&sources).exists(), "this test needs etcd's Go client in {sources}");
-    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    let program = dir.join("go_client");
     let mut build = Command::new("go");
     build.args(["build", "-o"]).arg(&program).envs([("GO111MODULE", "off"), ("GOPATH", GOPATH)]);
     build.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/etcd/go_client"));
@@ -71,7 +71,8 @@ fn go_client(name: &str) -> PathBuf {
 #[tokio::test]
 #[ignore = "needs Go and etcd's client for it"]
 async fn the_go_client_has_no_failed_call_while_one_of_its_nodes_cannot_serve() {
-    let program = go_client("go_elsewhere");
+    let dir = tempfile::tempdir().unwrap();
+    let program = go_client(dir.path());
     for fault in ["hung disk", "cut off"] {
         let cluster = faulty_cluster();
         let (broken, others) = follower_and_others(&cluster).await;
@@ -95,7 +96,8 @@ async fn the_go_client_has_no_failed_call_while_one_of_its_nodes_cannot_serve() 
 #[tokio::test]
 #[ignore = "needs Go and etcd's client for it"]
 async fn the_go_client_works_through_a_failover() {
-    let program = go_client("go_client");
+    let dir = tempfile::tempdir().unwrap();
+    let program = go_client(dir.path());
     let mut cluster = start(3, CALM);
     let snapshot = cluster.dir.path().join("snapshot");
     let mut command = Command::new(program);
@@ -115,11 +117,9 @@ struct Etcdctl {
 }
 
 impl Etcdctl {
-    fn start() -> (Cluster, Self) {
+    fn of(cluster: &Cluster) -> Self {
         Command::new("etcdctl").arg("version").output().expect("this test needs etcdctl");
-        let cluster = start(3, CALM);
-        let endpoints = cluster.endpoints().join(",");
-        (cluster, Self { endpoints })
+        Self { endpoints: cluster.endpoints().join(",") }
     }
 
     fn at(endpoint: &str) -> Self {
@@ -167,7 +167,8 @@ fn words(text: &str) -> String {
 #[test]
 #[ignore = "needs etcdctl"]
 fn etcdctl_reads_and_writes_keys_and_leases() {
-    let (_cluster, etcdctl) = Etcdctl::start();
+    let cluster = start(1, "");
+    let etcdctl = Etcdctl::of(&cluster);
     assert_eq!(etcdctl.json("put kv/a 1")["header"]["revision"], 2);
     assert_eq!(etcdctl.ok("put kv/a 2 --prev-kv"), "OK kv/a 1");
     let txn = b"value(\"kv/a\") = \"2\"\n\nput kv/b 3\n\nget kv/b\n\n";
@@ -191,7 +192,8 @@ fn etcdctl_reads_and_writes_keys_and_leases() {
 #[tokio::test]
 #[ignore = "needs etcdctl"]
 async fn etcdctl_keeps_its_watch_lock_and_election_through_a_failover() {
-    let (mut cluster, etcdctl) = Etcdctl::start();
+    let mut cluster = start(3, CALM);
+    let etcdctl = Etcdctl::of(&cluster);
     let start = |line| Printing::start(etcdctl.command(line));
     let watch = start("watch step --rev 1");
     etcdctl.ok("put step before");
@@ -220,7 +222,8 @@ async fn etcdctl_keeps_its_watch_lock_and_election_through_a_failover() {
 #[tokio::test]
 #[ignore = "needs etcdctl"]
 async fn etcdctl_manages_members_snapshots_and_users() {
-    let (cluster, etcdctl) = Etcdctl::start();
+    let cluster = steady::start("");
+    let etcdctl = Etcdctl::of(&cluster);
     let leader = cluster.leader().await;
     let successor = leader % 3 + 1;
     Etcdctl::at(cluster.endpoint(leader)).ok(&format!("move-leader 100000000000000{successor}"));
@@ -257,7 +260,8 @@ async fn etcdctl_manages_members_snapshots_and_users() {
 #[test]
 #[ignore = "needs etcdctl"]
 fn etcdctl_keeps_its_watch_when_its_password_is_set_again() {
-    let (cluster, etcdctl) = Etcdctl::start();
+    let cluster = steady::start("");
+    let etcdctl = Etcdctl::of(&cluster);
     etcdctl.ok("user add root:secret");
     etcdctl.ok("user grant-role root root");
     etcdctl.ok("auth enable");

@@ -1,20 +1,17 @@
 //! A member never answers from an older state than one that it has served.
 
-use std::time::Duration;
-
 use quorate_core::wire::client::{Consistency, Get, Op, Success};
 use quorate_harness::bare::Socket;
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::{Rules, Way};
-use quorate_harness::{Cluster, Setup, wait_for, wait_until};
+use quorate_harness::{Cluster, PATIENCE, wait_for, wait_until};
 use serde_json::{Value, json};
 
 use crate::etcd::chunks::Chunks;
 use crate::etcd::watches::{event_revisions, put};
-use crate::etcd::{quorate, start};
+use crate::etcd::{start, steady};
 
 const MEMBER: u64 = 2;
-const SOON: Duration = Duration::from_secs(30);
 
 /// Stops all nodes after writes through one of them, and starts that one alone. Returns a client of
 /// it and the newest revision.
@@ -90,7 +87,7 @@ async fn a_member_that_does_not_know_what_it_has_served_waits_for_a_leader() {
 
 #[tokio::test]
 async fn a_member_that_receives_no_entries_acknowledges_no_write() {
-    let cluster = Setup::new(quorate(), 3).proxies(1).start();
+    let cluster = steady::with_proxies();
     let leader = cluster.leader().await;
     let member = leader % 3 + 1;
     let gateway = Gateway::at(cluster.endpoint(member));
@@ -103,5 +100,5 @@ async fn a_member_that_receives_no_entries_acknowledges_no_write() {
     let stale = json!({"key": b64("key"), "serializable": true});
     let has_it =
         async || (gateway.ok("/kv/range", &stale)["kvs"][0]["version"] == "2").then_some(());
-    wait_for("the write, executed once", SOON, has_it).await;
+    wait_for("the write, executed once", PATIENCE, has_it).await;
 }

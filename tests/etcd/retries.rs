@@ -1,18 +1,17 @@
 //! A retry gets the original reply, even if a new write would be refused for lack of space or
 //! because the cluster's level is too low.
 
-use std::time::Duration;
-
 use quorate_core::wire::client::{Append, ErrorCode, Op};
 use quorate_harness::bare::Socket;
 use quorate_harness::greedy::is_no_space;
-use quorate_harness::{Cluster, wait_for, wait_until};
+use quorate_harness::{Cluster, PATIENCE, wait_for, wait_until};
 use serde_json::{Value, json};
 
 use crate::etcd::quota::fill;
-use crate::etcd::{Gateway, Grpc, b64, start};
+use crate::etcd::{Gateway, Grpc, b64, start, steady};
 
 fn open_session(node: &Gateway) -> u64 {
+    let node = node.with("Quorate-Relay", "always");
     node.send("POST", "/v1/session", "").unwrap().1["session"].as_u64().unwrap()
 }
 
@@ -51,7 +50,7 @@ async fn write_by_all(cluster: &Cluster, node: u64, session: u64) -> Vec<String>
 
 #[tokio::test]
 async fn at_the_quota_a_retry_gets_its_first_reply_by_every_protocol_at_every_node() {
-    let mut cluster = start(3, "quota_bytes = 1_000_000\n[raft]\nelection_timeout_ms = 1500\n");
+    let mut cluster = steady::start("quota_bytes = 1_000_000\n");
     let leader = cluster.leader().await;
     let session = open_session(&Gateway::at(cluster.endpoint(leader)));
     let first = write_by_all(&cluster, leader, session).await;
@@ -59,7 +58,7 @@ async fn at_the_quota_a_retry_gets_its_first_reply_by_every_protocol_at_every_no
     for node in cluster.ids() {
         assert_eq!(write_by_all(&cluster, node, session).await, first);
     }
-    cluster.restart_all();
+    steady::restart_all(&mut cluster);
     let leader = cluster.leader().await;
     assert_eq!(write_by_all(&cluster, leader, session).await, first);
 
@@ -86,7 +85,7 @@ async fn a_retry_gets_its_first_reply_under_an_operators_alarm_and_while_a_level
     let attempt = |id| -> Value { keyed(&address, session, id).post("/kv/put", &update).1 };
     node.ok("/kv/put", &json!({"key": b64("a")}));
     let is_done = async || Some(attempt(1)["header"]["revision"].take()).filter(Value::is_string);
-    let first = wait_for("known levels", Duration::from_secs(30), is_done).await;
+    let first = wait_for("known levels", PATIENCE, is_done).await;
 
     node.ok("/maintenance/alarm", &json!({"action": "ACTIVATE", "alarm": "NOSPACE"}));
     assert_eq!(attempt(1)["header"]["revision"], first);

@@ -5,7 +5,7 @@ use quorate_harness::bare::Socket;
 use quorate_harness::json::{Gateway, b64};
 use serde_json::{Value, json};
 
-use crate::etcd::start;
+use crate::etcd::{start, steady};
 
 fn open_session(gateway: &Gateway) -> u64 {
     gateway.send("POST", "/v1/session", "").unwrap().1["session"].as_u64().unwrap()
@@ -40,7 +40,7 @@ fn pairs() -> Vec<[(&'static str, String, String); 2]> {
 
 #[tokio::test]
 async fn a_used_key_refuses_another_request_at_every_member_and_after_a_restart() {
-    let mut cluster = start(3, "");
+    let mut cluster = steady::start("");
     let members = cluster.endpoints().iter().map(|it| Gateway::at(it)).collect::<Vec<_>>();
     let members: Vec<_> = members.iter().map(|it| it.with("Quorate-Relay", "always")).collect();
     let session = open_session(&members[0]);
@@ -55,9 +55,12 @@ async fn a_used_key_refuses_another_request_at_every_member_and_after_a_restart(
     let firsts: Vec<_> = firsts.collect();
     let all = json!({"key": b64("a"), "range_end": b64("z")});
     let data = members[0].ok("/kv/range", &all)["kvs"].take();
-    for _ in 0..2 {
+    for restarts in [false, true] {
+        if restarts {
+            cluster.quorate(&["snapshot"]).success();
+            steady::restart_all(&mut cluster);
+        }
         for member in &members {
-            member.wait_until_healthy();
             for (id, [first, other]) in pairs.iter().enumerate() {
                 let (status, refusal) = send(member, id, other);
                 assert_eq!(status, 400, "{other:?}: {refusal}");
@@ -67,8 +70,6 @@ async fn a_used_key_refuses_another_request_at_every_member_and_after_a_restart(
             }
         }
         assert_eq!(members[0].ok("/kv/range", &all)["kvs"], data);
-        cluster.quorate(&["snapshot"]).success();
-        cluster.restart_all();
     }
 }
 

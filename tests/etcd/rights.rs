@@ -8,7 +8,7 @@ use quorate_net::tls::{self, Files, Keyring, Pair, Role, Security};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::etcd::{Gateway, b64, quorate, start};
+use crate::etcd::{Gateway, b64, quorate, start, steady};
 
 /// Makes the cluster require tokens. Returns the first one.
 pub(crate) fn require_tokens(cluster: &Cluster) -> String {
@@ -60,7 +60,7 @@ fn calls_on(keys: &Value) -> Vec<(&'static str, Value, bool)> {
 
 #[tokio::test]
 async fn every_call_on_keys_needs_its_right_on_a_follower_too() {
-    let cluster = start(3, "");
+    let cluster = steady::start("");
     let node = Gateway::at(cluster.endpoint(cluster.leader().await % 3 + 1));
     require_tokens(&cluster);
     let ranges = [

@@ -2,9 +2,9 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use quorate_client::{Grant, Role};
+use quorate_harness::PATIENCE;
 use serde_json::{Value, json};
 
 use crate::etcd::grpc::from_json::FromJson;
@@ -163,7 +163,7 @@ pub(crate) fn prepare(open: &Gateway) {
 /// Sends a call without waiting for its response.
 pub(crate) fn send(address: &str, token: Option<&str>, path: &str, request: &Value) -> TcpStream {
     let mut socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let body = request.to_string();
     let token = token.map_or(String::new(), |token| format!("Authorization: {token}\r\n"));
     let head = format!("Host: {address}\r\nConnection: close\r\nContent-Length: {}", body.len());
@@ -199,8 +199,12 @@ async fn each_call_is_denied_to_exactly_the_tokens_that_lack_its_right() {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn grpc_denies_the_same_calls() {
+    let connection = tokio::sync::OnceCell::new();
     check_table(async |address, token, path, request| {
-        let node = Grpc::at(address).await.with("token", token.unwrap_or_default());
+        let node = connection
+            .get_or_init(|| Grpc::at(address))
+            .await
+            .with("token", token.unwrap_or_default());
         node.post(path, request).await.to_string()
     })
     .await;

@@ -1,18 +1,14 @@
 //! The reported sizes add up, a full store can be cleaned up, and a prefix can have its own quota.
 
-use std::time::Duration;
-
 use quorate_client::Error;
 use quorate_core::wire::client::{Append, Delete, ErrorCode, Op};
 use quorate_harness::bare::{Socket, http};
 use quorate_harness::greedy::is_no_space;
-use quorate_harness::{Cluster, wait_for};
+use quorate_harness::{Cluster, PATIENCE, wait_for};
 use serde_json::{Value, json};
 
 use crate::etcd::quota::{fill, fill_under};
-use crate::etcd::{Gateway, Grpc, b64, start};
-
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::etcd::{Gateway, Grpc, b64, start, steady};
 
 fn printed(cluster: &Cluster, words: &[&str]) -> Value {
     serde_json::from_str(&cluster.quorate(&[words, &["--json"]].concat()).success()).unwrap()
@@ -32,13 +28,13 @@ fn open_session(node: &Gateway) -> u64 {
 }
 
 async fn part(cluster: &Cluster, name: &str) -> u64 {
-    let parts = cluster.status(1).await.unwrap().size_parts;
+    let parts = wait_for("a status", PATIENCE, async || cluster.status(1).await).await.size_parts;
     parts.into_iter().find(|(part, _)| part == name).unwrap().1
 }
 
 #[tokio::test]
 async fn a_full_store_takes_small_overwrites_deletes_and_tokens_but_no_more_data() {
-    let cluster = start(3, "quota_bytes = 2_000_000\n");
+    let cluster = steady::start("quota_bytes = 2_000_000\n");
     let follower = cluster.endpoint(cluster.leader().await % 3 + 1);
     let (node, gateway) = (Grpc::at(follower).await, Gateway::at(follower));
     let client = cluster.client().await;
@@ -154,7 +150,7 @@ async fn du_adds_up_to_the_size_and_an_owners_leases_can_be_revoked() {
 
 #[tokio::test]
 async fn only_the_full_prefix_is_refused_by_every_protocol_also_after_a_restore() {
-    let mut cluster = start(3, "");
+    let mut cluster = steady::start("");
     cluster.quorate(&["quota", "set", "k/", "1MB"]).success();
     let follower = cluster.endpoint(cluster.leader().await % 3 + 1).to_owned();
     assert_eq!(fill(&Grpc::at(&follower).await).await, 9);
@@ -179,7 +175,7 @@ async fn only_the_full_prefix_is_refused_by_every_protocol_also_after_a_restore(
         std::fs::remove_dir_all(cluster.data_dir(id)).unwrap();
         cluster.quorate(&["restore", &backup, "--id", &id.to_string()]).success();
     }
-    cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
+    steady::start_nodes(&mut cluster);
     let node = Grpc::at(cluster.endpoint(cluster.leader().await)).await;
     assert_eq!(printed(&cluster, &["quota", "list"])["quotas"], quotas);
     assert_eq!(fill_under("k/more/", &node).await, 0);

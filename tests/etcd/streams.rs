@@ -1,16 +1,15 @@
 //! How streams are carried, bounded and ended.
 
 use std::net::TcpStream;
-use std::time::Duration;
 
 use quorate_harness::json::{Gateway, b64};
-use quorate_harness::{Cluster, wait_until};
+use quorate_harness::{Cluster, PATIENCE, wait_until};
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message, WebSocket};
 
 use crate::etcd::chunks::Chunks;
-use crate::etcd::rights;
 use crate::etcd::watches::{event_revisions, put, start, stream};
+use crate::etcd::{rights, steady};
 
 pub(crate) fn wait_for_watches(gateway: &Gateway, count: u64) {
     let line = format!("\nquorate_client_watches {count}\n");
@@ -22,7 +21,7 @@ fn websocket(cluster: &Cluster, path: &str, token: &str) -> WebSocket<TcpStream>
     let request = ClientRequestBuilder::new(format!("ws://{address}/v3{path}").parse().unwrap());
     let request = request.with_sub_protocol("Bearer").with_sub_protocol(token);
     let socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
     tungstenite::client(request, socket).unwrap().0
 }
 
@@ -56,8 +55,8 @@ fn requests_may_be_cut_anywhere_but_must_be_short_objects() {
 
 #[test]
 fn a_keep_alive_stream_answers_in_order_and_ends_with_its_requests() {
-    let (cluster, gateway) = start(3, "");
-    gateway.ok("/lease/grant", &json!({"ID": 7, "TTL": 600}));
+    let cluster = steady::start("");
+    Gateway::at(cluster.endpoint(1)).ok("/lease/grant", &json!({"ID": 7, "TTL": 600}));
     for address in cluster.endpoints() {
         let mut stream = Chunks::open(&address, "/lease/keepalive", "");
         (1..=500).for_each(|id| stream.send(json!({"ID": id})));

@@ -4,12 +4,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_client::{Client, Watch, Watched};
-use quorate_harness::{Setup, wait_until};
+use quorate_harness::{PATIENCE, Setup, wait_until};
 use serde_json::{Value, json};
 
 use crate::etcd::chunks::Chunks;
 use crate::etcd::rights::{as_root, require_tokens};
-use crate::etcd::{Gateway, b64, quorate, start};
+use crate::etcd::{Gateway, b64, quorate, start, steady};
 
 const PASSWORD: &str = "correct horse";
 
@@ -141,7 +141,7 @@ fn permissions_add_up_and_cover_nothing_else() {
 
 #[test]
 fn a_login_holds_at_every_node_and_after_restarts_until_its_password_changes() {
-    let mut cluster = start(3, "");
+    let mut cluster = steady::start("");
     let nodes = [1, 2, 3].map(|id| Gateway::at(cluster.endpoint(id)));
     let root = enable(&nodes[0]);
     let put_everywhere = |token: &str| {
@@ -150,8 +150,7 @@ fn a_login_holds_at_every_node_and_after_restarts_until_its_password_changes() {
             .map(|node| node.with("Authorization", token).post("/kv/put", &key("app/a")).0)
     };
     let first = log_in(&nodes[1], "ann");
-    cluster.restart_all();
-    nodes.iter().for_each(Gateway::wait_until_healthy);
+    steady::restart_all(&mut cluster);
     assert_eq!(put_everywhere(&first), [200; 3]);
     root.ok("/auth/user/changepw", &user("ann"));
     assert_eq!(put_everywhere(&first), [401; 3]);
@@ -212,7 +211,7 @@ async fn enabling_closes_every_interface_and_the_watches_that_are_open() {
         Client::builder().endpoints(cluster.endpoints()).token(narrow).connect().await.unwrap();
     let mut watch = client.watch(Watch::of(Watched::Prefix("".into()))).await.unwrap();
     enable(&node).ok("/kv/put", &key("secret"));
-    let next = tokio::time::timeout(Duration::from_secs(30), watch.next()).await.unwrap();
+    let next = tokio::time::timeout(PATIENCE, watch.next()).await.unwrap();
     assert!(next.is_err(), "{next:?}");
     assert_eq!(cluster.quorate(&["get", "secret"]).code, Some(77));
     let ann = node.with("Authorization", &format!("Bearer {}", log_in(&node, "ann")));

@@ -5,6 +5,7 @@ use quorate_harness::json::{Gateway, b64};
 use serde_json::{Value, json};
 
 use crate::etcd::chunks::Chunks;
+use crate::etcd::steady;
 
 /// Starts a cluster, and returns it with a client of node 1.
 pub(crate) fn start(size: u64, config: &str) -> (Cluster, Gateway) {
@@ -130,7 +131,7 @@ fn requested_progress_waits_for_watches_that_are_behind_or_in_the_future() {
 
 #[test]
 fn only_a_watch_that_asks_gets_periodic_progress() {
-    let (cluster, gateway) = start(1, "");
+    let (cluster, gateway) = start(1, "[etcd]\nprogress_ms = 100\n");
     let written = put(&gateway, "other", "v");
     let mut stream = stream(&cluster);
     stream.create("k", json!({}));
@@ -142,7 +143,7 @@ fn only_a_watch_that_asks_gets_periodic_progress() {
 
 #[test]
 fn a_watch_starts_after_the_writes_that_its_node_has_answered() {
-    let (cluster, _) = start(3, "");
+    let cluster = steady::start("");
     for address in cluster.endpoints() {
         let mut stream = Chunks::open(&address, "/watch", "");
         for number in 0..20 {
@@ -158,7 +159,8 @@ fn a_watch_starts_after_the_writes_that_its_node_has_answered() {
 fn a_huge_revision_comes_in_fragments_or_whole() {
     let (cluster, gateway) = start(1, "");
     for number in 0..18 {
-        put(&gateway, &format!("k{number}"), &"v".repeat(1_000_000));
+        let put = gateway.send("PUT", &format!("/v1/kv/k{number}"), &"v".repeat(1_000_000));
+        assert_eq!(put.unwrap().0, 200);
     }
     let mut whole = stream(&cluster).for_large_responses();
     let mut split = stream(&cluster).for_large_responses();

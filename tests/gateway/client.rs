@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_harness::PATIENCE;
+
 use crate::gateway::Way;
 use crate::gateway::columns::At;
 use crate::gateway::etcd::Etcd;
@@ -11,7 +13,6 @@ use crate::gateway::native::Native;
 
 /// The maximum age of [`Request::RecentRead`].
 pub(crate) const MAX_AGE_MS: u64 = 300;
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A request about the cell's own key and lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,14 +9,12 @@ use quorate_core::wire::client::{
     Put, RawReply, Relay, Replies, Success, Transaction, Watch, WatchOp, Watched, decode_success,
 };
 use quorate_harness::bare::{Socket, encoded};
-use quorate_harness::wait_until;
+use quorate_harness::{PATIENCE, wait_until};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::gateway::client::{
-    Answer, MAX_AGE_MS, Own, PATIENCE, Protocol, Request, Target, runtime,
-};
+use crate::gateway::client::{Answer, MAX_AGE_MS, Own, Protocol, Request, Target, runtime};
 use crate::gateway::columns::At;
 
 pub(crate) struct Native {

@@ -159,7 +159,7 @@ fn token_command(stage: &Stage, words: &[&str]) -> String {
 /// Node 3 meets the others, but is gone before the first election. They must assume that it runs
 /// the oldest version, which has no leases.
 fn level() -> Stage {
-    let mut cluster = prepare();
+    let mut cluster = prepare(3_000);
     for (from, to) in [(1, 2), (2, 3), (3, 1)] {
         let way = proxy::Way::nodes(from, to);
         [way, way.back()].into_iter().for_each(|way| cluster.net().set(way, holding("PreVote")));
@@ -172,8 +172,8 @@ fn level() -> Stage {
     (1..=3).for_each(|id| cluster.kill(id));
     cluster.net().heal();
     cluster.edit_config("[cluster]\n", "[cluster]\nfirst_start_wait_ms = 1_000\n");
-    let mut stage = Stage::of(cluster, &[1, 2]);
-    stage.has_leases = false;
+    (1..=2).for_each(|id| cluster.start_node(id));
+    let mut stage = Stage::of(cluster);
     let obstacle = |column: Column| {
         let reason = "tunnels need the level of 0.2.0, and no native write needs more";
         (column.way == Way::Tunnel).then_some(reason)
@@ -226,7 +226,8 @@ fn space() -> Stage {
 }
 
 pub(crate) fn read_route() -> Stage {
-    let mut stage = Stage::start();
+    // In the last scene, the leader must step down before a read times out.
+    let mut stage = Stage::with_election_timeout(2_000);
     let exceed_max_age = || std::thread::sleep(Duration::from_millis(MAX_AGE_MS + 1));
     let local = |column: Column| if column.at == At::Leader { Answer::New } else { Answer::Old };
 

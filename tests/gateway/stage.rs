@@ -7,6 +7,7 @@ use quorate_harness::proxy::{self, Rules};
 use quorate_harness::{Cluster, Setup, wait_until};
 use serde_json::json;
 
+use crate::etcd::steady;
 use crate::gateway::client::{Answer, Own, Protocol, Request, Target, call, protocol, runtime};
 use crate::gateway::columns::{At, Column};
 
@@ -20,8 +21,6 @@ pub(crate) struct Stage {
     pub(crate) follower: u64,
     /// The token that prepares and checks the scenes.
     pub(crate) admin: Option<String>,
-    /// Whether the cluster's level allows leases.
-    pub(crate) has_leases: bool,
     /// The cells that were wrong so far.
     pub(crate) wrong: Vec<String>,
     last_cell: u64,
@@ -41,10 +40,10 @@ struct Cell {
     client: Box<dyn Protocol>,
 }
 
-/// A cluster that is not started yet. Its leader stays in place on a busy machine.
-pub(crate) fn prepare() -> Cluster {
+/// A cluster that is not started yet.
+pub(crate) fn prepare(election_timeout_ms: u64) -> Cluster {
     let config = format!(
-        "[raft]\nheartbeat_ms = 50\nelection_timeout_ms = 2_000\nstep_aside = false\n\
+        "[raft]\nheartbeat_ms = 50\nelection_timeout_ms = {election_timeout_ms}\nstep_aside = false\n\
          [limits]\nkey_bytes = {KEY_BYTES}\nvalue_bytes = {VALUE_BYTES}\n"
     );
     Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 3).more(&config).proxies(1).prepare()
@@ -55,17 +54,23 @@ pub(crate) fn holding(kind: &str) -> Rules {
 }
 
 impl Stage {
+    /// Three nodes whose leader stays in place on a busy machine.
     pub(crate) fn start() -> Self {
-        Self::of(prepare(), &[1, 2, 3])
+        Self::with_election_timeout(5_000)
     }
 
-    /// Starts some nodes of a cluster.
-    pub(crate) fn of(mut cluster: Cluster, ids: &[u64]) -> Self {
-        ids.iter().for_each(|id| cluster.start_node(*id));
+    pub(crate) fn with_election_timeout(ms: u64) -> Self {
+        let mut cluster = prepare(ms);
+        steady::start_nodes(&mut cluster);
+        Self::of(cluster)
+    }
+
+    /// Waits for the leader of a cluster in which at least nodes 1 and 2 run.
+    pub(crate) fn of(cluster: Cluster) -> Self {
         let leader = runtime().block_on(cluster.leader());
-        let follower = *ids.iter().find(|id| **id != leader).unwrap();
+        let follower = if leader == 1 { 2 } else { 1 };
         let wrong = Vec::new();
-        Self { cluster, leader, follower, admin: None, has_leases: true, wrong, last_cell: 0 }
+        Self { cluster, leader, follower, admin: None, wrong, last_cell: 0 }
     }
 
     pub(crate) fn admin_at(&self, node: u64) -> Gateway {
@@ -83,7 +88,7 @@ impl Stage {
     }
 
     /// Like [`Self::scene`]. `obstacle` says why a column cannot be tried. Each cell gets its own
-    /// key with the value "old", on its own lease.
+    /// key with the value "old", on its own lease if its request needs one.
     pub(crate) fn scene_unless(
         &mut self,
         title: &'static str,
@@ -95,7 +100,8 @@ impl Stage {
         {
             self.last_cell += 1;
             let key = format!("app/{:0digits$}", self.last_cell, digits = KEY_BYTES - 4);
-            let own = Own { key, lease: if self.has_leases { self.last_cell } else { 0 } };
+            let has_lease = matches!(request, Request::RenewLease | Request::RevokeLease);
+            let own = Own { key, lease: if has_lease { self.last_cell } else { 0 } };
             let client = protocol(column.way, own.clone());
             let cell = Cell { column, request, own, token: None, client };
             match obstacle(column).or(cell.client.lacks(request)) {
@@ -154,7 +160,7 @@ impl Stage {
 
     /// Sends the requests, lets the follower catch up, and checks the answers and their effects.
     pub(crate) fn play(&mut self, mut scene: Scene, wanted: impl Fn(Column, Request) -> Answer) {
-        let before = self.versions(&mut scene);
+        let before = self.versions(&scene);
         let answers = std::thread::scope(|scope| {
             scope.spawn(|| {
                 // Give the follower time to answer any request that it would answer without
@@ -166,7 +172,7 @@ impl Stage {
             });
             self.send(&mut scene)
         });
-        let after = self.versions(&mut scene);
+        let after = self.versions(&scene);
         for (number, (cell, (answer, is_redirected))) in scene.cells.iter().zip(answers).enumerate()
         {
             let wanted = wanted(cell.column, cell.request);
@@ -213,11 +219,16 @@ impl Stage {
     }
 
     /// The version of each cell's key at the leader; 0 if it does not exist.
-    fn versions(&self, scene: &mut Scene) -> Vec<u64> {
-        in_parallel(&mut scene.cells, &self.at_leader(), |cell, admin| {
-            let range = admin.ok("/kv/range", &json!({"key": b64(&cell.own.key)}));
-            range["kvs"][0]["version"].as_str().map_or(0, |version| version.parse().unwrap())
-        })
+    fn versions(&self, scene: &Scene) -> Vec<u64> {
+        let first = b64(&scene.cells[0].own.key);
+        let request = json!({"key": first, "range_end": b64("app0"), "keys_only": true});
+        let range = self.at_leader().ok("/kv/range", &request);
+        let version = |cell: &Cell| {
+            let key = b64(&cell.own.key);
+            let entry = range["kvs"].as_array()?.iter().find(|entry| entry["key"] == key)?;
+            entry["version"].as_str()?.parse().ok()
+        };
+        scene.cells.iter().map(|cell| version(cell).unwrap_or(0)).collect()
     }
 
     fn targets(&self) -> Targets {

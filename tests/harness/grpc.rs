@@ -4,8 +4,6 @@
 
 #![expect(clippy::missing_errors_doc, reason = "every error is the status of the call")]
 
-use std::time::Duration;
-
 use bytes::{Buf, Bytes, BytesMut};
 use h2::client::{Builder, ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
@@ -18,14 +16,14 @@ use quorate_etcd::messages::{
 use quorate_net::tls::{Security, dial};
 use tokio::time::timeout;
 
+pub use crate::wait::PATIENCE;
+
 /// The path of `Put`.
 pub const PUT: &str = "/etcdserverpb.KV/Put";
 /// The path of `Range`.
 pub const RANGE: &str = "/etcdserverpb.KV/Range";
 /// The path of `Watch`.
 pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
-/// How long a test waits for a response.
-pub const PATIENCE: Duration = Duration::from_secs(30);
 /// The code for a failed connection. No node sends it.
 pub const BROKEN: u32 = u32::MAX;
 

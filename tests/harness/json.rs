@@ -1,6 +1,6 @@
 //! A blocking client of etcd's JSON API and a node's other paths. It follows no redirect.
 
-use std::time::Duration;
+use std::io::BufReader;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,11 +8,27 @@ use serde_json::{Deserializer, Value};
 use ureq::http::{Request, Response};
 use ureq::{Agent, Body};
 
-use crate::wait::wait_until;
+use crate::wait::{PATIENCE, wait_until};
 
 /// Encodes a key or a value.
 pub fn b64(bytes: impl AsRef<[u8]>) -> String {
     STANDARD.encode(bytes)
+}
+
+/// An HTTP client that treats no status as an error and follows at most `redirects` redirects.
+#[must_use]
+pub fn agent(redirects: u32) -> Agent {
+    // With a global timeout, ureq would start a thread for each request to resolve its address.
+    let config = Agent::config_builder()
+        .http_status_as_error(false)
+        .max_redirects(redirects)
+        .max_redirects_will_error(false)
+        .proxy(None)
+        .timeout_connect(Some(PATIENCE))
+        .timeout_send_body(Some(PATIENCE))
+        .timeout_recv_response(Some(PATIENCE))
+        .timeout_recv_body(Some(PATIENCE));
+    config.build().into()
 }
 
 /// A node's address, and the headers to send to it.
@@ -65,7 +81,8 @@ impl Gateway {
     pub fn send(&self, method: &str, path: &str, body: &str) -> Result<(u16, Value), ureq::Error> {
         let mut response = self.start(method, path, body)?;
         let text = response.body_mut().with_config().read_to_string()?;
-        let body = serde_json::from_str(&text).unwrap_or(Value::String(text));
+        // Unlike the generic `from_str`, this code is compiled in serde_json, which is optimized.
+        let body = text.parse().unwrap_or(Value::String(text));
         Ok((response.status().as_u16(), body))
     }
 
@@ -73,16 +90,11 @@ impl Gateway {
     pub fn stream(&self, path: &str, request: &Value) -> Box<dyn Iterator<Item = Value> + Send> {
         let response = self.start("POST", &format!("/v3{path}"), &request.to_string());
         let body = response.expect("an answer").into_body().into_reader();
-        Box::new(Deserializer::from_reader(body).into_iter().map_while(Result::ok))
+        Box::new(Deserializer::from_reader(BufReader::new(body)).into_iter().map_while(Result::ok))
     }
 
     fn start(&self, method: &str, path: &str, body: &str) -> Result<Response<Body>, ureq::Error> {
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .proxy(None)
-            .timeout_global(Some(Duration::from_secs(30)));
-        let agent = Agent::from(config.build());
+        let agent = agent(0);
         let mut request =
             Request::builder().method(method).uri(format!("http://{}{path}", self.address));
         for (name, value) in &self.headers {

@@ -8,16 +8,14 @@ use std::time::Duration;
 
 use quorate_client::Client;
 use quorate_harness::bare::{Socket, http};
-use quorate_harness::{Cluster, wait_for};
+use quorate_harness::{Cluster, PATIENCE, wait_for};
 
-use super::{agent, header, json, quorate};
-
-const PATIENCE: Duration = Duration::from_secs(20);
+use super::{agent, header, json, quorate, steady};
 
 /// Runs a command that must fail, and returns its standard error.
 fn complaint(endpoints: &str, words: &[&str]) -> String {
     let mut command = Command::new(quorate());
-    command.args(["--endpoints", endpoints, "--timeout-ms", "1500"]).args(words);
+    command.args(["--endpoints", endpoints, "--timeout-ms", "5000"]).args(words);
     let output = command.output().unwrap();
     assert!(!output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -54,12 +52,13 @@ async fn an_idle_connection_stays_open_unless_it_is_over_the_limit() {
         let mut stream = TcpStream::connect(cluster.endpoint(1)).unwrap();
         stream.write_all(b"GET /healthz HTTP/1.1\r\nHost: pool\r\n\r\n").unwrap();
         assert!(BufReader::new(&stream).lines().any(|line| line.unwrap() == "ok"));
-        // Longer than the 5 s after which the web server closes connections by default.
-        stream.set_read_timeout(Some(Duration::from_secs(6))).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream
     };
     let kept = ask();
     assert_eq!(ask().peek(&mut [0]).unwrap(), 0);
+    // Longer than the 5 s after which the web server closes connections by default.
+    kept.set_read_timeout(Some(Duration::from_secs(6))).unwrap();
     assert_eq!(kept.peek(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
 }
 
@@ -69,10 +68,16 @@ async fn commands_show_why_a_node_refuses_and_the_log_says_it_once() {
     cluster.leader().await;
     // The resolver reads this as 127.0.0.1 without a look-up; to the node it is an unlisted name.
     let unlisted = cluster.endpoint(1).replace("127.0.0.1", "0x7f000001");
-    for words in [&["get", "a"][..], &["export"], &["backup", "save", "-"]] {
-        let said = complaint(&unlisted, words);
-        assert!(said.contains("http.allowed_hosts") && !said.contains("token"), "{said}");
-    }
+    // A command may keep trying until its timeout, so they run side by side.
+    std::thread::scope(|scope| {
+        let unlisted = &unlisted;
+        for words in [&["get", "a"][..], &["export"], &["backup", "save", "-"]] {
+            scope.spawn(move || {
+                let said = complaint(unlisted, words);
+                assert!(said.contains("http.allowed_hosts") && !said.contains("token"), "{said}");
+            });
+        }
+    });
     assert_eq!(logged(&cluster, 1, "http.allowed_hosts").await, 1);
     let (_, said) = http(cluster.endpoint(1), "GET /v1/kv/a", b"").unwrap();
     assert!(said.contains("http.enabled"), "{said}");
@@ -80,13 +85,12 @@ async fn commands_show_why_a_node_refuses_and_the_log_says_it_once() {
 
 #[tokio::test]
 async fn a_leader_at_its_limit_of_connections_is_named_though_followers_answer() {
-    let more = "[limits]\nconnections_per_address = 1\n[raft]\nelection_timeout_ms = 1000\n";
-    let cluster = Cluster::start(quorate(), 3, more);
+    let cluster = steady::start("[limits]\nconnections_per_address = 1\n");
     let leader = cluster.leader().await;
     let connect = async || Socket::connect(cluster.endpoint(leader)).await.ok();
     let _held = wait_for("the only connection", PATIENCE, connect).await;
     let builder = Client::builder().endpoints(cluster.endpoints()).relay(false);
-    let refused = builder.deadline(Duration::from_millis(1_500)).connect().await;
+    let refused = builder.deadline(Duration::from_secs(5)).connect().await;
     let said = refused.unwrap_err().to_string();
     assert!(said.contains("limits.connections_per_address"), "{said}");
     assert_eq!(logged(&cluster, leader, "limits.connections_per_address").await, 1);
@@ -147,7 +151,7 @@ async fn export_works_through_a_proxy_without_websockets() {
     cluster.quorate(&["import", file.to_str().unwrap()]).success();
     let proxy = proxy_without_websockets(cluster.endpoint(1).to_owned());
     let mut command = Command::new(quorate());
-    command.args(["--endpoints", &proxy, "--timeout-ms", "3000", "export"]);
+    command.args(["--endpoints", &proxy, "--timeout-ms", "5000", "export"]);
     let exported = quorate_harness::run(command).success();
     assert_eq!(exported.lines().count(), records.len());
     assert_eq!(exported, cluster.quorate(&["export"]).success());

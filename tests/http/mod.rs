@@ -3,12 +3,15 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::Instant;
 
-use quorate_harness::Cluster;
+use quorate_harness::json::agent;
+use quorate_harness::{Cluster, PATIENCE};
 use serde_json::Value;
+use ureq::Body;
 use ureq::http::Response;
-use ureq::{Agent, Body};
+
+use crate::etcd::steady;
 
 mod balancers;
 mod conditions;
@@ -20,16 +23,6 @@ mod shortcut;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
-
-/// An HTTP client that treats no status as an error and follows at most `redirects` redirects.
-fn agent(redirects: u32) -> Agent {
-    let config = Agent::config_builder()
-        .http_status_as_error(false)
-        .max_redirects(redirects)
-        .max_redirects_will_error(false)
-        .timeout_global(Some(Duration::from_secs(10)));
-    config.build().into()
 }
 
 fn json(mut response: Response<Body>) -> Value {
@@ -101,16 +94,10 @@ async fn an_idempotency_key_makes_a_write_happen_once() {
 
 #[tokio::test]
 async fn a_follower_redirects_and_pages_follow_each_other() {
-    let cluster = Cluster::start(quorate(), 3, "");
+    let cluster = steady::start("");
     let leader = cluster.leader().await;
     let follower = *cluster.addresses.keys().find(|id| **id != leader).unwrap();
     let base = format!("http://{}/v1/kv", cluster.addresses[&follower]);
-    quorate_harness::wait_for(
-        "a leader known to the follower",
-        Duration::from_secs(5),
-        async || cluster.status(follower).await?.leader.map(|_| ()),
-    )
-    .await;
     let away = agent(0).put(format!("{base}/a%2Fb?lease=0")).send("x").unwrap();
     assert_eq!(away.status(), 307);
     let there = format!("http://{}/v1/kv/a%2Fb?lease=0", cluster.addresses[&leader]);
@@ -139,13 +126,14 @@ async fn a_follower_redirects_and_pages_follow_each_other() {
 
 #[tokio::test]
 async fn health_readiness_status_and_metrics_answer() {
-    let mut cluster = Cluster::start(quorate(), 3, "");
+    let began = Instant::now();
+    let mut cluster = steady::start("");
     let leader = cluster.leader().await;
     let base = format!("http://{}", cluster.addresses[&leader]);
     let http = agent(0);
     assert_eq!(http.get(format!("{base}/healthz")).call().unwrap().status(), 200);
     // A leader is ready once it has committed in its term.
-    quorate_harness::wait_for("ready", Duration::from_secs(10), async || {
+    quorate_harness::wait_for("ready", PATIENCE, async || {
         let ready = http.get(format!("{base}/readyz")).call().unwrap();
         (ready.status() == 200).then_some(())
     })
@@ -161,17 +149,20 @@ async fn health_readiness_status_and_metrics_answer() {
         "quorate_raft_is_leader 1",
         "quorate_log_syncs_total",
         "quorate_log_sync_duration_seconds_bucket",
-        "\nprocess_cpu_seconds_total 0.",
         "\nprocess_resident_memory_bytes ",
         "\nprocess_open_fds ",
     ] {
         assert!(text.contains(name), "{name} in {text}");
     }
+    let used = text.lines().find_map(|line| line.strip_prefix("process_cpu_seconds_total "));
+    let most =
+        began.elapsed().as_secs_f64() * std::thread::available_parallelism().unwrap().get() as f64;
+    assert!(used.unwrap().parse::<f64>().unwrap() <= most, "{used:?} is not in seconds");
     // Without a quorum, the node is alive but not ready.
     for other in (1..=3).filter(|id| *id != leader) {
         cluster.kill(other);
     }
-    quorate_harness::wait_for("not ready", Duration::from_secs(10), async || {
+    quorate_harness::wait_for("not ready", PATIENCE, async || {
         let ready = http.get(format!("{base}/readyz")).call().unwrap();
         (ready.status() == 503).then_some(())
     })
@@ -187,8 +178,9 @@ async fn an_export_of_large_values_comes_in_bounded_pages() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let base = format!("http://{}/v1/kv", cluster.addresses[&1]);
+    // Together, the values exceed the 10 MiB that ureq reads of one response.
     let value = vec![b'v'; 1 << 20];
-    for number in 0..30 {
+    for number in 0..12 {
         let put = agent(0).put(format!("{base}/large%2F{number:02}")).send(&value[..]).unwrap();
         assert_eq!(put.status(), 200);
     }
@@ -201,6 +193,6 @@ async fn an_export_of_large_values_comes_in_bounded_pages() {
     assert!(export.status.success(), "{}", String::from_utf8_lossy(&export.stderr));
     assert_eq!(
         export.stdout.split(|byte| *byte == b'\n').filter(|l| l.len() > 1 << 20).count(),
-        30
+        12
     );
 }

@@ -19,7 +19,7 @@ fn shape(answer: &Answer) -> (u16, BTreeSet<String>) {
 
 #[tokio::test]
 async fn the_shortcut_answers_like_the_router_on_every_node() {
-    let cluster = Cluster::start(quorate(), 3, "");
+    let cluster = steady::start("");
     let leader = cluster.leader().await;
     cluster.settled().await;
     let cases = [

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use quorate_harness::grpc::Grpc;
-use quorate_harness::{Finished, Running, free_addresses, run, split, wait_until};
+use quorate_harness::{Finished, Running, free_addresses, run, split, unique_name, wait_until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -15,22 +15,26 @@ mod restores;
 mod tls;
 
 /// A folder with a link named `etcd`, in which all commands run.
-struct Machine(TempDir);
+struct Machine {
+    dir: TempDir,
+    /// The `--initial-cluster-token`, so that the nodes refuse those of other tests.
+    token: String,
+}
 
 impl Machine {
     fn new() -> Self {
-        let machine = Self(tempfile::tempdir().unwrap());
+        let machine = Self { dir: tempfile::tempdir().unwrap(), token: unique_name() };
         std::os::unix::fs::symlink(quorate(), machine.path("etcd")).unwrap();
         machine
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.dir.path().join(name)
     }
 
     fn command(&self, program: PathBuf, line: &str) -> Command {
         let mut command = Command::new(program);
-        command.args(split(line)).current_dir(self.0.path()).env_clear();
+        command.args(split(line)).current_dir(self.dir.path()).env_clear();
         command
     }
 
@@ -62,13 +66,16 @@ impl Machine {
         self.wait_until_ready(name, &mut node);
         node
     }
-}
 
-fn urls(scheme: &str, client: &str, peer: &str) -> String {
-    format!(
-        "--listen-client-urls {scheme}://{client} --advertise-client-urls {scheme}://{client} \
-         --listen-peer-urls {scheme}://{peer} --initial-advertise-peer-urls {scheme}://{peer}"
-    )
+    /// The flags with a member's addresses and its cluster's token.
+    fn flags(&self, scheme: &str, client: &str, peer: &str) -> String {
+        format!(
+            "--listen-client-urls {scheme}://{client} --advertise-client-urls {scheme}://{client} \
+             --listen-peer-urls {scheme}://{peer} --initial-advertise-peer-urls {scheme}://{peer} \
+             --initial-cluster-token {}",
+            self.token
+        )
+    }
 }
 
 fn members(node: &Gateway) -> Vec<Value> {
@@ -111,7 +118,7 @@ fn members_found_a_cluster_by_name_and_a_learner_joins_it_but_not_again_without_
             (0..size).map(|it| format!("{}=http://{}", names[it], peers[it])).collect();
         format!(
             "{} --initial-cluster {} --initial-cluster-state {state}",
-            urls("http", &clients[place], &peers[place]),
+            machine.flags("http", &clients[place], &peers[place]),
             listed.join(",")
         )
     };
@@ -158,14 +165,14 @@ fn members_found_a_cluster_by_name_and_a_learner_joins_it_but_not_again_without_
 fn etcds_data_are_left_alone_and_the_printed_commands_move_them() {
     let machine = Machine::new();
     let addresses = free_addresses(4);
-    let source = machine.serve("source", &urls("http", &addresses[0], &addresses[1]));
+    let source = machine.serve("source", &machine.flags("http", &addresses[0], &addresses[1]));
     machine.quorate("put key value").success();
     machine.quorate("backup save --format etcd etcd.db").success();
     drop(source);
     fs::create_dir_all(machine.path("data/member/snap")).unwrap();
     fs::copy(machine.path("etcd.db"), machine.path("data/member/snap/db")).unwrap();
 
-    let flags = format!("--data-dir data {}", urls("http", &addresses[2], &addresses[3]));
+    let flags = format!("--data-dir data {}", machine.flags("http", &addresses[2], &addresses[3]));
     let refused = run(machine.etcd(&flags));
     assert_eq!(refused.code, Some(65), "{refused:?}");
     assert_eq!(fs::read_dir(machine.path("data")).unwrap().count(), 1);
@@ -183,13 +190,14 @@ fn etcds_data_are_left_alone_and_the_printed_commands_move_them() {
 fn a_first_member_that_has_lost_its_disk_does_not_go_on_as_a_second_cluster() {
     let machine = Machine::new();
     let [client, peer, second_client, second_peer] = free_addresses(4).try_into().unwrap();
-    let flags = format!("{} --initial-cluster one=http://{peer}", urls("http", &client, &peer));
+    let flags =
+        format!("{} --initial-cluster one=http://{peer}", machine.flags("http", &client, &peer));
     let first = machine.serve("one", &flags);
     let request = json!({"peerURLs": [format!("http://{second_peer}")]});
     Gateway::at(&client).ok("/cluster/member/add", &request);
     let joining = format!(
         "{} --initial-cluster one=http://{peer},two=http://{second_peer} --initial-cluster-state existing",
-        urls("http", &second_client, &second_peer)
+        machine.flags("http", &second_client, &second_peer)
     );
     let second = machine.serve("two", &joining);
     drop(first);
@@ -206,7 +214,7 @@ fn a_first_member_that_has_lost_its_disk_does_not_go_on_as_a_second_cluster() {
 fn a_host_whitelist_refuses_every_http_client_but_not_the_commands() {
     let machine = Machine::new();
     let [client, peer] = free_addresses(2).try_into().unwrap();
-    let flags = format!("{} --host-whitelist listed,::1", urls("http", &client, &peer));
+    let flags = format!("{} --host-whitelist listed,::1", machine.flags("http", &client, &peer));
     let _node = machine.serve("one", &flags);
     for line in ["put key value", "status", "node --check", "backup save saved"] {
         machine.quorate(line).success();
@@ -226,7 +234,7 @@ fn a_host_whitelist_refuses_every_http_client_but_not_the_commands() {
 async fn without_the_gateway_only_grpc_and_the_commands_reach_the_keys() {
     let machine = Machine::new();
     let [client, peer] = free_addresses(2).try_into().unwrap();
-    let flags = format!("{} --enable-grpc-gateway=false", urls("http", &client, &peer));
+    let flags = format!("{} --enable-grpc-gateway=false", machine.flags("http", &client, &peer));
     let _node = machine.serve("one", &flags);
     Grpc::at(&client).await.put("key", 1).await.unwrap();
     machine.quorate("get key").success();

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use quorate_harness::{Finished, Running, free_addresses, run, wait_until};
 use serde_json::{Value, json};
 
-use super::{Machine, members, urls, value_at};
+use super::{Machine, members, value_at};
 use crate::etcd::{Gateway, b64, quorate};
 
 /// One member's machine. Its flags list only itself and the members before it.
@@ -26,7 +26,11 @@ impl Host {
         let [client, peer] = free_addresses(2).try_into().unwrap();
         // The order of the names differs from that of the ids.
         let name = format!("cp{}", 9 - earlier.len());
-        let mut flags = urls("http", &client, &peer);
+        let mut machine = Machine::new();
+        if let Some(first) = earlier.first() {
+            machine.token.clone_from(&first.machine.token);
+        }
+        let mut flags = machine.flags("http", &client, &peer);
         if scheme == "https" {
             flags = flags.replace("peer-urls http:", "peer-urls https:") + " --peer-auto-tls";
         }
@@ -38,7 +42,7 @@ impl Host {
         let flags = format!(
             "--name {name} --data-dir data {flags} --initial-cluster {listed} --initial-cluster-state {state}"
         );
-        Self { machine: Machine::new(), name, client, peer, listed, flags, node: None }
+        Self { machine, name, client, peer, listed, flags, node: None }
     }
 
     fn gateway(&self) -> Gateway {

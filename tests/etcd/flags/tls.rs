@@ -13,7 +13,7 @@ use rcgen::{
 use ureq::Agent;
 use ureq::tls::{Certificate, ClientCert, PrivateKey, TlsConfig};
 
-use super::{Machine, urls};
+use super::Machine;
 
 struct Authority<'a> {
     machine: &'a Machine,
@@ -89,7 +89,7 @@ fn clients_and_peers_have_their_own_authorities_names_and_revocations() {
          --client-crl-file clients.crl --client-cert-allowed-hostname app.example \
          --peer-cert-file member --peer-key-file member --peer-trusted-ca-file peers \
          --peer-client-cert-auth --peer-crl-file peers.crl --peer-cert-allowed-cn member,former,app",
-        urls("https", &client, &peer)
+        machine.flags("https", &client, &peer)
     );
     let _node = machine.serve("one", &flags);
 
@@ -111,14 +111,14 @@ fn automatic_certificates_let_a_second_member_join() {
     let [first, first_peer, second, second_peer, plain] = free_addresses(5).try_into().unwrap();
     let tls = "--auto-tls --peer-auto-tls";
     let both = format!("--listen-client-urls https://{first},http://{plain}");
-    let _one =
-        machine.serve("one", &format!("{} {both} {tls}", urls("https", &first, &first_peer)));
+    let _one = machine
+        .serve("one", &format!("{} {both} {tls}", machine.flags("https", &first, &first_peer)));
     let request = serde_json::json!({"peerURLs": [format!("https://{second_peer}")]});
     super::Gateway::at(&plain).ok("/cluster/member/add", &request);
     let flags = format!(
         "{} {tls} --initial-cluster-state existing \
          --initial-cluster one=https://{first_peer},two=https://{second_peer}",
-        urls("https", &second, &second_peer)
+        machine.flags("https", &second, &second_peer)
     );
     let _two = machine.serve("two", &flags);
     assert!(is_let_in(&machine, None, &format!("https://{second}/health")));
@@ -141,7 +141,7 @@ async fn a_plain_http_url_serves_keys_only_where_etcds_gateway_would() {
         let flags = format!(
             "{} --peer-auto-tls --cert-file server --key-file server --trusted-ca-file ca \
              --client-cert-auth --listen-client-http-urls http://{plain} {more}",
-            urls("https", &client, &peer)
+            machine.flags("https", &client, &peer)
         );
         let _node = machine.serve("one", &flags);
         let node = super::Gateway::at(&plain);
@@ -158,10 +158,10 @@ async fn a_plain_http_url_serves_keys_only_where_etcds_gateway_would() {
     }
 }
 
-fn peer_flags(file: &str, client: &str, peer: &str) -> String {
+fn peer_flags(machine: &Machine, file: &str, client: &str, peer: &str) -> String {
     format!(
         "{} --auto-tls --peer-cert-file {file} --peer-key-file {file} --peer-trusted-ca-file ca",
-        urls("https", client, peer)
+        machine.flags("https", client, peer)
     )
 }
 
@@ -173,7 +173,7 @@ fn a_peer_certificate_for_another_host_gets_the_members_only_if_the_check_is_ski
     hosts.iter().zip(1..).for_each(|(host, serial)| authority.sign(host, host, serial));
     let [client, peer] = free_addresses(2).try_into().unwrap();
     for skips in [false, true] {
-        let flags = peer_flags(hosts[0], &client, &peer);
+        let flags = peer_flags(&machine, hosts[0], &client, &peer);
         let _node =
             machine.serve("one", &format!("{flags} --peer-skip-client-san-verification={skips}"));
         let url = format!("https://{peer}/v1/members");
@@ -194,7 +194,7 @@ fn members_connect_from_any_address_but_an_unknown_peer_does_not() {
         authority.sign(host, host, 1 + place as u64);
         let listed: Vec<_> =
             (0..size).map(|it| format!("{}=https://{}", hosts[it], peer(it))).collect();
-        let flags = peer_flags(host, &clients[place], &peer(place));
+        let flags = peer_flags(&machine, host, &clients[place], &peer(place));
         machine.start(host, &format!("{flags} --initial-cluster {}", listed.join(",")))
     };
     let mut members = [start(0, 2), start(1, 2)];

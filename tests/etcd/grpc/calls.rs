@@ -10,16 +10,16 @@ use quorate_etcd::messages::{PutResponse, SnapshotResponse};
 use quorate_harness::Setup;
 
 use super::client::{Grpc, PUT, code, entry, framed};
-use crate::etcd::{Gateway, quorate, start};
+use crate::etcd::{Gateway, quorate, start, steady};
 
 #[tokio::test]
 async fn more_calls_than_slots_each_run_once_through_any_node() {
-    let cluster = start(3, "");
+    let cluster = steady::start("[limits]\nhttp_requests = 64\nwindow = 64\n");
     for (done, address) in (1..).zip(cluster.endpoints()) {
         let node = Grpc::at(&address).await;
-        let puts = join_all((0..1_500).map(|_| node.put("a", 300))).await;
+        let puts = join_all((0..150).map(|_| node.put("a", 300))).await;
         assert_eq!(puts.into_iter().find_map(Result::err), None);
-        assert_eq!(node.everything().await.unwrap().kvs[0].version, done * 1_500);
+        assert_eq!(node.everything().await.unwrap().kvs[0].version, done * 150);
     }
 }
 

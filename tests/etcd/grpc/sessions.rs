@@ -5,7 +5,7 @@ use quorate_etcd::messages::{PutResponse, Session, SessionRequest};
 use super::client::{Grpc, Status, code, entry};
 use crate::etcd::rights::{create, require_tokens};
 use crate::etcd::users::{enable, log_in};
-use crate::etcd::{Gateway, start};
+use crate::etcd::{Gateway, start, steady};
 
 async fn open(node: &Grpc) -> Result<Session, Status> {
     node.start("/quorate.Session/Open", &()).only().await
@@ -35,7 +35,7 @@ fn assert_cause<T>(result: Result<T, Status>, words: &str, cause: &str) {
 
 #[tokio::test]
 async fn any_node_opens_renews_and_closes_a_session_and_answers_a_retry() {
-    let cluster = start(3, "");
+    let cluster = steady::start("");
     for (round, address) in (1..).zip(cluster.endpoints()) {
         let node = Grpc::at(&address).await;
         let other = Grpc::at(cluster.endpoint(round % 3 + 1)).await;

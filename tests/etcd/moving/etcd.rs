@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_harness::{Running, free_addresses, run, wait_until};
+use quorate_harness::{Running, free_addresses, run, unique_name, wait_until};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -14,6 +14,7 @@ pub(super) struct Etcd {
     pub(super) dir: TempDir,
     pub(super) addresses: Vec<String>,
     peers: Vec<String>,
+    token: String,
     members: Vec<Option<Running>>,
 }
 
@@ -46,13 +47,14 @@ impl Etcd {
         let mut addresses = free_addresses(2 * size);
         let peers = addresses.split_off(addresses.len() / 2);
         let members = peers.iter().map(|_| None).collect();
-        Self { dir: TempDir::new().unwrap(), addresses, peers, members }
+        Self { dir: TempDir::new().unwrap(), addresses, peers, token: unique_name(), members }
     }
 
-    fn identity(&self, member: usize) -> [String; 4] {
+    fn identity(&self, member: usize) -> [String; 5] {
         let all = self.peers.iter().enumerate().map(|(at, peer)| format!("m{at}=http://{peer}"));
         [
             format!("--name=m{member}"),
+            format!("--initial-cluster-token={}", self.token),
             format!("--data-dir={}", self.data_dir(member).display()),
             format!("--initial-cluster={}", all.collect::<Vec<_>>().join(",")),
             format!("--initial-advertise-peer-urls=http://{}", self.peers[member]),

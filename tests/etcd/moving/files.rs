@@ -5,7 +5,7 @@ use std::process::Command;
 use bytes::Bytes;
 use quorate_core::raft::Random;
 use quorate_etcd::file::EtcdFile;
-use quorate_harness::{Setup, run, run_with_input, wait_until};
+use quorate_harness::{PATIENCE, Setup, free_addresses, run, run_with_input, wait_for, wait_until};
 use serde_json::json;
 
 use super::etcd::Etcd;
@@ -19,8 +19,13 @@ fn flags_that_name_no_other_member_do_not_restore_one_of_several_etcd_members() 
     etcd.snapshot(&[]);
     let dir = etcd.dir.path();
     let quorate = |line: &str| run(Command::new(quorate()).current_dir(dir).args(line.split(' ')));
-    let flags = format!("etcd --print-config --listen-client-urls=http://{}", etcd.addresses[0]);
-    for list in ["", " --initial-cluster=default=http://localhost:2380"] {
+    let peer = format!("http://{}", free_addresses(1)[0]);
+    let flags = format!(
+        "etcd --print-config --listen-client-urls=http://{} --listen-peer-urls={peer} \
+         --initial-advertise-peer-urls={peer}",
+        etcd.addresses[0]
+    );
+    for list in ["", &format!(" --initial-cluster=default={peer}")] {
         std::fs::write(dir.join("config.toml"), quorate(&format!("{flags}{list}")).success())
             .unwrap();
         let refused = quorate("restore snapshot.db --after-loss");
@@ -220,15 +225,18 @@ async fn nodes_restored_with_different_histories_refuse_each_other_and_equal_one
         cluster.quorate(&["restore", file, "--planned-move", "--id", &id.to_string()]).success();
         cluster.start_node(id);
     }
-    for _ in 0..2 {
+    for restarts in [false, true] {
+        if restarts {
+            cluster.quorate(&["snapshot"]);
+            cluster.restart_all();
+        }
         let text = "restored from different states";
         wait_until(text, || cluster.quorate(&["doctor"]).text().contains(text));
         wait_until(text, || cluster.last_lines(3, 100).contains("the history is not"));
         let node = Gateway::at(cluster.endpoint(1));
         cluster.leader_of(&[1, 2]).await;
         put(&node, "k", "4", 0);
-        assert_eq!(cluster.status(3).await.unwrap().revision, last);
-        cluster.quorate(&["snapshot"]);
-        cluster.restart_all();
+        let status = wait_for("a status", PATIENCE, async || cluster.status(3).await).await;
+        assert_eq!(status.revision, last);
     }
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::etcd::Etcd;
 use super::{add_users, assert_same, contents, fill, log_in, put, revision};
-use crate::etcd::{Gateway, Grpc, b64, start};
+use crate::etcd::{Gateway, Grpc, b64, start, steady};
 
 fn follow(cluster: &Cluster, from: &str, more: &[&str]) -> Running {
     let mut command = cluster.command(&[&["migrate", "--from", from], more].concat());
@@ -54,7 +54,7 @@ fn a_copy_refuses_writes_and_opens_only_once_its_source_stands_still() {
     let from = source.endpoint(1);
     let original = Gateway::at(from);
     let compacted = fill(&original);
-    let cluster = start(3, "");
+    let cluster = steady::start("");
     let node = Gateway::at(cluster.endpoint(2));
     assert!(finish(&cluster, from, &[]).err.contains("does not have all keys yet"));
     let mut following = follow(&cluster, from, &[]);

@@ -14,7 +14,6 @@ mod requests;
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use quorate_harness::{Running, free_addresses};
 use serde_json::Value;
@@ -31,23 +30,22 @@ const RECORDING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/etcd/recorde
 #[test]
 fn the_state_machine_answers_as_etcd_did() {
     let store = InMemory::new();
-    replay(|path, request| store.post(path, request));
+    replay(COUNT, |path, request| store.post(path, request));
 }
 
 /// One node, because a follower may answer a serializable range from an older revision.
+///
+/// A part of the requests is enough here. All of them pass the JSON codec in the test above, and a
+/// real node in the test below.
 #[test]
 fn the_json_gateway_answers_as_etcd_did() {
     let cluster = crate::etcd::start(1, "");
-    let config = ureq::Agent::config_builder()
-        .http_status_as_error(false)
-        .proxy(None)
-        .timeout_global(Some(Duration::from_secs(30)));
     // Unlike `Gateway`, this keeps its connection.
-    let agent = ureq::Agent::from(config.build());
-    replay(|path, request| {
+    let agent = quorate_harness::json::agent(0);
+    replay(COUNT / 10, |path, request| {
         let url = format!("http://{}/v3{path}", cluster.endpoint(1));
         let mut response = agent.post(url).send(request.to_string()).unwrap();
-        serde_json::from_slice(&response.body_mut().read_to_vec().unwrap()).unwrap()
+        response.body_mut().read_to_string().unwrap().parse().unwrap()
     });
 }
 
@@ -56,7 +54,7 @@ fn grpc_answers_as_etcd_did() {
     let cluster = crate::etcd::start(1, "");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let node = runtime.block_on(crate::etcd::Grpc::at(cluster.endpoint(1)));
-    replay(|path, request| runtime.block_on(node.post(path, request)));
+    replay(COUNT, |path, request| runtime.block_on(node.post(path, request)));
 }
 
 #[test]
@@ -86,13 +84,14 @@ fn a_real_etcd_gives_the_same_responses() {
     }
 }
 
-/// Sends the requests to a new store through `post`, which returns the response or the error.
-pub(crate) fn replay(mut post: impl FnMut(&str, &Value) -> Value) {
+/// Sends the first `count` requests to a new store through `post`, which returns the response or
+/// the error.
+pub(crate) fn replay(count: usize, mut post: impl FnMut(&str, &Value) -> Value) {
     let recording = std::fs::read_to_string(RECORDING).unwrap();
     let digests: Vec<&str> = recording.lines().skip(1).flat_map(str::split_whitespace).collect();
     assert_eq!(digests.len(), COUNT);
     let mut requests = Requests::new(SEED);
-    for (number, recorded) in (1..).zip(digests) {
+    for (number, recorded) in (1..=count).zip(digests) {
         let (path, request) = requests.next();
         let response = masked(post(path, &request));
         assert_eq!(digest(&response), recorded, "request {number}: {path} {request}\n{response}");
