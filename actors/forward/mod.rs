@@ -219,7 +219,7 @@ impl Handler<CountWaiting> for ForwardActor {
     fn handle(&mut self, _: CountWaiting, ctx: &mut Self::Context) -> usize {
         let waiting = self.forwarder.wind_down();
         self.act(ctx);
-        // A node that has just handed leadership over must connect before it can close its sessions.
+        // Without a leader the sessions are left to expire: the whole cluster may be stopping.
         let is_closing = self.forwarder.needs_leader() && self.local.view.leader().is_some();
         waiting + usize::from(is_closing)
     }

@@ -18,11 +18,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Addr, Recipient};
+use futures_util::future::join_all;
 use quorate_core::floor::FloorStore;
 use quorate_core::kv::{CheckpointStore, StateMachine, ValueStore};
-use quorate_core::raft;
 use quorate_core::store::{FreeSpace, Incarnations, LogStore};
 use quorate_core::wire::client::{Admin, Failure, MemberInfo};
+use quorate_core::{forward, raft};
 use tokio::time::{sleep, timeout};
 
 use crate::checkup::Inspector;
@@ -102,9 +103,12 @@ impl Actors {
         let threads = self.gateway.threads().clone();
         let forwarders = threads.iter().map(|thread| thread.forward.clone().recipient());
         let waiting: Vec<_> = forwarders.chain([tunnel.clone().recipient()]).collect();
-        await_answers("forwarded calls", &waiting).await;
+        // They may have to wait for an election.
+        let time =
+            (self.dialler.settings.raft.election_timeout * 3).clamp(STOP_TIME, forward::TIMEOUT);
+        await_answers("requests to the leader", time, &waiting).await;
         self.raft.do_send(Stop { now: false });
-        await_answers("requests", &[self.raft.clone().recipient()]).await;
+        await_answers("requests", STOP_TIME, &[self.raft.clone().recipient()]).await;
         let _ = self.raft.send(Stop { now: true }).await;
         let _ = self.log_store.send(Flush).await;
         // Awaited, so that the progress reaches the connections before they close.
@@ -156,15 +160,14 @@ impl Actors {
     }
 }
 
-async fn await_answers(what: &str, actors: &[Recipient<CountWaiting>]) {
-    let answered = async {
-        for actor in actors {
-            while actor.send(CountWaiting).await.is_ok_and(|waiting| waiting > 0) {
-                sleep(POLL_INTERVAL).await;
-            }
+async fn await_answers(what: &str, time: Duration, actors: &[Recipient<CountWaiting>]) {
+    // An actor winds down when it is first asked, so a slow one must not use up the others' time.
+    let answered = join_all(actors.iter().map(|actor| async move {
+        while actor.send(CountWaiting).await.is_ok_and(|waiting| waiting > 0) {
+            sleep(POLL_INTERVAL).await;
         }
-    };
-    if timeout(STOP_TIME, answered).await.is_err() {
+    }));
+    if timeout(time, answered).await.is_err() {
         log::warn!("node: some {what} were not answered in time; their outcome is unknown");
     }
 }

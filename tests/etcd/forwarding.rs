@@ -9,10 +9,12 @@ use quorate_harness::disk::Shim;
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::{Cluster, Setup, wait_for, wait_until};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::etcd::quorate;
 
+/// Half the time after which the session of a node expires by itself.
 const SOON: Duration = Duration::from_secs(30);
 
 fn gateway(cluster: &Cluster, node: u64) -> Gateway {
@@ -42,6 +44,7 @@ fn local_version(gateway: &Gateway, key: &str) -> u64 {
 struct Counter {
     count: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
+    pause_ms: Arc<AtomicU64>,
     thread: JoinHandle<()>,
 }
 
@@ -49,6 +52,8 @@ impl Counter {
     fn start(gateway: Gateway, key: String) -> Self {
         let count = Arc::new(AtomicU64::new(0));
         let stop = Arc::new(AtomicBool::new(false));
+        let pause_ms = Arc::new(AtomicU64::new(0));
+        let pause = Arc::clone(&pause_ms);
         let counted = Arc::clone(&count);
         let stopped = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {
@@ -56,9 +61,10 @@ impl Counter {
                 gateway.ok("/kv/put", &put(&key));
                 let expected = counted.fetch_add(1, Ordering::SeqCst) + 1;
                 assert_eq!(local_version(&gateway, &key), expected, "{key}");
+                std::thread::sleep(Duration::from_millis(pause.load(Ordering::SeqCst)));
             }
         });
-        Self { count, stop, thread }
+        Self { count, stop, pause_ms, thread }
     }
 
     fn wait_for_progress(&self) {
@@ -86,6 +92,8 @@ async fn count_through(setup: Setup, fail: fn(&mut Cluster, u64), recover: fn(&m
         counters.iter().for_each(Counter::wait_for_progress);
         fail(&mut cluster, leader);
         counters.iter().for_each(Counter::wait_for_progress);
+        // Only the failure has to meet many writes in flight.
+        counters.iter().for_each(|counter| counter.pause_ms.store(100, Ordering::SeqCst));
         recover(&mut cluster, leader);
         gateway(&cluster, leader).wait_until_healthy();
         writes += counters.into_iter().map(Counter::finish).sum::<u64>();
@@ -198,6 +206,32 @@ async fn writes_go_on_when_clients_have_taken_all_sessions() {
     assert_eq!(local_version(&follower, "key"), 1);
 }
 
+/// Several forwarders in each node, and the longest time for a stop.
+const PATIENT_STOP: &str = "
+[runtime]
+threads = 4
+[raft]
+election_timeout_ms = 2_000
+transfer_on_stop_ms = 60_000
+";
+
+#[tokio::test]
+async fn a_follower_that_stops_waits_until_a_slow_leader_has_closed_its_session() {
+    let mut cluster = Cluster::start(quorate(), 3, PATIENT_STOP);
+    let leader = cluster.leader().await;
+    let node = others(&cluster, leader)[0];
+    gateway(&cluster, node).wait_until_healthy();
+    gateway(&cluster, node).ok("/kv/put", &put("key"));
+    cluster.pause(leader);
+    cluster.signal(node, Signal::TERM);
+    // A node that does not wait hangs up in this time.
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    cluster.resume(leader);
+    assert_eq!(cluster.wait(node), Some(0));
+    let has_none = async || cluster.status(leader).await.filter(|it| it.sessions == 0);
+    wait_for("close of the session before it expires", SOON, has_none).await;
+}
+
 /// Writes until a write fails, and counts the successful writes.
 fn write_until_refused(gateway: &Gateway, count: &AtomicU64) {
     while let Ok((200, _)) = gateway.send("POST", "/v3/kv/put", &put("key").to_string()) {
@@ -207,12 +241,13 @@ fn write_until_refused(gateway: &Gateway, count: &AtomicU64) {
 
 #[tokio::test]
 async fn a_node_that_stops_answers_its_writes_and_closes_its_sessions() {
-    let mut cluster = Setup::new(quorate(), 3).more("[runtime]\nthreads = 4\n").start();
+    let mut cluster = Cluster::start(quorate(), 3, PATIENT_STOP);
     let count = AtomicU64::new(0);
     for stops_leader in [false, true] {
         let leader = cluster.leader().await;
         let node = if stops_leader { leader } else { others(&cluster, leader)[0] };
         let stopping = gateway(&cluster, node);
+        stopping.wait_until_healthy();
         let goal = count.load(Ordering::SeqCst) + 50;
         std::thread::scope(|scope| {
             for _ in 0..16 {
@@ -225,6 +260,6 @@ async fn a_node_that_stops_answers_its_writes_and_closes_its_sessions() {
         stopping.wait_until_healthy();
         assert_eq!(local_version(&stopping, "key"), count.load(Ordering::SeqCst));
         let has_none = async || cluster.status(node).await.filter(|it| it.sessions == 0);
-        wait_for("the sessions to close before they expire", SOON, has_none).await;
+        wait_for("close of the sessions before they expire", SOON, has_none).await;
     }
 }

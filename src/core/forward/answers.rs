@@ -1,7 +1,7 @@
 //! Decides what follows from an answer: a result, another attempt, or another session.
 
 use super::call::Verdict;
-use super::{Call, Finished, Forwarder, Opening, PAUSE};
+use super::{Call, Close, Finished, Forwarder, Opening, PAUSE};
 use crate::kv::Command;
 use crate::types::{Index, Moment, Position, Term};
 use crate::wire::client::{ErrorCode, Failure};
@@ -14,6 +14,14 @@ impl<W> Forwarder<W> {
         let tag = answer.tag;
         if let Some(opening) = self.openings.remove(&tag) {
             return self.opened(now, &opening, answer);
+        }
+        if let Some(close) = self.unconfirmed.remove(&tag) {
+            if let Err(Verdict::Refused | Verdict::Unknown) =
+                answer.result.as_ref().map_err(Verdict::of)
+            {
+                self.unconfirmed.insert(tag, Close { due: now + PAUSE, ..close });
+            }
+            return;
         }
         let Some(pending) = self.calls.get_mut(&tag) else { return };
         let Err(failure) = &answer.result else { return self.finish(now, answer, remote) };

@@ -134,6 +134,18 @@ struct Opening {
     route: Option<Route>,
 }
 
+/// A request to close a session that has not succeeded yet. A running node lets the session expire.
+/// A stopping node waits for the answer and repeats the request, because requests that the
+/// leader has not read are lost with the connection, and a stop often comes with a change of leader.
+#[derive(Debug)]
+struct Close {
+    session: u64,
+    /// When a stopping node sends the request again.
+    due: Moment,
+    /// When the session has ended by itself.
+    expires: Moment,
+}
+
 /// The calls of one node. `W` identifies the client that waits for a call.
 #[derive(Debug)]
 pub struct Forwarder<W> {
@@ -151,8 +163,10 @@ pub struct Forwarder<W> {
     held: Vec<(Moment, Finished<W>)>,
     sessions: Sessions,
     openings: BTreeMap<u64, Opening>,
-    /// Sessions to close. A session expires if that request is lost.
+    /// Sessions to close.
     closing: Vec<u64>,
+    unconfirmed: BTreeMap<u64, Close>,
+    is_stopping: bool,
     next_check: Moment,
     out: Effects<W>,
 }
@@ -174,6 +188,8 @@ impl<W> Forwarder<W> {
             sessions: Sessions::default(),
             openings: BTreeMap::new(),
             closing: Vec::new(),
+            unconfirmed: BTreeMap::new(),
+            is_stopping: false,
             next_check: Moment(0),
             out: Effects::default(),
         }
@@ -231,13 +247,14 @@ impl<W> Forwarder<W> {
                 pending.due = now;
                 pending.route_ended.get_or_insert(now);
             }
+            self.unconfirmed.values_mut().for_each(|close| close.due = now);
             self.next_check = now;
         }
         if now >= self.next_check {
             self.next_check = now + PAUSE;
             self.check(now);
         }
-        self.close_sessions();
+        self.close_sessions(now);
         for tag in std::mem::take(&mut self.ready) {
             self.attempt(now, tag, &mut session_number);
         }
@@ -245,10 +262,18 @@ impl<W> Forwarder<W> {
     }
 
     /// Prepares for the node's stop, and returns how many calls have no answer yet. If there are
-    /// none, the next drain closes the sessions.
+    /// none, the next drain closes the sessions. [`Self::needs_leader`] stays true until the leader
+    /// has confirmed that.
     pub fn wind_down(&mut self) -> usize {
+        self.is_stopping = true;
         if self.calls.is_empty() {
             self.closing.extend(self.sessions.remove_all());
+            // A session may have opened although the answer was lost with its route.
+            self.openings.retain(|_, opening| {
+                let is_lost = opening.route != self.route && opening.number != 0;
+                self.closing.extend(is_lost.then_some(opening.number));
+                !is_lost
+            });
         }
         self.calls.len() + self.held.len()
     }
@@ -268,6 +293,7 @@ impl<W> Forwarder<W> {
         !self.sessions.is_empty()
             || !self.openings.is_empty()
             || !self.closing.is_empty()
+            || (self.is_stopping && !self.unconfirmed.is_empty())
             || self.calls.values().any(|pending| !matches!(pending.call, Call::Read(_)))
     }
 
@@ -290,6 +316,7 @@ impl<W> Forwarder<W> {
             self.closing.extend(is_lost.then_some(opening.number));
             !is_lost
         });
+        self.unconfirmed.retain(|_, close| now < close.expires);
         self.sessions.remove_idle(now, &mut self.closing);
         let due = self.calls.iter().filter(|(_, pending)| now >= pending.due);
         self.ready = due.map(|(tag, _)| *tag).collect();

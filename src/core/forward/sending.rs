@@ -1,8 +1,10 @@
 //! Turns calls into requests, and opens and closes the sessions that they need.
 
+use std::time::Duration;
+
 use bytes::BytesMut;
 
-use super::{Call, Config, Forwarder, Opening};
+use super::{Call, Close, Config, Forwarder, Opening};
 use crate::kv::Command;
 use crate::types::Moment;
 use crate::wire::forward::Request;
@@ -65,13 +67,23 @@ impl<W> Forwarder<W> {
     }
 
     /// Closes sessions without naming their token, which may have been revoked.
-    pub(super) fn close_sessions(&mut self) {
+    pub(super) fn close_sessions(&mut self, now: Moment) {
         if self.route.is_none() {
             return;
         }
+        let request = |session| proposal(0, &Command::CloseSession { session });
+        let due = now + self.silence();
+        if self.is_stopping {
+            for (tag, close) in self.unconfirmed.iter_mut().filter(|(_, close)| now >= close.due) {
+                close.due = due;
+                self.out.requests.push((*tag, request(close.session)));
+            }
+        }
         for session in std::mem::take(&mut self.closing) {
             let tag = self.next_tag();
-            self.out.requests.push((tag, proposal(0, &Command::CloseSession { session })));
+            let expires = now + Duration::from_millis(self.config.session_ttl_ms);
+            self.unconfirmed.insert(tag, Close { session, due, expires });
+            self.out.requests.push((tag, request(session)));
         }
     }
 }

@@ -133,3 +133,58 @@ fn a_clients_session_is_opened_again_only_after_a_refusal_that_cost_no_entry() {
     forwarder.answered(Moment(0), full, Some(Term(2)));
     assert_eq!(codes(drain(&mut forwarder, 2, 2)), [(1, Some(ErrorCode::Overloaded))]);
 }
+
+/// Answers the only request of a drain at time 0.
+fn serve(forwarder: &mut Forwarder<u64>, leader: u64) {
+    let [(tag, _)] = drain(forwarder, 0, leader).requests[..] else { panic!("not one request") };
+    forwarder.answered(Moment(0), answer(tag, Ok(Success::Empty)), None);
+}
+
+/// A forwarder that has opened session 77, and finished a write in it.
+fn with_session() -> Forwarder<u64> {
+    let mut forwarder = forwarder();
+    forwarder.submit(Moment(0), Call::Write { token: 0, op: append(1) }, 1);
+    (0..2).for_each(|_| serve(&mut forwarder, 1));
+    forwarder
+}
+
+#[test]
+fn a_stopping_node_repeats_the_close_of_its_session_until_the_leader_confirms_it() {
+    let mut forwarder = with_session();
+    assert_eq!(forwarder.wind_down(), 0);
+    let close = drain(&mut forwarder, 0, 1).requests;
+    let tag = close[0].0;
+    assert_eq!(close, [(tag, Request::Propose(Command::CloseSession { session: 77 }.encode()))]);
+    assert!(forwarder.needs_leader(), "the request may not have left the node");
+    assert_eq!(drain(&mut forwarder, 1, 1).requests, []);
+    assert_eq!(drain(&mut forwarder, 1, 2).requests, close, "the leader changed");
+    assert_eq!(drain(&mut forwarder, 3, 2).requests, close, "the leader was silent");
+    for (seconds, code) in [(3, ErrorCode::NotLeader), (4, ErrorCode::UnknownOutcome)] {
+        forwarder.answered(Moment(seconds * 1_000_000), answer(tag, Err(code)), None);
+        assert_eq!(drain(&mut forwarder, seconds + 1, 2).requests, close, "{code:?}");
+    }
+    forwarder.answered(Moment(5_000_000), answer(tag, Ok(Success::Empty)), None);
+    assert!(!forwarder.needs_leader());
+}
+
+#[test]
+fn a_stopping_node_repeats_the_lost_close_of_an_idle_session_unless_that_has_expired() {
+    for (seconds, repeats) in [(64, 1), (65, 0)] {
+        let mut forwarder = with_session();
+        assert_eq!(drain(&mut forwarder, 4, 1).requests, []);
+        assert_eq!(drain(&mut forwarder, 5, 1).requests.len(), 1);
+        assert_eq!(forwarder.pause(), None);
+        forwarder.wind_down();
+        assert_eq!(drain(&mut forwarder, seconds, 1).requests.len(), repeats);
+    }
+}
+
+#[test]
+fn a_stopping_node_closes_a_session_that_a_former_leader_may_have_opened() {
+    let mut forwarder = forwarder();
+    forwarder.submit(Moment(0), Call::Write { token: 0, op: append(1) }, 1);
+    drain(&mut forwarder, 0, 1);
+    (0..2).for_each(|_| serve(&mut forwarder, 2));
+    forwarder.wind_down();
+    assert_eq!(drain(&mut forwarder, 0, 2).requests.len(), 2);
+}
