@@ -82,16 +82,7 @@ pub struct Settings {
     pub process: fn() -> ProcessUse,
 }
 
-/// With at most this many entries between checkpoints, even large transactions replay in seconds.
-const FEW_ENTRIES: u64 = 2_000;
-
 impl Settings {
-    /// The entry count from which the limit on replay time is derived. If checkpoints are frequent
-    /// anyway, it is `u64::MAX`, which disables that limit.
-    pub(crate) fn timed_entries(&self) -> u64 {
-        Some(self.raft.snapshot_entries).filter(|it| *it > FEW_ENTRIES).unwrap_or(u64::MAX)
-    }
-
     /// The most bytes of values that one read may hold at once. A plain range holds only a few.
     #[must_use]
     pub fn most_read_bytes(&self) -> usize {

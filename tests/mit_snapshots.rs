@@ -5,16 +5,15 @@
 //! the smallest configurable bound, a thousand entries, and send correspondingly more commands.
 
 use std::path::Path;
-use std::time::Duration;
 
 use quorate_client::Client;
 use quorate_core::wire::client::{Op, Put};
 use quorate_harness::course::{Lab, length};
 use quorate_harness::proxy::Rules;
-use quorate_harness::wait_for;
+use quorate_harness::{PATIENCE, wait_for};
 
-/// A checkpoint every thousand entries, a short tail, no entries kept for absent nodes, and 1 MiB
-/// files.
+/// A checkpoint after at most a thousand entries, a short tail, no entries kept for absent nodes,
+/// and 1 MiB files.
 const SMALL: &str = "
 segment_bytes = 1_048_576
 [raft]
@@ -44,7 +43,7 @@ async fn commands(client: &Client, count: u64) {
     let put = |number: u64| {
         let key = format!("key/{}", number % 50).into();
         let value = format!("{number}").into();
-        client.submit(Op::Put(Put { key, value, ..Put::default() }), None)
+        client.submit(Op::Put(Put { key, value, ..Put::default() }), Some(PATIENCE))
     };
     let pending: Vec<_> = (0..count).map(put).collect();
     for one in pending {
@@ -69,7 +68,7 @@ async fn rounds(away: Away, is_reliable: bool) {
         lab.network(&rules);
     }
     let client = lab.cluster.client().await;
-    for round in 0..length(30, 4) {
+    for round in 0..length(30, 3) {
         let leader = lab.cluster.leader().await;
         // Remove the leader in every third round, and a follower otherwise.
         let victim = if round % 3 == 2 { leader } else { lab.others(leader)[0] };
@@ -78,17 +77,17 @@ async fn rounds(away: Away, is_reliable: bool) {
             Away::Cut => lab.cut(victim),
             Away::Crash => lab.crash(victim),
         }
-        let before =
-            lab.cluster.status(lab.others(victim)[0]).await.map(|status| status.last_index);
-        commands(&client, 1_500).await;
+        let status = async || lab.cluster.status(lab.others(victim)[0]).await;
+        let before = wait_for("status", PATIENCE, status).await.last_index;
+        commands(&client, 1_100).await;
         check_logs(&lab).await;
         if away == Away::Never {
             continue;
         }
         let rest = lab.others(victim);
-        wait_for("log without what the victim needs", Duration::from_secs(60), async || {
+        wait_for("log without what the victim needs", PATIENCE, async || {
             let statuses = lab.cluster.statuses_of(&rest).await;
-            let trimmed = statuses.iter().all(|status| Some(status.first_index) > before);
+            let trimmed = statuses.iter().all(|status| status.first_index > before + 1);
             if !trimmed {
                 // After a slow checkpoint or snapshot, a node pauses its checkpoints. Enough new
                 // entries end that pause.
@@ -155,7 +154,7 @@ async fn snapshot_init_3d() {
     let mut lab = lab();
     let client = lab.cluster.client().await;
     commands(&client, 1_200).await;
-    wait_for("snapshot on every node", Duration::from_secs(20), async || {
+    wait_for("snapshot on every node", PATIENCE, async || {
         let statuses = lab.cluster.statuses().await;
         let has = statuses.iter().filter(|status| status.snapshot_index > 0).count();
         (has == 3).then_some(())

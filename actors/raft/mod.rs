@@ -77,7 +77,7 @@ impl RaftActor {
             retains: true,
             clock_interval: DEFAULT_CLOCK_INTERVAL,
             held_bytes: settings.raft.uncommitted_bytes,
-            snapshot_entries: settings.timed_entries(),
+            snapshot_entries: settings.raft.snapshot_entries,
             tickets_after: 0,
         };
         let host = Host { view: Arc::clone(&view), steps_aside: settings.step_aside };

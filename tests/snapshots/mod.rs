@@ -13,12 +13,12 @@ use futures_util::future::join_all;
 use quorate_client::Client;
 use quorate_core::wire::client::Status;
 use quorate_harness::proxy::Way;
-use quorate_harness::{Cluster, Setup, wait_for};
+use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
 
 mod memory;
 
-/// A checkpoint every thousand entries, a short tail and small files. No entries are kept for
-/// absent nodes.
+/// A checkpoint after at most a thousand entries, a short tail and small files. No entries are kept
+/// for absent nodes.
 const SMALL: &str = "
 segment_bytes = 1_048_576
 [raft]
@@ -33,6 +33,10 @@ fn quorate() -> &'static Path {
 
 /// Checkpoints have a low priority. After each, a node may wait nineteen times as long as it took.
 const CHECKPOINT_TIME: Duration = Duration::from_secs(90);
+
+/// Enough for [`all_trimmed`]. A slow node also makes checkpoints by time, so the last one may be
+/// anywhere in the last thousand entries.
+const VERSIONS: u32 = 23;
 
 /// Writes `count` values of a kilobyte over a hundred keys.
 async fn write(client: &Client, count: u32) {
@@ -51,13 +55,22 @@ async fn write_over(client: &Client, numbers: Range<u32>, keys: u32) {
     }
 }
 
-async fn all_trimmed(cluster: &Cluster) -> Vec<Status> {
-    wait_for("trimmed logs", CHECKPOINT_TIME, async || {
-        let statuses = cluster.statuses().await;
-        let trimmed = statuses.iter().all(|status| status.first_index > 1_000);
-        (trimmed && statuses.len() == cluster.addresses.len()).then_some(statuses)
-    })
-    .await
+/// Waits until every running node has dropped the first thousand entries.
+async fn all_trimmed(cluster: &Cluster) {
+    for id in cluster.ids().into_iter().filter(|id| cluster.is_started(*id)) {
+        let trimmed = async || cluster.status(id).await.filter(|it| it.first_index > 1_000);
+        wait_for("trimmed log", CHECKPOINT_TIME, trimmed).await;
+    }
+}
+
+/// Writes each of a hundred keys [`VERSIONS`] times, and waits for trimmed logs.
+async fn fill(cluster: &Cluster) {
+    write(&cluster.client().await, VERSIONS * 100).await;
+    all_trimmed(cluster).await;
+}
+
+async fn status_of(cluster: &Cluster, id: u64) -> Status {
+    wait_for("status", PATIENCE, async || cluster.status(id).await).await
 }
 
 #[tokio::test]
@@ -85,7 +98,7 @@ async fn a_log_is_trimmed_after_checkpoints_and_a_restart_loses_nothing() {
         cluster.start_node(id);
     }
     // The nodes may agree before the new leader's first entry is applied, so wait for that entry.
-    let after = wait_for("the new term's entry", Duration::from_secs(60), async || {
+    let after = wait_for("the new term's entry", PATIENCE, async || {
         let (index, hash) = cluster.settled().await;
         (index > last).then_some(hash)
     });
@@ -107,10 +120,10 @@ async fn a_follower_that_was_away_too_long_catches_up_from_a_snapshot() {
     let client = cluster.client().await;
     write(&client, 200).await;
     cluster.kill(away);
-    write(&client, 5_000).await;
+    fill(&cluster).await;
     cluster.start_node(away);
     cluster.settled().await;
-    let status = cluster.status(away).await.unwrap();
+    let status = status_of(&cluster, away).await;
     assert!(status.first_index > 1_000, "its log begins after the snapshot: {status:?}");
     // The installed snapshot survives a restart.
     cluster.kill(away);
@@ -125,17 +138,18 @@ async fn a_follower_is_not_ready_while_its_snapshot_is_on_the_way() {
     let leader = cluster.leader().await;
     let away = leader % 3 + 1;
     cluster.kill(away);
-    write_over(&cluster.client().await, 0..5_000, 5_000).await;
+    write_over(&cluster.client().await, 0..2_500, 2_500).await;
+    all_trimmed(&cluster).await;
     for id in (1..=3).filter(|id| *id != away) {
         cluster.net().change(Way::nodes(id, away), |rules| rules.bytes_per_second = Some(500_000));
     }
     cluster.start_node(away);
-    wait_for("an offer", Duration::from_secs(60), async || {
+    wait_for("an offer", PATIENCE, async || {
         cluster.last_lines(away, 100).contains("records from node").then_some(())
     })
     .await;
     let ready = async || cluster.status(away).await.filter(|status| status.not_ready.is_none());
-    assert_eq!(wait_for("a ready node", Duration::from_secs(120), ready).await.keys, 5_000);
+    assert_eq!(wait_for("a ready node", Duration::from_secs(120), ready).await.keys, 2_500);
 }
 
 /// Keeps a follower away while 8 MB are written over `keys` keys; the leader keeps only 1 MB in
@@ -149,7 +163,7 @@ async fn log_after_an_absence(home: &str, keys: u32, min_free_bytes: u64) -> Str
     let away = (1..=3).find(|id| *id != leader).unwrap();
     let client = cluster.client().await;
     write_over(&client, 0..4_000, keys).await;
-    cluster.settled().await;
+    let (left_at, _) = cluster.settled().await;
     cluster.kill(away);
     write_over(&client, 4_000..12_000, keys).await;
     wait_for("a checkpoint", CHECKPOINT_TIME, async || {
@@ -157,9 +171,9 @@ async fn log_after_an_absence(home: &str, keys: u32, min_free_bytes: u64) -> Str
         (status.snapshot_index > 11_000).then_some(())
     })
     .await;
-    let kept = cluster.status(leader).await.unwrap();
+    let kept = status_of(&cluster, leader).await;
     assert!(
-        kept.first_index < 4_100,
+        kept.first_index < left_at + 100,
         "the checkpoint holds it, and node {away} lacks it: {kept:?}"
     );
     cluster.edit_config("min_free_bytes = 0", &format!("min_free_bytes = {min_free_bytes}"));
@@ -206,9 +220,7 @@ async fn a_damaged_checkpoint_is_moved_aside_and_the_state_comes_from_the_leader
     let mut cluster = Cluster::start(quorate(), 3, SMALL);
     let leader = cluster.leader().await;
     let victim = (1..=3).find(|id| *id != leader).unwrap();
-    let client = cluster.client().await;
-    write(&client, 4_000).await;
-    all_trimmed(&cluster).await;
+    fill(&cluster).await;
     cluster.kill(victim);
     let state = cluster.dir.path().join(format!("n{victim}/state"));
     let db = state.join("db");
@@ -224,10 +236,13 @@ async fn a_damaged_checkpoint_is_moved_aside_and_the_state_comes_from_the_leader
         let status = cluster.status(victim).await?;
         (status.alarms == expected).then_some(())
     };
-    wait_for("alarm", Duration::from_secs(20), async || alarms(&["lacks_state"]).await).await;
+    wait_for("alarm", PATIENCE, async || alarms(&["lacks_state"]).await).await;
     others.for_each(|id| cluster.start_node(id));
     cluster.settled().await;
-    assert!(cluster.status(victim).await.unwrap().alarms.is_empty());
+    wait_for("end of the alarm", PATIENCE, async || {
+        cluster.status(victim).await.filter(|it| it.alarms.is_empty())
+    })
+    .await;
     // sled either reports the damage or opens the database as empty. The node detects both.
     let log = std::fs::read_to_string(cluster.log_of(victim)).unwrap();
     assert!(log.contains("gets the state from its leader"), "{log}");
@@ -240,9 +255,7 @@ async fn a_damaged_checkpoint_is_moved_aside_and_the_state_comes_from_the_leader
 async fn a_node_whose_log_is_gone_does_not_start_from_its_checkpoint() {
     let mut cluster = Cluster::start(quorate(), 1, SMALL);
     cluster.leader().await;
-    let client = cluster.client().await;
-    write(&client, 3_000).await;
-    all_trimmed(&cluster).await;
+    fill(&cluster).await;
     cluster.kill(1);
     let log = cluster.dir.path().join("n1/log");
     // The node's vote was in the log, so it could now vote twice in one term.
@@ -276,17 +289,11 @@ async fn a_node_whose_log_is_gone_does_not_start_from_its_checkpoint() {
 async fn a_cluster_with_its_logs_in_sled_trims_them_and_survives_kills() {
     let mut cluster = Cluster::start(quorate(), 3, &format!("log = \"sled\"\n{SMALL}"));
     cluster.leader().await;
-    let client = cluster.client().await;
-    write(&client, 3_000).await;
-    all_trimmed(&cluster).await;
+    fill(&cluster).await;
     cluster.settled().await;
     (1..=3).for_each(|id| cluster.kill(id));
     (1..=3).for_each(|id| cluster.start_node(id));
-    cluster.leader().await;
-    let again = cluster.client().await;
-    for key in 0..100 {
-        assert_eq!(again.get(format!("key/{key}")).await.unwrap().entry.unwrap().version, 30);
-    }
+    has_everything(&cluster).await;
     // The log backend cannot be changed while a log exists.
     cluster.kill(1);
     let node = Command::new(quorate())
@@ -303,8 +310,7 @@ async fn a_cluster_with_its_logs_in_sled_trims_them_and_survives_kills() {
 async fn stopped(size: u64) -> Cluster {
     let mut cluster = Cluster::start(quorate(), size, SMALL);
     cluster.leader().await;
-    write(&cluster.client().await, 3_000).await;
-    all_trimmed(&cluster).await;
+    fill(&cluster).await;
     cluster.settled().await;
     cluster.ids().into_iter().for_each(|id| cluster.kill(id));
     cluster
@@ -314,7 +320,10 @@ async fn has_everything(cluster: &Cluster) {
     cluster.leader().await;
     let client = cluster.client().await;
     for key in 0..100 {
-        assert_eq!(client.get(format!("key/{key}")).await.unwrap().entry.unwrap().version, 30);
+        assert_eq!(
+            client.get(format!("key/{key}")).await.unwrap().entry.unwrap().version,
+            u64::from(VERSIONS)
+        );
     }
 }
 
@@ -402,9 +411,7 @@ async fn a_cluster_of_one_keeps_a_damaged_state_and_its_log_until_it_is_mended()
     spoil(&dir.join("state"));
     for _ in 0..3 {
         cluster.start_node(1);
-        let status =
-            wait_for("a status", Duration::from_secs(20), async || cluster.status(1).await);
-        assert_eq!(status.await.alarms, ["lacks_state"]);
+        assert_eq!(status_of(&cluster, 1).await.alarms, ["lacks_state"]);
         cluster.kill(1);
         assert_eq!(names(&dir, "state"), ["state", "state.damaged-1"]);
         assert!(segments().eq(logged.clone()));
