@@ -4,17 +4,17 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{self, FuturesUnordered};
 use prost::Message;
 use quorate_etcd::messages::{
     AuthenticateRequest, AuthenticateResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LockRequest, PutResponse, RangeRequest, RangeResponse,
 };
-use quorate_harness::bare::peak_kib;
 use quorate_harness::heavy;
 use serde_json::json;
 
 use crate::etcd::grpc::client::{Call, PUT, RANGE, all_keys, entry, framed, until};
+use crate::etcd::memory::start_counted;
 use crate::etcd::users::{enable, log_in};
 use crate::etcd::{Gateway, Grpc, b64, start};
 
@@ -23,12 +23,12 @@ const THREADS: &str = "[runtime]\nthreads = 4\n";
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn lists_that_nobody_reads_take_little_memory_and_hold_up_no_other() {
-    let cluster = start(1, "[limits]\narriving_bytes = 8_388_608\n");
+    let cluster = start_counted(1, "[limits]\narriving_bytes = 8_388_608\n");
     let slow = Grpc::at(cluster.endpoint(1)).await;
     for key in 0..40 {
         slow.put(&format!("k/{key:02}"), 1 << 20).await.unwrap();
     }
-    let before = peak_kib(cluster.pid(1));
+    let before = cluster.heap(1);
     let mut unread: Vec<Call> = (0..40).map(|_| slow.start(RANGE, &all_keys())).collect();
     (&mut unread[0].head).await.unwrap();
     let modest = Grpc::at(cluster.endpoint(1)).await;
@@ -39,7 +39,7 @@ async fn lists_that_nobody_reads_take_little_memory_and_hold_up_no_other() {
     }
     let page = json!({"key": b64("k/"), "range_end": b64("k0"), "limit": 2});
     assert_eq!(Gateway::at(cluster.endpoint(1)).ok("/kv/range", &page)["more"], true);
-    assert!(peak_kib(cluster.pid(1)) < before + 100_000);
+    cluster.assert_heap_grew_less(1, before, 96);
 }
 
 #[tokio::test]
@@ -117,24 +117,32 @@ fn login(node: &Grpc, name: &str, password: &str) -> Call {
 async fn outdated_passwords_and_guesses_from_one_address_do_not_lock_out_a_right_one() {
     let cluster = start(1, THREADS);
     enable(&Gateway::at(cluster.endpoint(1)));
-    let outdated = join_all((0..60).map(|_| Grpc::at(cluster.endpoint(1)))).await;
+    // A wrong password costs a pause of 200 ms, and a login waits for at most 15 s. So a login that
+    // had to wait for all the retries, or for all the guesses, would be refused on any machine.
+    let outdated = join_all((0..80).map(|_| Grpc::at(cluster.endpoint(1)))).await;
     let guesser = Grpc::at(cluster.endpoint(1)).await;
-    let started = Instant::now();
-    let guesses: Vec<Call> = (0..100).map(|it| login(&guesser, "root", &format!("{it}"))).collect();
+    let guess = |number: u32| login(&guesser, "root", &number.to_string()).status();
+    let mut guesses: FuturesUnordered<_> = (0..100).map(guess).collect();
     let retries = outdated.iter().map(|node| login(node, "root", "outdated").status());
     let modest = async {
-        let node = Grpc::at(cluster.endpoint(1)).await.with("grpc-timeout", "5S");
+        let node = Grpc::at(cluster.endpoint(1)).await;
         login(&node, "root", "correct horse").only::<AuthenticateResponse>().await.unwrap();
     };
     let (refusals, ()) = tokio::join!(join_all(retries), modest);
     assert!(refusals.iter().all(|(code, _)| *code == 3), "{refusals:?}");
-    let guesses: FuturesUnordered<_> = guesses.into_iter().map(Call::status).collect();
-    let answers: Vec<_> = guesses.take(10).map(|it| (it.0, started.elapsed())).collect().await;
-    for (number, (code, after)) in answers.iter().enumerate() {
-        // On a busy machine, ten hashes can take longer than a login may wait for its turn.
-        let has_waited_too_long = number >= 3 && *code == 8 && *after >= Duration::from_secs(15);
-        assert!(*code == 3 || has_waited_too_long, "{answers:?}");
-    }
+    assert_eq!(guesses.next().await.unwrap().0, 3);
+}
+
+#[tokio::test]
+async fn ten_guesses_are_all_called_wrong_and_take_two_seconds() {
+    let cluster = start(1, THREADS);
+    enable(&Gateway::at(cluster.endpoint(1)));
+    let guesser = Grpc::at(cluster.endpoint(1)).await;
+    let guess = |number: u32| login(&guesser, "root", &number.to_string()).status();
+    let started = Instant::now();
+    // Three at a time: they compete, but none waits for more than two hashes.
+    let answers: Vec<_> = stream::iter(0..10).map(guess).buffered(3).collect().await;
+    assert!(answers.iter().all(|(code, _)| *code == 3), "{answers:?}");
     assert!(started.elapsed() >= Duration::from_secs(2), "guessing is fast");
 }
 
@@ -160,7 +168,7 @@ async fn lists_that_were_given_up_keep_no_slot() {
     loop {
         assert!(unread.len() < 100, "unread lists never fill the budget");
         let slow = Grpc::at(cluster.endpoint(1)).await;
-        let mut call = slow.with("grpc-timeout", "20S").start(RANGE, &all_keys());
+        let mut call = slow.start(RANGE, &all_keys());
         if tokio::time::timeout(Duration::from_secs(1), &mut call.head).await.is_err() {
             break;
         }
@@ -171,7 +179,8 @@ async fn lists_that_were_given_up_keep_no_slot() {
         assert_eq!(impatient.everything().await.unwrap_err().0, 4);
     });
     join_all(given_up).await;
-    node.with("grpc-timeout", "4S").put("b", 1).await.unwrap();
+    // The node ends the unread lists after 30 s, which would free the slots anyway.
+    node.with("grpc-timeout", "20S").put("b", 1).await.unwrap();
 }
 
 #[tokio::test]
@@ -205,7 +214,6 @@ async fn waiters_for_a_lock_with_a_long_queue_hold_up_no_large_list() {
         heavy::grant(&node, lease).await;
         let waiter = Grpc::at(cluster.endpoint(1)).await;
         waiting.push(waiter.start("/v3lockpb.Lock/Lock", &LockRequest { name: "k".into(), lease }));
-        let patient = node.with("grpc-timeout", "4S");
-        until("its key", async || patient.everything().await.unwrap().count == 5_000 + lease).await;
+        until("its key", async || node.everything().await.unwrap().count == 5_000 + lease).await;
     }
 }

@@ -48,6 +48,14 @@ pub(in crate::etcd) struct Hashing {
     hasher: RandomState,
 }
 
+/// What happens to a login.
+enum Admission {
+    /// Its password is hashed, while it holds the turn of its name and address.
+    Hash(Turn),
+    /// Its password is known to be wrong. It is refused after this pause.
+    Refuse(Duration),
+}
+
 impl Hashing {
     pub(in crate::etcd) fn new(memory_bytes: u64) -> Self {
         let threads = if memory_bytes < MEMORY_FOR_TWO { 1 } else { 2 };
@@ -71,30 +79,51 @@ impl Hashing {
         let login = self.logins.take_within(Some(LONGEST_WAIT), self.owner(call), 1);
         let _login = call.client.waiting(login).await?;
         let attempt = self.fingerprint((name, &password, stored.salt, stored.token_hash));
-        if lock(&self.wrong).contains(&attempt) {
-            sleep(PAUSE).await;
-            return Ok(None);
-        }
-        let queue = self.queue(call.client.from, name);
-        let turn = queue.take_within(Some(LONGEST_WAIT), self.owner(call), 1);
-        let turn = call.client.waiting(turn).await?;
-        // A client that has retried may have several copies of one attempt in the queue.
-        if lock(&self.wrong).contains(&attempt) {
-            return Ok(None);
-        }
+        let admission = self.admit(call.client.from, name, self.owner(call), attempt);
+        let turn = match call.client.waiting(admission).await? {
+            Admission::Hash(turn) => turn,
+            Admission::Refuse(pause) => {
+                sleep(pause).await;
+                return Ok(None);
+            }
+        };
         let shared = Arc::clone(&call.api.shared);
         let thread = self.thread(call).await?;
         // The task keeps the turn even if the client hangs up.
         let task = tasks::spawn(async move {
             let token = hash(thread, move || passwords::verify(&password, &stored)).await?;
             if token.is_none() {
-                shared.passwords.remember(attempt);
-                sleep(PAUSE).await;
+                shared.passwords.reject(attempt, turn, sleep(PAUSE)).await;
             }
-            drop(turn);
             Ok(token)
         });
         task.await.map_err(|_| Error::STOPPED)?
+    }
+
+    /// Waits until the attempt with this fingerprint may be hashed, or needs no hash.
+    async fn admit(
+        &self,
+        from: Option<IpAddr>,
+        name: &str,
+        owner: Owner,
+        attempt: u64,
+    ) -> Result<Admission, Error> {
+        if lock(&self.wrong).contains(&attempt) {
+            return Ok(Admission::Refuse(PAUSE));
+        }
+        let turn = self.queue(from, name).take_within(Some(LONGEST_WAIT), owner, 1).await?;
+        // A client that has retried may have several copies of one attempt in the queue.
+        if lock(&self.wrong).contains(&attempt) {
+            return Ok(Admission::Refuse(Duration::ZERO));
+        }
+        Ok(Admission::Hash(turn))
+    }
+
+    /// Notes a wrong password, and passes its turn on after the pause.
+    async fn reject(&self, attempt: u64, turn: Turn, pause: impl Future) {
+        self.remember(attempt);
+        pause.await;
+        drop(turn);
     }
 
     /// Runs the hash of a new password.
@@ -144,4 +173,98 @@ async fn hash<T: Send + 'static>(
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use futures_util::FutureExt;
+    use futures_util::future::LocalBoxFuture;
+
+    use super::*;
+
+    type Login<'a> = LocalBoxFuture<'a, Admission>;
+
+    const OWNER: Owner = Owner { token: 1, connection: 0 };
+
+    /// The runtime is entered but never run, so no timer fires. A test ends each pause itself.
+    fn with_stopped_clock(test: impl FnOnce(&Hashing)) {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let _entered = runtime.enter();
+        test(&Hashing::new(u64::MAX));
+    }
+
+    fn login(hashing: &Hashing, connection: u64, attempt: u64) -> Login<'_> {
+        hashing
+            .admit(None, "root", Owner { connection, ..OWNER }, attempt)
+            .map(Result::unwrap)
+            .boxed_local()
+    }
+
+    #[track_caller]
+    fn waiting(mut login: Login<'_>) -> Login<'_> {
+        assert!(login.as_mut().now_or_never().is_none(), "the login does not wait");
+        login
+    }
+
+    #[track_caller]
+    fn turn_of(login: impl Future<Output = Admission>) -> Turn {
+        let Some(Admission::Hash(turn)) = login.now_or_never() else { panic!("no turn") };
+        turn
+    }
+
+    #[test]
+    fn each_guess_gets_its_turn_after_the_pause_of_the_one_before() {
+        with_stopped_clock(|hashing| {
+            let mut turn = turn_of(login(hashing, 0, 0));
+            let guesses: Vec<_> = (1..=10).map(|it| waiting(login(hashing, it, it))).collect();
+            for (attempt, next) in (0..).zip(guesses) {
+                let (end, pause) = tokio::sync::oneshot::channel();
+                let mut rejection = Box::pin(hashing.reject(attempt, turn, pause));
+                assert!(rejection.as_mut().now_or_never().is_none());
+                let next = waiting(next);
+                end.send(()).unwrap();
+                rejection.now_or_never().unwrap();
+                turn = turn_of(next);
+            }
+        });
+    }
+
+    #[test]
+    fn a_login_waits_for_only_one_queued_guess_of_another_connection() {
+        with_stopped_clock(|hashing| {
+            let turn = turn_of(login(hashing, 0, 0));
+            let mut guesses: Vec<_> = (1..100).map(|it| waiting(login(hashing, 0, it))).collect();
+            let modest = waiting(login(hashing, 1, 100));
+            drop(turn);
+            drop(turn_of(guesses.remove(0)));
+            drop(turn_of(modest));
+        });
+    }
+
+    #[test]
+    fn no_turn_is_spent_on_a_known_wrong_password_or_on_a_caller_that_left() {
+        with_stopped_clock(|hashing| {
+            let turn = turn_of(login(hashing, 0, 7));
+            let copy = waiting(login(hashing, 1, 7));
+            drop(waiting(login(hashing, 2, 8)));
+            let modest = waiting(login(hashing, 3, 9));
+            hashing.reject(7, turn, ready(())).now_or_never().unwrap();
+            assert!(matches!(copy.now_or_never(), Some(Admission::Refuse(it)) if it.is_zero()));
+            let _busy = turn_of(modest);
+            let retry = login(hashing, 4, 7).now_or_never();
+            assert!(matches!(retry, Some(Admission::Refuse(it)) if it == PAUSE));
+        });
+    }
+
+    #[test]
+    fn a_guess_delays_no_other_name_or_address() {
+        with_stopped_clock(|hashing| {
+            let _busy = turn_of(login(hashing, 0, 0));
+            for (from, name) in [(None, "other"), (Some(IpAddr::from([10, 0, 0, 1])), "root")] {
+                drop(turn_of(hashing.admit(from, name, OWNER, 1).map(Result::unwrap)));
+            }
+        });
+    }
 }
