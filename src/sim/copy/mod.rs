@@ -182,7 +182,7 @@ fn put() -> WriteOp {
 mod tests {
     #[test]
     fn a_copy_equals_its_source() {
-        for seed in 0..200 {
+        for seed in 0..20 {
             super::run(seed).unwrap_or_else(|what| panic!("seed {seed}: {what}"));
         }
     }

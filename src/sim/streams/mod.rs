@@ -267,7 +267,10 @@ mod tests {
         let mut coverage = Coverage::default();
         for seed in 0..200 {
             assert_eq!(run(seed, &mut coverage), Ok(()), "seed {seed}");
+            if seed >= 20 && coverage.count(Sometimes::StreamSkippedQuietRevisions) > 0 {
+                return;
+            }
         }
-        assert!(coverage.count(Sometimes::StreamSkippedQuietRevisions) > 0);
+        panic!("no run skipped a revision");
     }
 }

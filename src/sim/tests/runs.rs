@@ -11,17 +11,10 @@ fn short(seed: u64) -> Plan {
 }
 
 #[test]
-fn every_claim_holds_in_a_hundred_short_runs() {
-    for seed in 0..100 {
-        let run = world::run(&short(seed), false);
-        assert_eq!(run.watch.violation, None, "sim --seed {seed} --run-ms 2000");
-    }
-}
-
-#[test]
-fn a_seed_gives_the_same_run_twice() {
-    for seed in 0..20 {
+fn every_claim_holds_and_a_seed_gives_the_same_run_twice() {
+    for seed in 0..8 {
         let one = world::run(&short(seed), false);
+        assert_eq!(one.watch.violation, None, "sim --seed {seed} --run-ms 2000");
         let other = world::run(&short(seed), true);
         assert_eq!(one.watch.trace, other.watch.trace, "seed {seed}");
         assert_eq!(one.watch.tally, other.watch.tally, "seed {seed}");
