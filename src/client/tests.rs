@@ -202,8 +202,9 @@ async fn a_refusals_hint_is_followed() {
 #[tokio::test]
 async fn a_write_without_an_answer_is_unknown_and_a_read_is_not() {
     let node = Node::start(|_| Reaction::Ignore).await;
-    let builder = Client::builder().endpoint(&node.address).deadline(Duration::from_millis(200));
-    let client = builder.connect().await.expect("greeted");
+    let client = Client::builder().endpoint(&node.address).connect().await.expect("greeted");
+    // The write must be sent before its deadline, also if the machine stalls.
+    let client = client.with_deadline(Duration::from_secs(3));
     let (write, read) = tokio::join!(client.put("k", "v"), client.get("k"));
     assert!(matches!(write, Err(Error::Unknown { session: 9, id: 2, .. })), "{write:?}");
     let read = read.expect_err("no answer");
@@ -212,10 +213,11 @@ async fn a_write_without_an_answer_is_unknown_and_a_read_is_not() {
 
 #[tokio::test]
 async fn a_cluster_that_is_not_there_is_unreachable() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("bound").to_string();
-    drop(listener);
-    let builder = Client::builder().endpoint(&address).deadline(Duration::from_millis(200));
+    // The port stays bound, so that nothing else can listen on it.
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let address = socket.local_addr().expect("bound").to_string();
+    let builder = Client::builder().endpoint(&address).deadline(Duration::from_secs(3));
     let error = builder.connect().await.expect_err("nobody is there");
     assert!(
         matches!(&error, Error::Unreachable { reason } if reason.contains(&address)),

@@ -91,10 +91,10 @@ mod tests {
     }
 
     async fn reached(addresses: &[SocketAddr], turn: usize) -> io::Result<SocketAddr> {
-        let within = Duration::from_secs(5);
+        let within = Duration::from_secs(60);
         let connecting = connect_to(addresses.to_vec(), turn);
         let connected = tokio::time::timeout(within, connecting).await;
-        connected.expect("an end within 5 s")?.peer_addr()
+        connected.expect("an end before the kernel gives up")?.peer_addr()
     }
 
     #[tokio::test]
@@ -121,8 +121,10 @@ mod tests {
 
     #[tokio::test]
     async fn an_unreachable_host_fails_with_the_reason() {
-        let (closed, listener) = listening();
-        drop(listener);
+        // The port stays bound, so that nothing else can listen on it.
+        let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+        socket.bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a free port");
+        let closed = socket.local_addr().expect("its address");
         let refused = reached(&[closed, closed], 0).await.expect_err("nobody listens");
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
         let nowhere = reached(&[], 1).await.expect_err("there is no address");

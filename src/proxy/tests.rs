@@ -13,6 +13,8 @@ use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, accept_async, connect_a
 
 use super::*;
 
+/// Only ends a test that hangs.
+const PATIENCE: Duration = Duration::from_secs(60);
 const THERE: Way = Way { from: Place::Node(1), to: Place::Node(2) };
 
 /// A client and an echo server that records what it receives, with a proxy in between.
@@ -44,15 +46,24 @@ impl Pair {
     }
 
     async fn hear(&mut self) -> Option<Vec<u8>> {
-        tokio::time::timeout(Duration::from_secs(5), self.heard.recv()).await.ok()?
+        tokio::time::timeout(PATIENCE, self.heard.recv()).await.ok()?
     }
 
     async fn hears_nothing(&mut self) -> bool {
         tokio::time::timeout(Duration::from_millis(100), self.heard.recv()).await.is_err()
     }
 
+    /// Waits until the proxy has handled what was sent, so that a change of rules comes after it.
+    async fn until(&self, way: Way, is_done: impl Fn(Counts) -> bool) {
+        let started = Instant::now();
+        while !is_done(self.net.counts(way)) {
+            assert!(started.elapsed() < PATIENCE, "{:?}", self.net.counts(way));
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
     async fn answer(&mut self) -> Option<Vec<u8>> {
-        let next = tokio::time::timeout(Duration::from_secs(5), self.socket.next());
+        let next = tokio::time::timeout(PATIENCE, self.socket.next());
         Some(next.await.ok()??.ok()?.into_data().to_vec())
     }
 }
@@ -100,6 +111,7 @@ async fn a_dropped_frame_is_noticed_and_the_connection_stays() {
     let mut pair = Pair::new().await;
     pair.net.set(THERE, Rules { drop_millionths: 1_000_000, ..Rules::default() });
     pair.say(b"lost").await;
+    pair.until(THERE, |it| it.dropped > 0).await;
     assert!(pair.hears_nothing().await);
     assert_eq!(pair.net.counts(THERE).dropped, 1);
     pair.net.heal();
@@ -113,10 +125,12 @@ async fn a_cut_takes_one_direction_only() {
     pair.net.set(THERE.back(), Rules::cut());
     pair.say(b"heard").await;
     assert_eq!(pair.hear().await.unwrap(), b"heard");
+    pair.until(THERE.back(), |it| it.dropped > 0).await;
     let answer = tokio::time::timeout(Duration::from_millis(100), pair.socket.next()).await;
     assert!(answer.is_err(), "the answer came through the cut");
     pair.net.split(&[1], &[2]);
     pair.say(b"unheard").await;
+    pair.until(THERE, |it| it.dropped > 0).await;
     assert!(pair.hears_nothing().await);
     pair.net.join(&[1], &[2]);
     pair.say(b"again").await;
@@ -155,7 +169,7 @@ async fn a_corrupted_frame_is_still_a_frame() {
 #[tokio::test]
 async fn late_replies_are_overtaken_by_requests_that_are_not_late() {
     let mut pair = Pair::new().await;
-    let late_replies = Some((1_000_000, Delay::Fixed(Duration::from_millis(300))));
+    let late_replies = Some((1_000_000, Delay::Fixed(Duration::from_secs(3))));
     pair.net.set(THERE, Rules { late_replies, ..Rules::default() });
     let reply = message(&Raft::PreVoteReply { term: Term(1), granted: true });
     let mut both = reply.clone();

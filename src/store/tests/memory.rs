@@ -130,7 +130,7 @@ impl Node {
     fn put(&mut self, number: u64) {
         let [key_bytes, value_bytes] =
             [self.shape.key_bytes, self.shape.value_bytes].map(|it| usize::try_from(it).unwrap());
-        let key = format!("{:x<key_bytes$}", format!("k{number:08}")).into();
+        let key = format!("k{number:08}{}", "x".repeat(key_bytes - 9)).into();
         let (value, lease) = (vec![7; value_bytes].into(), self.lease_of(number));
         self.write(WriteOp::Put { key, value, return_previous: true, lease });
     }
@@ -203,7 +203,7 @@ fn reopen(dir: &TempDir) -> (SledCheckpoints, StateMachine) {
             Ok((store, state)) => return (store, state.unwrap()),
             Err(error) => assert!(std::time::Instant::now() < deadline, "{error}"),
         }
-        std::thread::yield_now();
+        std::thread::sleep(std::time::Duration::from_millis(1));
     }
 }
 

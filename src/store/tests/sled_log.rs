@@ -26,13 +26,13 @@ fn open_with(
     identity: Identity,
     settled: Index,
 ) -> Result<(SledLog, Recovered), StoreError> {
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         match SledLog::open(dir, identity, Keep::after(settled)) {
             Err(StoreError::Io { error, .. })
                 if error.contains("lock") && Instant::now() < deadline =>
             {
-                std::thread::yield_now();
+                std::thread::sleep(Duration::from_millis(1));
             }
             other => return other,
         }

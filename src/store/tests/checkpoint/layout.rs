@@ -5,11 +5,11 @@ use super::*;
 /// Opens a checkpoint's directory directly in sled, runs `act`, and closes it.
 fn in_sled(path: &Path, act: impl FnOnce(&sled::Db)) {
     let config = sled::Config::new().path(path).segment_size(8 << 20);
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + Duration::from_secs(60);
     let db = loop {
         match config.open() {
             Err(error) if error.to_string().contains("lock") && Instant::now() < deadline => {
-                std::thread::yield_now();
+                std::thread::sleep(Duration::from_millis(1));
             }
             other => break other.unwrap(),
         }
@@ -178,10 +178,8 @@ fn no_node_is_so_long_that_sled_moves_it_to_a_file_that_it_never_syncs() {
     let mut state = StateMachine::new();
     (0..200).for_each(|key| put(&mut state, key, 60_000));
     // A background thread of sled moves the live data of old segments once a second.
-    let started = Instant::now();
-    let mut round = 0;
-    while started.elapsed() < Duration::from_secs(4) {
-        round += 1;
+    for round in 1..=20 {
+        std::thread::sleep(Duration::from_millis(150));
         (0..40).for_each(|key| put(&mut state, key * 5 + round % 5, 60_000));
         save(&mut store, &mut state);
         assert_eq!(unsynced_files(dir.path()), 0, "round {round}");

@@ -23,13 +23,13 @@ const CACHE: u64 = 4 << 20;
 pub(super) fn open(
     path: &Path,
 ) -> Result<(SledCheckpoints, Option<StateMachine>), CheckpointError> {
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         match SledCheckpoints::open(path, CACHE) {
             Err(CheckpointError::Store(StoreError::Io { error, .. }))
                 if error.contains("lock") && Instant::now() < deadline =>
             {
-                std::thread::yield_now();
+                std::thread::sleep(Duration::from_millis(1));
             }
             other => return other,
         }
@@ -48,7 +48,11 @@ fn write(state: &mut StateMachine, session: u64, id: u64, op: WriteOp) {
 
 pub(super) fn put(state: &mut StateMachine, key: u64, bytes: usize) {
     let index = state.applied().0;
-    let value = (0..bytes).map(|place| (place as u64 ^ index).to_le_bytes()[place % 2]).collect();
+    // Building megabytes byte by byte is slow without optimization. The period is a prime, so that
+    // the pieces of a value differ from each other.
+    let period: Vec<u8> =
+        (0..bytes.min(61)).map(|place| (place as u64 ^ index).to_le_bytes()[place % 2]).collect();
+    let value = Bytes::from(period.repeat(bytes.div_ceil(61))).slice(..bytes);
     let key = Bytes::from(format!("key/{key}"));
     write(state, 0, 0, WriteOp::Put { key, value, return_previous: false, lease: 0 });
 }
