@@ -30,13 +30,14 @@ fn play(script: &str) -> Finished {
 #[test]
 fn a_script_breaks_the_cluster_and_nothing_is_lost() {
     // With a byte order mark and CRLF line ends, as a Windows editor saves it.
-    let script = "\u{feff}# The leader goes\r\nwait 500ms\r\nkill leader\r\nwait 5s\r\nreplay\r\n\
-                  start\r\nISOLATE Leader\r\nwait 1s\r\nheal\r\nwait 500ms\r\n";
+    let script = "\u{feff}# The leader goes\r\nwait 500ms\r\nkill leader\r\nreplay\r\nstart\r\n\
+                  kill leader\r\nISOLATE Leader\r\nstart\r\nwait 1s\r\nheal\r\nwait 500ms\r\n";
     let Finished { code, out: said, err: errors, .. } = play(script);
     assert_eq!(code, Some(0), "{said}{errors}");
     for part in ["is killed", "has a majority, and leads", "is started", "faults are repaired"] {
         assert!(said.contains(part), "{part}: {said}");
     }
+    assert!(!said.contains("no node leads"), "a command did not wait for the election: {said}");
     let last = said.lines().last().unwrap();
     assert!(last.contains(" lost 0 · doubled 0 ") && last.contains(", stale 0 "), "{last}");
     assert!(!last.starts_with("acknowledged 0 "), "{last}");

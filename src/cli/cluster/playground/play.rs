@@ -18,6 +18,8 @@ use crate::cli::shared::output::{Failed, exit, print_line};
 
 /// How long the nodes may take to elect their first leader.
 const READY_TIME: Duration = Duration::from_secs(30);
+/// How long a command that needs a leader waits for an election to end.
+const ELECTION_TIME: Duration = Duration::from_secs(5);
 /// How long a node may take to report its status.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 
@@ -228,14 +230,24 @@ impl Play {
                 None
             }
             Target::Leader => {
-                let answers = ask_all(&self.cluster.clients(), ANSWER_TIME).await;
-                let found = leader(&answers).map(|status| status.node);
+                let found = self.await_leader().await;
                 if found.is_none() {
                     self.fail("no node leads now");
                 }
                 found
             }
         }
+    }
+
+    async fn await_leader(&self) -> Option<u64> {
+        let began = Instant::now();
+        while began.elapsed() < ELECTION_TIME {
+            if let Some(status) = leader(&ask_all(&self.cluster.clients(), ANSWER_TIME).await) {
+                return Some(status.node);
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        None
     }
 
     async fn status(&self) {
@@ -255,6 +267,8 @@ impl Play {
 
     /// Prints the last failover, from the first node that answers.
     async fn replay(&self) {
+        // A failover that is under way is the one that the user wants to see.
+        self.await_leader().await;
         for address in self.cluster.clients() {
             let asking = move || {
                 let mut answer = http_get(&address, "/ui/film").call().ok()?;
