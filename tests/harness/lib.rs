@@ -17,6 +17,7 @@
 //! * [`workload`] runs clients, [`recorder`] keeps their answers, and [`judge`] checks them.
 //! * [`grpc`] is a client of etcd's API, and [`etcd`] makes a workload's calls with it.
 //! * [`json`] is a client of etcd's JSON API.
+//! * [`heap`] counts the bytes that a node or a command has allocated.
 //! * [`heavy`] has loads that keep a node busy for a long time.
 //! * [`observer`] watches all keys and checks that no change is missed.
 //! * [`history`] writes the recorded calls to a file, for independent checkers.
@@ -38,6 +39,7 @@ pub mod disk;
 pub mod etcd;
 pub mod greedy;
 pub mod grpc;
+pub mod heap;
 pub mod heavy;
 pub mod history;
 pub mod json;
@@ -57,9 +59,9 @@ mod wait;
 pub mod workload;
 
 pub use cli::{Finished, run, run_with_input, split};
-pub use cluster::{Cluster, Setup};
+pub use cluster::{Cluster, Setup, unique_name};
 pub use memory::bytes_below;
 pub use ports::free_addresses;
 pub use quorate_proxy as proxy;
 pub use running::Running;
-pub use wait::{wait_for, wait_until};
+pub use wait::{PATIENCE, wait_for, wait_until};

@@ -1,6 +1,5 @@
 //! Gives each test loopback ports that no other test uses.
 
-use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;
@@ -17,20 +16,15 @@ const ARCHIVED: Range<u16> = 23_791..23_804;
 /// Ports are reserved in blocks of this size.
 const BLOCK: u16 = 32;
 
-/// The most blocks that a process keeps. The tests that used older blocks are assumed to have
-/// ended.
-const MOST_BLOCKS: usize = 200;
-
-/// The ports that this process has reserved. Other test processes leave them alone, also while the
-/// node that listened there is down.
+/// The ports that this process has reserved until it ends. It gives each out only once, and other
+/// test processes leave them alone, also while the node that listened there is down.
 struct Reserved {
-    /// A block is reserved by binding a UDP socket to its first port. The oldest socket comes
-    /// first.
-    markers: VecDeque<UdpSocket>,
+    /// A block is reserved by binding a UDP socket to its first port.
+    markers: Vec<UdpSocket>,
     unused: Range<u16>,
 }
 
-static RESERVED: Mutex<Reserved> = Mutex::new(Reserved { markers: VecDeque::new(), unused: 0..0 });
+static RESERVED: Mutex<Reserved> = Mutex::new(Reserved { markers: Vec::new(), unused: 0..0 });
 
 /// Addresses that nobody listens on now, and that no other test gets. Their ports need not be
 /// consecutive.
@@ -71,7 +65,6 @@ impl Reserved {
             .find_map(|first| Some((first..first + length, mark(first..first + length)?)))
             .expect("free blocks of ports");
         self.markers.extend(markers);
-        self.markers.drain(..self.markers.len().saturating_sub(MOST_BLOCKS));
         ports
     }
 }

@@ -20,7 +20,7 @@ impl Cluster {
     /// it, but are not started.
     ///
     /// # Panics
-    /// When the node does not serve within 20 s.
+    /// When the node does not serve within a minute.
     #[must_use]
     pub fn start_one_of(program: &Path, size: u64, more: &str) -> Self {
         let mut cluster = Setup::new(program, size).more(more).prepare();

@@ -15,24 +15,32 @@ use tempfile::TempDir;
 use crate::cli::{Finished, run};
 use crate::disk::{Disk, Shim};
 use crate::proxy::Net;
-use crate::wait::wait_for;
+use crate::wait::{PATIENCE, wait_for};
 
 mod data;
 mod growing;
 mod setup;
 
 pub use data::flip;
-pub use setup::Setup;
+pub use setup::{Setup, unique_name};
+
+/// How long a poll waits for a node that may be down or paused.
+const QUICK_ANSWER: Duration = Duration::from_millis(500);
+/// How long a single question waits for a node that has been started.
+const SLOW_ANSWER: Duration = Duration::from_secs(10);
 
 /// A cluster of real processes in a temporary directory. Dropping it kills them.
 #[derive(Debug)]
 pub struct Cluster {
+    /// The name that the configuration was written with.
+    pub name: String,
     /// The directory that holds the configuration, the data and the nodes' log output.
     pub dir: TempDir,
     /// The configuration file.
     pub config: PathBuf,
     program: PathBuf,
     open_files: Option<u64>,
+    counts_heap: bool,
     /// Each node's own client address, which bypasses any proxy.
     pub addresses: BTreeMap<u64, String>,
     /// The address that each node advertises to clients.
@@ -73,6 +81,9 @@ impl Cluster {
         let mut command = self.node_command(program);
         command.arg("--config").arg(&self.config).args(["node", "--with-parent", "--id"]);
         command.arg(id.to_string());
+        if self.counts_heap {
+            command = crate::heap::counted(&command, Some(&self.heap_socket(id)));
+        }
         if let (Some(shim), Some(disk)) = (&self.shim, self.disks.get(&id)) {
             shim.load_into(&mut command, disk);
         }
@@ -267,7 +278,8 @@ impl Cluster {
 
     /// Asks a node for its status, bypassing any proxy.
     pub async fn status(&self, id: u64) -> Option<Status> {
-        ask(self.builder().endpoint(self.addresses.get(&id)?)).await
+        let time = if self.is_started(id) { SLOW_ANSWER } else { QUICK_ANSWER };
+        ask_within(self.builder().endpoint(self.addresses.get(&id)?), time).await
     }
 
     /// The status of every node that answers.
@@ -294,7 +306,7 @@ impl Cluster {
 
     /// Like [`Self::leader`], but the leader and its quorum must be among `ids`.
     pub async fn leader_of(&self, ids: &[u64]) -> u64 {
-        let found = wait_for("a leader", Duration::from_secs(20), async || {
+        let found = wait_for("a leader", PATIENCE, async || {
             let statuses = self.statuses_of(ids).await;
             let leaders = statuses.iter().filter(|status| status.role == "leader");
             let newest = leaders.max_by_key(|status| status.term)?;
@@ -320,7 +332,7 @@ impl Cluster {
             if Instant::now() > deadline {
                 panic!("the nodes did not converge within a minute:\n{}", describe(&statuses));
             }
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            tokio::time::sleep(Duration::from_millis(30)).await;
         }
     }
 
@@ -365,15 +377,18 @@ impl Drop for Cluster {
 
 /// The status of the node at an address, if it answers soon.
 pub(crate) async fn ask(builder: Builder) -> Option<Status> {
+    ask_within(builder, QUICK_ANSWER).await
+}
+
+async fn ask_within(builder: Builder, time: Duration) -> Option<Status> {
     let asking = async {
-        let client =
-            builder.pinned(true).deadline(Duration::from_millis(500)).connect().await.ok()?;
+        let client = builder.pinned(true).deadline(time).connect().await.ok()?;
         match client.call(Op::Status, None).await.ok()? {
             Success::Status(status) => Some(*status),
             _ => None,
         }
     };
-    tokio::time::timeout(Duration::from_millis(700), asking).await.ok()?
+    tokio::time::timeout(time + Duration::from_millis(200), asking).await.ok()?
 }
 
 /// Formats one line for each node's status.

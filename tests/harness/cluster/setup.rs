@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 
 use quorate_client::Security;
@@ -16,11 +17,13 @@ use crate::proxy::{Net, Place};
 #[derive(Clone, Debug)]
 pub struct Setup {
     program: PathBuf,
+    name: String,
     size: u64,
     more: String,
     proxies: Option<u64>,
     shim: Option<Shim>,
     open_files: Option<u64>,
+    counts_heap: bool,
 }
 
 /// The addresses of one node.
@@ -33,8 +36,23 @@ impl Setup {
     /// A cluster of `size` nodes of `program`, without proxies and disk faults.
     #[must_use]
     pub fn new(program: &Path, size: u64) -> Self {
-        let program = program.to_owned();
-        Self { program, size, more: String::new(), proxies: None, shim: None, open_files: None }
+        Self {
+            program: program.to_owned(),
+            name: unique_name(),
+            size,
+            more: String::new(),
+            proxies: None,
+            shim: None,
+            open_files: None,
+            counts_heap: false,
+        }
+    }
+
+    /// Replaces the random name, for a cluster that must share its name with another or with a file.
+    #[must_use]
+    pub fn named(mut self, name: &str) -> Self {
+        name.clone_into(&mut self.name);
+        self
     }
 
     /// Appends lines to the configuration. They continue its `[storage]` section.
@@ -63,6 +81,13 @@ impl Setup {
     #[must_use]
     pub fn open_files(mut self, count: u64) -> Self {
         self.open_files = Some(count);
+        self
+    }
+
+    /// Runs the nodes so that [`Cluster::heap`] works. Cannot be used with [`Self::open_files`].
+    #[must_use]
+    pub fn count_heap(mut self) -> Self {
+        self.counts_heap = true;
         self
     }
 
@@ -99,10 +124,12 @@ impl Setup {
             }
         }
         Cluster {
+            name: self.name,
             dir,
             config,
             program: self.program,
             open_files: self.open_files,
+            counts_heap: self.counts_heap,
             addresses: nodes.into_iter().map(|(id, node)| (id, node.client)).collect(),
             advertised,
             children: BTreeMap::new(),
@@ -119,7 +146,7 @@ impl Setup {
         nodes: &BTreeMap<u64, Addresses>,
         net: Option<&Net>,
     ) -> (String, BTreeMap<u64, String>) {
-        let mut text = String::from("[cluster]\nname = \"test\"\n");
+        let mut text = format!("[cluster]\nname = \"{}\"\n", self.name);
         let mut advertised = BTreeMap::new();
         for (id, Addresses { client, peer }) in nodes {
             let _ = write!(
@@ -152,4 +179,12 @@ impl Setup {
         text.push_str(&self.more);
         (text, advertised)
     }
+}
+
+/// A name that no other cluster has, so that its nodes refuse those of any other test. It has no
+/// digits, which a test could mistake for a number that it looks for in an output.
+#[must_use]
+pub fn unique_name() -> String {
+    let random = RandomState::new().hash_one(()).to_le_bytes();
+    format!("test-{}", String::from_iter(random.map(|byte| char::from(b'a' + byte % 26))))
 }
