@@ -9,6 +9,8 @@
 // The server is the program that QUORATE_BINARY names, or else `quorate` on the PATH.
 
 import { spawn } from "node:child_process";
+import { randomInt } from "node:crypto";
+import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { mkdtemp, open, readFile, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
@@ -16,33 +18,55 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
-/** @import { AddressInfo } from "node:net" */
-
 const START_LIMIT_MS = 30_000;
 const SMALL_LOG = "[storage]\npreallocate_bytes = 1_048_576\n";
 
+/** Ports below the ephemeral range, so that no outgoing connection takes one. */
+const BLOCKS = { start: 24_016, count: 249, size: 32 };
+
+/** @param {import("node:events").EventEmitter} socket */
+const listens = (socket) => once(socket, "listening").then(() => true, () => false);
+
 /**
- * Finds free addresses. All are held at once, so that no two are the same.
+ * Finds free addresses that no other cluster gets until they are released. A block of TCP ports
+ * is reserved by binding UDP to its first port, which also holds while a node is down.
  * @param {number} count
  */
-async function freeAddresses(count) {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
-  await Promise.all(servers.map((server) => once(server, "listening")));
-  const ports = servers.map((server) => /** @type {AddressInfo} */ (server.address()).port);
-  await Promise.all(servers.map((server) => once(server.close(), "close")));
-  return ports.map((port) => `127.0.0.1:${port}`);
+async function reserveAddresses(count) {
+  const addresses = [];
+  /** @type {import("node:dgram").Socket[]} */
+  const markers = [];
+  const release = () => markers.splice(0).forEach((marker) => marker.close());
+  const offset = randomInt(BLOCKS.count);
+  for (let block = 0; block < BLOCKS.count; block++) {
+    const first = BLOCKS.start + ((offset + block) % BLOCKS.count) * BLOCKS.size;
+    const marker = createSocket("udp4").unref();
+    markers.push(marker);
+    if (!(await listens(marker.bind(first, "127.0.0.1")))) continue;
+    for (let port = first; port < first + BLOCKS.size; port++) {
+      const probe = createServer().listen(port, "127.0.0.1");
+      if (await listens(probe)) addresses.push(`127.0.0.1:${port}`);
+      await once(probe.close(), "close");
+      if (addresses.length >= count) return { addresses, release };
+    }
+  }
+  release();
+  throw new Error(`too few ports are free from ${BLOCKS.start} up`);
 }
 
 /** Some nodes on this machine, in a temporary folder. */
 export class Cluster {
   /** @type {Map<number, import("node:child_process").ChildProcess>} */
   #processes = new Map();
+  #release;
 
   /**
    * @param {string} folder
    * @param {string[]} clients
+   * @param {() => void} [release] frees the addresses
    */
-  constructor(folder, clients) {
+  constructor(folder, clients, release) {
+    this.#release = release;
     this.folder = folder;
     this.clients = clients;
   }
@@ -103,6 +127,7 @@ export class Cluster {
   /** Kills all nodes and removes their files. */
   async stop() {
     for (const id of [...this.#processes.keys()]) await this.kill(id);
+    this.#release?.();
     await rm(this.folder, { recursive: true, force: true });
   }
 }
@@ -112,7 +137,7 @@ export class Cluster {
  * @param {{nodes?: number, more?: string}} [options] `more` is added to their config.toml
  */
 export async function startCluster({ nodes = 1, more = SMALL_LOG } = {}) {
-  const addresses = await freeAddresses(2 * nodes);
+  const { addresses, release } = await reserveAddresses(2 * nodes);
   const clients = addresses.slice(0, nodes);
   const peers = addresses.slice(nodes);
   const sections = clients.flatMap((client, index) => [
@@ -123,7 +148,7 @@ export async function startCluster({ nodes = 1, more = SMALL_LOG } = {}) {
     `data_dir = "n${index + 1}"`,
   ]);
   const config = ["[cluster]", 'name = "test"', ...sections, more].join("\n");
-  const cluster = new Cluster(await mkdtemp(join(tmpdir(), "quorate-test-")), clients);
+  const cluster = new Cluster(await mkdtemp(join(tmpdir(), "quorate-test-")), clients, release);
   try {
     await writeFile(join(cluster.folder, "config.toml"), config);
     await Promise.all(clients.map((_, index) => cluster.start(index + 1, "readyz")));

@@ -29,7 +29,8 @@ ROUND_SECONDS = 0.3
 @contextmanager
 def redis_server() -> Iterator[str]:
     """Run a Redis server, and yield its URL."""
-    [address] = testing._addresses(1)
+    unstarted = testing.Cluster()
+    address = unstarted.endpoints
     host, port = address.split(":")
     command = f"redis-server --bind {host} --port {port} --appendonly yes --appendfsync always"
     with (

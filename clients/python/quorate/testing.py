@@ -12,6 +12,7 @@ The server is the file that `QUORATE_BINARY` names, or `quorate` beside Python o
 from __future__ import annotations
 
 import os
+import random
 import shutil
 import signal
 import socket
@@ -21,12 +22,17 @@ import tempfile
 import threading
 import time
 import urllib.request
+import weakref
 from concurrent.futures import Future
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from types import TracebackType
 
 PATIENCE = 30.0
 """How many seconds a node may take to become ready."""
+
+_BLOCKS = range(24_016, 31_984, 32)
+"""Ports below the ephemeral range, so that no outgoing connection takes one."""
 
 
 def binary() -> str:
@@ -44,16 +50,28 @@ def binary() -> str:
     return os.path.abspath(found) if os.sep in found else found
 
 
-def _addresses(count: int) -> list[str]:
-    """Return free addresses. All are bound at the same time, so that they differ."""
-    sockets = [socket.socket() for _ in range(count)]
-    try:
-        for bound in sockets:
-            bound.bind(("127.0.0.1", 0))
-        return [f"127.0.0.1:{bound.getsockname()[1]}" for bound in sockets]
-    finally:
-        for bound in sockets:
-            bound.close()
+def _addresses(count: int, reservations: ExitStack) -> list[str]:
+    """Return free addresses that no other cluster gets until `reservations` is closed.
+
+    A block of TCP ports is reserved by binding UDP to its first port, which also holds while a
+    node is down.
+    """
+    ports: list[int] = []
+    # A test may have seeded the usual generator.
+    for first in random.SystemRandom().sample(_BLOCKS, len(_BLOCKS)):
+        marker = reservations.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+        with suppress(OSError):
+            marker.bind(("127.0.0.1", first))
+            ports += filter(_is_free, range(first, first + _BLOCKS.step))
+        if len(ports) >= count:
+            return [f"127.0.0.1:{port}" for port in ports[:count]]
+    raise OSError(f"too few ports are free between {_BLOCKS.start} and {_BLOCKS.stop}")
+
+
+def _is_free(port: int) -> bool:
+    with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+        return True
+    return False
 
 
 def _no_first_start_wait() -> list[str]:
@@ -87,7 +105,10 @@ class Cluster:
     """Local nodes in a temporary folder, numbered from 1. `more` is added to config.toml."""
 
     def __init__(self, nodes: int = 1, more: str = "") -> None:
-        free = _addresses(2 * nodes)
+        self._reservations = ExitStack()
+        # A cluster that is never started is never stopped.
+        weakref.finalize(self, self._reservations.close)
+        free = _addresses(2 * nodes, self._reservations)
         clients = free[:nodes]
         peers = free[nodes:]
         self._clients = dict(enumerate(clients, 1))
@@ -155,6 +176,7 @@ class Cluster:
         if self._folder:
             self._folder.cleanup()
             self._folder = None
+        self._reservations.close()
 
     def __enter__(self) -> Cluster:
         try:

@@ -4,14 +4,8 @@ import asyncio
 import inspect
 
 import pytest
-from ports import free_addresses
 
 from quorate import testing
-
-
-def pytest_configure():
-    # The README's examples cover the original, in processes of their own.
-    testing._addresses = free_addresses
 
 
 def pytest_pyfunc_call(pyfuncitem):

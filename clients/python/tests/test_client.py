@@ -134,7 +134,8 @@ def test_mistakes_are_named(quorate_cluster):
 
 
 def test_an_unreachable_cluster_is_reported_in_time():
-    [address] = testing._addresses(1)
+    unstarted = testing.Cluster()
+    address = unstarted.endpoints
     with pytest.raises(quorate.NotExecuted, match="unreachable") as refused:
         sync.connect(address, deadline=0.3)
     assert refused.value.may_retry
@@ -157,3 +158,8 @@ def test_a_cluster_for_a_test_of_a_failover():
         cluster.kill(1)
         assert db.get("a").text == "1"
         cluster.start(1)
+
+
+def test_clusters_whose_nodes_are_down_never_share_an_address():
+    clusters = [testing.Cluster(nodes=15) for _ in range(40)]
+    assert len({one for cluster in clusters for one in cluster.endpoints.split(",")}) == 600

@@ -148,7 +148,8 @@ async def test_more_watches_than_a_connection_takes(endpoints):
 
 
 async def test_compacted_is_raised_although_one_node_is_down(endpoints):
-    async with quorate.connect([endpoints, *testing._addresses(1)]) as db:
+    unstarted = testing.Cluster()
+    async with quorate.connect([endpoints, unstarted.endpoints]) as db:
         await db.put("old", "")
         await db.call("compact", {"revision": await db.put("old", "")})
         with pytest.raises(quorate.Compacted):
