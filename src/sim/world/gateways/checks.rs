@@ -168,7 +168,7 @@ impl Checks {
         }
         // After a fault, a session may be left to expire.
         if faults == Faults::None && state.summary().sessions > 0 {
-            return violated("F1", "idle sessions were not closed".to_owned());
+            return violated("F1", "an idle or stopping node left sessions open".to_owned());
         }
         Ok(())
     }

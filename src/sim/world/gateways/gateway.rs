@@ -21,6 +21,10 @@ use crate::world::cluster::process::{GATEWAY, Input, Process, Question, Reply, S
 
 pub(super) const SESSION_TTL_MS: u64 = 60_000;
 
+/// This node's forwarder winds down as for a stop, after the calls but before its sessions are idle.
+const STOPPING: NodeId = NodeId(2);
+const STOP_BEGINS: Moment = Moment(CALLS_END.0 + 2_000_000);
+
 /// What a node's processes have in common.
 #[derive(Clone, Copy)]
 struct Settings {
@@ -208,7 +212,13 @@ impl Gateway {
         self.forwarder.applied(state.applied());
         self.forwarder.observe(status);
         scene.checks.note_write_delay(status.write_delay);
-        let effects = self.forwarder.drain(now, route, || drawn(scene.chance.draw()));
+        let is_closing =
+            self.id == STOPPING && now >= STOP_BEGINS && self.forwarder.wind_down() == 0;
+        let mut effects = self.forwarder.drain(now, route, || drawn(scene.chance.draw()));
+        if is_closing && now == STOP_BEGINS {
+            // The first closes are lost, so only their repetition satisfies F1.
+            effects.requests.clear();
+        }
         for (tag, request) in effects.requests {
             let Some(leader) = leader else {
                 return violated("F1", "a request is sent without a route".to_owned());
