@@ -49,6 +49,7 @@ async fn revision(cluster: &Cluster) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn what_is_counted_is_what_the_cluster_did() {
     let cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -91,6 +92,7 @@ async fn what_is_counted_is_what_the_cluster_did() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn reads_change_nothing_and_say_when_they_find_nothing() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
@@ -115,6 +117,7 @@ async fn reads_change_nothing_and_say_when_they_find_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_open_loop_keeps_its_rate_and_reports_the_shortfall() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
@@ -141,6 +144,7 @@ async fn an_open_loop_keeps_its_rate_and_reports_the_shortfall() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn only_runs_of_the_same_kind_are_compared() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
@@ -167,6 +171,7 @@ async fn only_runs_of_the_same_kind_are_compared() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_impossible_measurement_is_refused_with_a_reason() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
@@ -195,6 +200,7 @@ async fn an_impossible_measurement_is_refused_with_a_reason() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_key_that_the_benchmark_did_not_create_is_never_overwritten() {
     let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
@@ -215,6 +221,7 @@ async fn a_key_that_the_benchmark_did_not_create_is_never_overwritten() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_benchmark_runs_again_over_its_own_keys_and_beside_others() {
     let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
@@ -230,6 +237,7 @@ async fn the_benchmark_runs_again_over_its_own_keys_and_beside_others() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn nodes_without_metrics_are_unknown() {
     let cluster = Cluster::start(quorate(), 1, "[metrics]\nenabled = false\n");
     cluster.leader().await;

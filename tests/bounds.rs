@@ -33,6 +33,7 @@ fn get(key: impl Into<String>) -> Op {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
     let more = "[limits]\nwindow = 8\n[raft]\nelection_timeout_ms = 2_000\n";
     let setup = Setup::new(quorate(), 1).more(more).disk_faults(Shim::compile().unwrap());
@@ -126,6 +127,7 @@ async fn a_client_that_never_reads_its_answers_costs_no_memory_and_hinders_nobod
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_crowd_of_long_ranges_costs_little_memory_and_hinders_nobody() {
     let cluster = Setup::new(quorate(), 1)
         .more("[limits]\nrange_page_entries = 20_000\n")
@@ -189,6 +191,7 @@ async fn sessions_beyond_the_bound_are_overloaded_and_one_that_ends_makes_room()
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn http_requests_that_get_no_turn_in_time_are_answered_503() {
     let more = "[limits]\nhttp_requests = 2\n[raft]\nelection_timeout_ms = 2_000\n";
     let setup = Setup::new(quorate(), 1).more(more).disk_faults(Shim::compile().unwrap());
@@ -332,6 +335,7 @@ async fn led_patiently_by_node_1(raft: &str) -> Cluster {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_flat() {
     let cluster = led_patiently_by_node_1("uncommitted_bytes = 1_048_576\n").await;
     let leader = cluster.leader().await;
@@ -384,6 +388,7 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
 
 /// If a follower accepts nothing, the leader limits the data in flight and drops old entries.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stopped_and_a_dead_follower_cost_the_leader_no_memory() {
     let more = "segment_bytes = 4_194_304\nsled_cache_bytes = 4_194_304\nhistory_bytes = 4_194_304\n\
                 [raft]\nuncommitted_bytes = 2_097_152\ninflight_bytes = 1_048_576\n\

@@ -175,6 +175,7 @@ fn catalogue(records: usize) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_import_through_two_killed_leaders_is_complete_and_exactly_once() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -225,6 +226,7 @@ fn pages(lines: usize) -> String {
 /// The leader has room for one long value and refuses the next, but would have room for the short
 /// value that follows.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_last_line_of_a_key_wins_however_often_writes_are_refused() {
     let mut cluster = Cluster::start(quorate(), 3, "[raft]\nuncommitted_bytes = 65_536\n");
     let file = cluster.dir.path().join("pages.tsv");
@@ -293,6 +295,7 @@ async fn verify_finds_what_is_missing_different_or_written_twice() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_missing_named_configuration_exits_with_78_for_every_command() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;

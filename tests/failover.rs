@@ -119,6 +119,7 @@ async fn answers_alone(lease_reads: bool, consistency: Consistency) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_answers_alone_only_a_lease_read_with_lease_reads_on_and_not_for_ever() {
     let answered = tokio::join!(
         answers_alone(true, Consistency::Lease),
@@ -129,6 +130,7 @@ async fn a_leader_answers_alone_only_a_lease_read_with_lease_reads_on_and_not_fo
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_paused_follower_comes_back_without_disturbing_the_leader() {
     let cluster = Cluster::start(quorate(), 3, STEADY);
     let leader = cluster.leader().await;
@@ -157,6 +159,7 @@ async fn a_paused_follower_comes_back_without_disturbing_the_leader() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_without_a_quorum_refuses_and_the_cluster_comes_back() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.client().await.put("key", "with a quorum").await.unwrap();
@@ -207,6 +210,7 @@ async fn all_nodes_killed_at_once_come_back_with_everything() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stopping_node_answers_requests_in_flight_and_exits_with_0() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
@@ -231,6 +235,7 @@ fn unread_bytes(address: &str) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_that_is_given_one_address_outlives_that_node_unless_it_must_not_learn() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;

@@ -42,6 +42,7 @@ fn others(cluster: &Cluster, id: u64) -> Vec<u64> {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_that_is_cut_off_is_replaced_and_comes_back_as_a_follower() {
     let cluster = setup(3).start();
     let old = cluster.leader().await;
@@ -63,6 +64,7 @@ async fn a_leader_that_is_cut_off_is_replaced_and_comes_back_as_a_follower() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_whose_sync_fails_ends_with_74_and_the_others_go_on() {
     let mut cluster = with_levels_saved().await;
     let leader = cluster.leader().await;
@@ -78,6 +80,7 @@ async fn a_node_whose_sync_fails_ends_with_74_and_the_others_go_on() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_whose_write_fails_ends_with_74_and_the_others_go_on() {
     let mut cluster = with_levels_saved().await;
     let leader = cluster.leader().await;
@@ -90,6 +93,7 @@ async fn a_node_whose_write_fails_ends_with_74_and_the_others_go_on() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_whose_disk_hangs_steps_down_and_the_others_go_on() {
     let cluster = setup(3).start();
     let leader = cluster.leader().await;
@@ -103,6 +107,7 @@ async fn a_leader_whose_disk_hangs_steps_down_and_the_others_go_on() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_whose_disk_hangs_says_so_and_watches_leave_it() {
     let cluster = setup(3).start();
     let leader = cluster.leader().await;
@@ -137,6 +142,7 @@ async fn a_follower_whose_disk_hangs_says_so_and_watches_leave_it() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_wall_clock_that_jumps_by_years_changes_nothing() {
     let cluster = setup(3).more(STEADY).start();
     let leader = cluster.leader().await;
@@ -169,6 +175,7 @@ fn time_now_year() -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_wiped_disk_and_a_swapped_one_are_refused_and_a_rotten_one_is_noticed() {
     let mut cluster = setup(3).start();
     let client = cluster.client().await;
@@ -202,6 +209,7 @@ async fn a_wiped_disk_and_a_swapped_one_are_refused_and_a_rotten_one_is_noticed(
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn lost_doubled_and_overtaken_messages_do_no_harm() {
     let cluster = setup(3).start();
     cluster.leader().await;
@@ -220,6 +228,7 @@ async fn lost_doubled_and_overtaken_messages_do_no_harm() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_full_disk_may_stop_a_follower_but_never_the_cluster() {
     let mut cluster = setup(3).start();
     let leader = cluster.leader().await;
@@ -249,6 +258,7 @@ async fn a_full_disk_may_stop_a_follower_but_never_the_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_names_of_all_directories_survive_a_loss_of_power() {
     for log in ["segments", "sled"] {
         let mut cluster = setup(1).more(&format!("log = \"{log}\"\n")).prepare();
@@ -262,6 +272,7 @@ async fn the_names_of_all_directories_survive_a_loss_of_power() {
 
 /// sled treats a read error as the end of its data, and overwrites the rest.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_read_error_is_not_treated_as_damage_and_loses_nothing() {
     // The bytes of a thousand writes cause a checkpoint. A limit on entries would also limit time.
     let more = "log = \"sled\"\n[raft]\n\

@@ -33,6 +33,7 @@ fn started(size: u64) -> Cluster {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_key_with_a_time_to_live_costs_one_lease_however_often_it_is_written() {
     let mut cluster = started(1);
     let client = cluster.client().await;
@@ -77,6 +78,7 @@ fn a_key_expires_after_its_ttl_and_not_before() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn keys_of_a_lease_expire_together_unless_it_is_kept_alive() {
     let cluster = started(1);
     let lease = run(command(&cluster, &["lease", "grant", "5s"])).trimmed().text();
@@ -155,6 +157,7 @@ fn assert_ended(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn nothing_that_a_job_started_outlives_a_lost_lock() {
     let cluster = started(1);
     // Two cases: the job exits at once but leaves a child running, or it has already received
@@ -178,6 +181,7 @@ fn nothing_that_a_job_started_outlives_a_lost_lock() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_closed_terminal_or_ctrl_z_does_not_orphan_a_job() {
     let cluster = started(1);
     let mut job = job(&cluster, &DEAF.replace("TERM", "INT"));
@@ -189,6 +193,7 @@ fn a_closed_terminal_or_ctrl_z_does_not_orphan_a_job() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn an_interrupted_waiter_blocks_nobody() {
     let cluster = started(1);
     let mut first = job(&cluster, &DEAF.replace("TERM", "HUP"));
@@ -251,6 +256,7 @@ fn an_exit_code_never_says_more_than_is_known() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn history_survives_a_restart_of_all_nodes_until_it_is_compacted() {
     let mut cluster = started(3);
     for value in ["1", "2", "3"] {

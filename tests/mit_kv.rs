@@ -236,6 +236,7 @@ macro_rules! generic {
     ($($name:ident: $clients:literal, $servers:literal $(, $flag:ident)*;)*) => {
         $(
             #[tokio::test]
+            #[ignore = "slow: `cargo xtask ci slow` runs it"]
             async fn $name() {
                 let test = Generic { clients: $clients, servers: $servers, ..Generic::default() };
                 $(let test = Generic { $flag: true, ..test };)*
@@ -305,6 +306,7 @@ async fn speed_4b() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn unreliable_one_key_4a() {
     let lab = lab(3, "");
     lab.cluster.leader().await;
@@ -339,6 +341,7 @@ async fn unreliable_one_key_4a() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn one_partition_4a() {
     let mut lab = lab(5, "");
     let leader = lab.cluster.leader().await;
@@ -391,6 +394,7 @@ async fn fill(client: &Client, count: u64) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn snapshot_rpc_4b() {
     let mut lab = lab(3, SMALL);
     let leader = lab.cluster.leader().await;

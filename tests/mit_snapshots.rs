@@ -106,31 +106,37 @@ async fn rounds(away: Away, is_reliable: bool) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn snapshot_basic_3d() {
     rounds(Away::Never, true).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn snapshot_install_3d() {
     rounds(Away::Cut, true).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn snapshot_install_unreliable_3d() {
     rounds(Away::Cut, false).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn snapshot_install_crash_3d() {
     rounds(Away::Crash, true).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn snapshot_install_unreliable_crash_3d() {
     rounds(Away::Crash, false).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn snapshot_all_crash_3d() {
     let mut lab = lab();
     let mut before = lab.one(3).await;
@@ -150,6 +156,7 @@ async fn snapshot_all_crash_3d() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn snapshot_init_3d() {
     let mut lab = lab();
     let client = lab.cluster.client().await;

@@ -28,6 +28,7 @@ fn play(script: &str) -> Finished {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_script_breaks_the_cluster_and_nothing_is_lost() {
     // With a byte order mark and CRLF line ends, as a Windows editor saves it.
     let script = "\u{feff}# The leader goes\r\nwait 500ms\r\nkill leader\r\nreplay\r\nstart\r\n\
@@ -44,6 +45,7 @@ fn a_script_breaks_the_cluster_and_nothing_is_lost() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_scripts_of_the_examples_end_well() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples");
     let files = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
@@ -77,6 +79,7 @@ fn an_unknown_command_is_reported_before_anything_starts() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn nodes_come_and_go_and_lose_their_disks() {
     let mut playground = Playground::start(quorate(), &[]);
     for (line, answer) in [
@@ -98,6 +101,7 @@ fn nodes_come_and_go_and_lose_their_disks() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_node_whose_disk_fails_ends_itself_and_comes_back() {
     let mut playground = Playground::start(quorate(), &[]);
     playground.say("disk n2 fails");
@@ -149,6 +153,7 @@ fn number(line: &str, name: &str) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn each_lost_or_doubled_token_of_an_old_key_counts_once() {
     let mut playground = Playground::start(quorate(), &["--nodes", "1"]);
     let address = playground.page["http://".len()..].replace("/ui/", "");

@@ -105,6 +105,7 @@ impl Load {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn three_commands_make_an_encrypted_cluster_that_fails_over() {
     let mut cluster = prepared("\"require\"");
     start_all(&mut cluster);
@@ -131,6 +132,7 @@ async fn three_commands_make_an_encrypted_cluster_that_fails_over() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn encrypted_nodes_survive_network_faults() {
     let mut cluster = prepared_as(Setup::new(quorate(), 3).proxies(1), "\"require\"");
     start_all(&mut cluster);
@@ -185,6 +187,7 @@ fn private_keys_are_owner_only_and_never_overwritten() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_untrusted_party_is_refused_with_the_reason() {
     let mut cluster =
         prepared_as(Setup::new(quorate(), 1), "\"require\"\nclient_certificates = true");
@@ -269,6 +272,7 @@ async fn a_certificate_that_has_expired_or_is_of_another_name_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_joins_an_encrypted_cluster() {
     let mut cluster = Cluster::start_one_of(quorate(), 2, "");
     cluster.stop(1);
@@ -309,6 +313,7 @@ async fn a_node_with_the_wrong_certificate_reports_the_mismatch() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_ca_and_then_the_leaves_are_replaced_under_load() {
     let mut cluster = prepared("\"require\"");
     start_all(&mut cluster);
@@ -351,6 +356,7 @@ fn logged(cluster: &Cluster, what: &str, times: usize) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_plaintext_cluster_is_moved_to_tls_while_it_serves() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -386,6 +392,7 @@ async fn restart_each(cluster: &mut Cluster, load: &Load) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_certificate_that_expires_soon_raises_an_alarm_and_a_metric() {
     let mut cluster = prepared("\"require\"");
     let mut old = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();

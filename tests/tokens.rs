@@ -167,6 +167,7 @@ async fn a_missing_token_is_unauthenticated_and_a_narrow_one_gets_permission_den
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_token_is_revoked_during_a_watch_and_writes() {
     let mut guarded = Guarded::start(3, "").await;
     let secret = guarded.create(&["app", "--role", "writer"]);
@@ -249,6 +250,7 @@ async fn a_list_that_begins_after_the_tokens_prefix_is_empty() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn refused_writes_do_not_keep_pings_from_renewing_the_session() {
     let cluster =
         Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "[session]\nttl_ms = 5000\n");
@@ -287,6 +289,7 @@ async fn a_token_expires() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn no_secret_is_logged_and_each_admin_action_is_audited() {
     let guarded = Guarded::start(3, "\n[log]\nlevel = \"trace\"\n").await;
     let secret = guarded.create(&["app", "--role", "writer", "--prefix", "app/"]);
@@ -366,6 +369,7 @@ async fn roles_are_what_their_documentation_says() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_watch_with_a_token_goes_on_when_each_node_was_restarted() {
     let mut guarded = Guarded::start(3, "").await;
     let secret = guarded.create(&["sees", "--role", "reader", "--prefix", "a"]);
@@ -414,11 +418,13 @@ async fn a_restored_cluster_asks_for_the_same_tokens_or_for_none() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_that_starts_alone_does_not_serve_by_its_outdated_access_rules() {
     restart_alone_after_auth_init(0).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn access_rules_count_in_the_part_of_the_log_that_a_start_leaves_on_disk() {
     restart_alone_after_auth_init(6).await;
 }

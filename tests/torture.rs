@@ -295,6 +295,7 @@ async fn the_stored_fault_plans_pass() {
 
 /// The control: if the judge accepted this, its verdict on etcd's API would mean nothing.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn serializable_reads_that_are_passed_off_as_linearizable_are_rejected() {
     let _alone = ONE_AT_A_TIME.lock().await;
     let setup = Setup::new(&program(), 3).more("[raft]\nelection_timeout_ms = 3_000\n");

@@ -43,6 +43,7 @@ async fn seen_until(watching: &mut Watching, last: u64) -> BTreeMap<u64, (String
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn every_acknowledged_write_is_seen_once_and_in_order_while_leaders_are_killed() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -112,6 +113,7 @@ fn read_until(socket: &mut Deaf, last: u64) -> Result<Vec<u64>, u64> {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
     const WRITES: u64 = 3_000;
     // Few checkpoints: each takes extra memory, at a time that depends on the load.
@@ -160,6 +162,7 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn five_thousand_watchers_get_each_write_with_bounded_memory() {
     const CONNECTIONS: usize = 40;
     const EACH: usize = 125;
@@ -192,6 +195,7 @@ async fn five_thousand_watchers_get_each_write_with_bounded_memory() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn quiet_watches_survive_a_rolling_restart_under_load() {
     const CLIENTS: usize = 10;
     let each = length(100, 20);

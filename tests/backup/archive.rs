@@ -113,6 +113,7 @@ async fn write_much(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_archive_outlives_failovers_and_killed_followers_and_restores_a_lost_site() {
     let (mut cluster, archive, mut follower) = started(3, "").await;
     let mut second = archive.follow(&cluster, "");
@@ -180,6 +181,7 @@ async fn a_past_moment_has_its_keys_leases_and_quotas_and_undoes_a_mistake() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn nodes_keep_the_log_for_a_stopped_follower_and_raise_an_alarm_also_after_a_restart() {
     let (mut cluster, archive, follower) = started(1, SHORT_LOG).await;
     await_status(&cluster, "has revision", true);
@@ -201,6 +203,7 @@ async fn nodes_keep_the_log_for_a_stopped_follower_and_raise_an_alarm_also_after
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_long_time_without_the_destination_is_an_alarm_and_then_a_gap_with_a_new_base() {
     let (cluster, archive, follower) =
         started(1, &format!("{SHORT_LOG}catch_up_bytes = 0\n")).await;
@@ -224,6 +227,7 @@ async fn a_long_time_without_the_destination_is_an_alarm_and_then_a_gap_with_a_n
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_missing_log_or_base_is_noticed_and_the_follower_writes_a_new_base() {
     let (cluster, archive, follower) = started(1, "").await;
     let before = archive.await_put(&cluster, "one").await;
@@ -248,6 +252,7 @@ async fn a_missing_log_or_base_is_noticed_and_the_follower_writes_a_new_base() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn another_cluster_or_an_emptied_one_cannot_take_an_archive_over() {
     let (mut cluster, archive, mut follower) = started(1, "").await;
     cluster.kill(1);
@@ -270,6 +275,7 @@ async fn another_cluster_or_an_emptied_one_cannot_take_an_archive_over() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_earlier_warning_does_not_hide_why_the_follower_has_stopped_archiving() {
     let mut cluster = Setup::new(quorate(), 1).prepare();
     let archive = Archive::beside(&cluster);
@@ -285,6 +291,7 @@ async fn an_earlier_warning_does_not_hide_why_the_follower_has_stopped_archiving
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn disks_that_were_put_back_begin_a_new_line_although_their_log_has_grown_again() {
     let (mut cluster, archive, follower) = started(1, "").await;
     cluster.kill(1);
@@ -304,6 +311,7 @@ async fn disks_that_were_put_back_begin_a_new_line_although_their_log_has_grown_
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn old_files_are_removed_and_the_kept_time_stays_covered() {
     let (cluster, archive, follower) = started(1, "").await;
     drop(follower);

@@ -19,6 +19,7 @@ fn new_key(dir: &Path, name: &str) -> (String, String) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_encrypted_backup_or_archive_shows_no_value_and_needs_its_key() {
     let cluster = Cluster::start(quorate(), 1, "");
     fill(&cluster, 50).await;

@@ -95,6 +95,7 @@ async fn a_lost_cluster_is_recovered_from_one_survivor() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn recover_loses_nothing_from_a_survivor_with_a_sled_log() {
     recover_from_a_survivor(&format!("log = \"sled\"\n{SMALL}")).await;
 }
@@ -126,6 +127,7 @@ async fn recover_from_a_survivor(settings: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn doctor_reports_problems_of_a_directory_and_of_a_cluster() {
     let mut cluster = Cluster::start(quorate(), 3, SMALL);
     cluster.leader().await;
@@ -165,6 +167,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn doctor_changes_nothing_and_detects_what_a_node_would_refuse() {
     for settings in [SMALL.to_owned(), format!("log = \"sled\"\n{SMALL}")] {
         let mut cluster = Cluster::start(quorate(), 1, &settings);
@@ -222,6 +225,7 @@ async fn a_restore_that_was_interrupted_does_not_start_as_an_empty_cluster() {
 
 /// A paused process accepts connections but never answers.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn backup_and_join_skip_a_paused_node() {
     let cluster = Cluster::start(quorate(), 1, "");
     fill(&cluster, 20).await;
@@ -333,6 +337,7 @@ async fn a_backup_follows_its_path_and_keeps_the_type_of_an_existing_target() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_backup_that_is_not_finished_leaves_nothing_behind() {
     let (cluster, room) = filled_with_room(2_000).await;
     let file = room.join("all.backup");
@@ -381,7 +386,7 @@ async fn start_all(cluster: &mut Cluster) -> usize {
             if let Some(code) = cluster.ended(id) {
                 return Some(Some(code));
             }
-            cluster.status(id).await.map(|_| None)
+            cluster.statuses_of(&[id]).await.pop().map(|_| None)
         });
         match ended.await {
             None => running += 1,
@@ -399,6 +404,7 @@ async fn start_all(cluster: &mut Cluster) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_killed_restore_is_either_complete_or_lets_no_node_start() {
     let (_source, name) = saved(50).await;
     // The restore is killed as soon as the given path exists.

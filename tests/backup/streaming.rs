@@ -49,6 +49,7 @@ fn save(backups: &[&[u8]], target: impl AsRef<Path>) -> Command {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn no_command_holds_a_backup_in_memory_and_a_node_holds_it_once() {
     const MIB: usize = 128;
     let backup = backup_of(MIB * 32, 32 << 10);

@@ -57,6 +57,7 @@ type Language = fn() -> Command;
 const RUST: Language = rust_process::command;
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_rust_client_passes_every_scenario() {
     scenarios::play(RUST).await;
 }

@@ -76,7 +76,7 @@ async fn serves_all_or_refuses(stopped: &mut Stopped, damaged: &Path) -> bool {
     cluster.ids().into_iter().take(2).for_each(|id| cluster.start_node(id));
     let started = wait_for("a status or an exit", PATIENCE, async || match cluster.ended(1) {
         Some(code) => Some(Err(code)),
-        None => cluster.status(1).await.map(Ok),
+        None => cluster.statuses_of(&[1]).await.pop().map(Ok),
     });
     let lacks_state = match started.await {
         Ok(status) => status.alarms.iter().any(|alarm| alarm == "lacks_state"),

@@ -49,6 +49,7 @@ async fn a_log_without_its_newest_segment_is_refused_and_recover_says_what_is_mi
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_start_keeps_every_byte_of_a_damaged_checkpoint_and_recover_uses_the_older_one() {
     let mut stopped = Stopped::new(1, "segments").await;
     assert!(spoil(&stopped.dir.join("state/db"), "<041>"));
@@ -67,6 +68,7 @@ async fn a_start_keeps_every_byte_of_a_damaged_checkpoint_and_recover_uses_the_o
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn recover_saves_all_but_the_lost_value_despite_a_damaged_log_and_identity() {
     let stopped = Stopped::new(1, "segments").await;
     spoil_all(&stopped.dir.join("state/values"), "<004>");
@@ -78,6 +80,7 @@ async fn recover_saves_all_but_the_lost_value_despite_a_damaged_log_and_identity
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_without_its_identity_and_log_does_not_start_empty() {
     let mut stopped = Stopped::new(1, "segments").await;
     let identity = stopped.dir.join("identity.toml");
@@ -96,6 +99,7 @@ async fn a_node_without_its_identity_and_log_does_not_start_empty() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn recover_refuses_a_whole_directory_if_a_damaged_one_has_more() {
     let stopped = Stopped::new(1, "segments").await;
     std::fs::remove_dir_all(stopped.dir.join("log")).unwrap();
@@ -106,6 +110,7 @@ async fn recover_refuses_a_whole_directory_if_a_damaged_one_has_more() {
 
 /// No file shows that a whole directory is an older copy, so the others elect a leader.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_that_is_asked_to_drop_committed_entries_stops_and_keeps_them() {
     let mut stopped = Stopped::new(3, "segments").await;
     let backup = stopped.backup();
@@ -135,6 +140,7 @@ async fn a_node_that_is_asked_to_drop_committed_entries_stops_and_keeps_them() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn files_with_data_are_private_and_become_so_in_an_existing_directory() {
     let mut stopped = Stopped::new(1, "sled").await;
     let open_files = |cluster: &Cluster| {

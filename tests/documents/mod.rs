@@ -173,6 +173,7 @@ async fn the_operators_commands_work_in_their_order() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_measurements_work_in_their_order() {
     let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "");
     cluster.leader().await;

@@ -56,6 +56,7 @@ fn write_at(cluster: &Cluster, nodes: &[u64]) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn writes_go_on_when_every_sync_takes_a_second_and_after_the_leader_is_lost() {
     let mut cluster = faulty_cluster();
     let mut watch = Chunks::open(cluster.endpoint(1), "/watch", HAS_LEADER);
@@ -74,6 +75,7 @@ async fn writes_go_on_when_every_sync_takes_a_second_and_after_the_leader_is_los
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_write_outlasts_the_usual_deadline_when_every_sync_takes_three_seconds() {
     let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();
     cluster.ids().into_iter().for_each(|id| gateway(&cluster, id).wait_until_healthy());
@@ -94,6 +96,7 @@ async fn a_write_outlasts_the_usual_deadline_when_every_sync_takes_three_seconds
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_whose_disk_hangs_refuses_calls_and_ends_watches_until_the_disk_is_back() {
     let cluster = faulty_cluster();
     let (hung, others) = follower_and_others(&cluster).await;
@@ -118,6 +121,7 @@ async fn a_node_whose_disk_hangs_refuses_calls_and_ends_watches_until_the_disk_i
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_watch_at_a_node_that_is_cut_off_lasts_as_on_etcd_and_ends_with_an_error_to_retry() {
     let cluster = faulty_cluster();
     let (alone, others) = follower_and_others(&cluster).await;

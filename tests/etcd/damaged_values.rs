@@ -127,6 +127,7 @@ async fn whatever_meets_a_damaged_old_value_ends_no_node() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_node_goes_on_after_all_its_files_of_values_were_removed() {
     let mut cluster = start(1, SHORT_LOG);
     fill(&cluster, 1);
@@ -143,6 +144,7 @@ fn a_node_goes_on_after_all_its_files_of_values_were_removed() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_value_that_only_the_log_has_replaced_stops_neither_recover_nor_a_start() {
     let mut cluster = start(1, SHORT_LOG);
     fill(&cluster, 1);

@@ -103,6 +103,7 @@ async fn count_through(setup: Setup, fail: fn(&mut Cluster, u64), recover: fn(&m
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn counters_are_exact_and_see_no_error_when_the_leader_is_killed() {
     count_through(Setup::new(quorate(), 3), Cluster::kill, Cluster::start_node).await;
 }
@@ -122,6 +123,7 @@ async fn counters_are_exact_and_see_no_error_when_the_leaders_disk_hangs() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_counter_is_exact_over_a_link_that_repeats_damages_and_breaks() {
     let cluster = Setup::new(quorate(), 3).proxies(1).start();
     let leader = cluster.leader().await;
@@ -142,6 +144,7 @@ async fn a_counter_is_exact_over_a_link_that_repeats_damages_and_breaks() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lease_is_renewed_although_the_leader_is_frozen() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
@@ -152,6 +155,7 @@ async fn a_lease_is_renewed_although_the_leader_is_frozen() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn without_a_quorum_a_write_gets_code_14_in_time_and_no_leader_means_not_executed() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let node = others(&cluster, cluster.leader().await)[0];
@@ -169,6 +173,7 @@ async fn without_a_quorum_a_write_gets_code_14_in_time_and_no_leader_means_not_e
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn large_values_pass_both_ways_and_the_idle_session_is_closed() {
     let cluster = Cluster::start(quorate(), 3, "");
     let follower = follower(&cluster).await;
@@ -216,6 +221,7 @@ transfer_on_stop_ms = 60_000
 ";
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_that_stops_waits_until_a_slow_leader_has_closed_its_session() {
     let mut cluster = Cluster::start(quorate(), 3, PATIENT_STOP);
     let leader = cluster.leader().await;

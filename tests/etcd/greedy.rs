@@ -61,6 +61,7 @@ async fn a_burst_of_renewals_ends_no_stream() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn more_large_puts_than_fit_in_memory_wait_and_all_succeed() {
     let cluster = start(1, "[limits]\narriving_bytes = 8_388_608\n");
     let greedy = Grpc::at(cluster.endpoint(1)).await;
@@ -72,6 +73,7 @@ async fn more_large_puts_than_fit_in_memory_wait_and_all_succeed() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn requests_that_share_a_slow_link_may_take_longer_than_the_limit_on_silence() {
     let cluster = start(1, "");
     let node = Grpc::at(cluster.endpoint(1)).await;
@@ -90,6 +92,7 @@ async fn requests_that_share_a_slow_link_may_take_longer_than_the_limit_on_silen
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn callers_without_a_token_take_no_turn_from_those_with_one() {
     let cluster = start(1, "[limits]\nhttp_requests = 8\n");
     let gateway = Gateway::at(cluster.endpoint(1));
@@ -114,6 +117,7 @@ fn login(node: &Grpc, name: &str, password: &str) -> Call {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn outdated_passwords_and_guesses_from_one_address_do_not_lock_out_a_right_one() {
     let cluster = start(1, THREADS);
     enable(&Gateway::at(cluster.endpoint(1)));
@@ -134,6 +138,7 @@ async fn outdated_passwords_and_guesses_from_one_address_do_not_lock_out_a_right
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn ten_guesses_are_all_called_wrong_and_take_two_seconds() {
     let cluster = start(1, THREADS);
     enable(&Gateway::at(cluster.endpoint(1)));
@@ -147,6 +152,7 @@ async fn ten_guesses_are_all_called_wrong_and_take_two_seconds() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn every_outdated_token_from_one_address_is_called_invalid() {
     let cluster = start(1, THREADS);
     enable(&Gateway::at(cluster.endpoint(1)));
@@ -205,6 +211,7 @@ async fn keep_alive_streams_that_nobody_reads_hold_up_no_other_renewal() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn waiters_for_a_lock_with_a_long_queue_hold_up_no_large_list() {
     let cluster = start(1, "");
     let node = Grpc::at(cluster.endpoint(1)).await;

@@ -7,6 +7,7 @@ use crate::etcd::members::assert_refused;
 use crate::etcd::{Gateway, b64, start, steady};
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_range_larger_than_any_page_is_complete_now_and_at_an_old_revision() {
     let mut cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -41,6 +42,7 @@ fn a_range_larger_than_any_page_is_complete_now_and_at_an_old_revision() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn requests_for_a_revision_that_is_gone_log_the_setting_once() {
     let mut cluster = start(1, "history_bytes = 1_000\n");
     let node = Gateway::at(cluster.endpoint(1));
@@ -65,6 +67,7 @@ fn requests_for_a_revision_that_is_gone_log_the_setting_once() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_revision_from_the_leader_is_not_a_future_one_on_a_follower() {
     let cluster = steady::start("");
     let id = cluster.leader().await;

@@ -84,16 +84,19 @@ async fn a_revoked_login_does_nothing(revocation: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_deleted_user_does_nothing_at_a_lagging_follower() {
     a_revoked_login_does_nothing("/auth/user/delete").await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_login_with_an_old_password_does_nothing_at_a_lagging_follower() {
     a_revoked_login_does_nothing("/auth/user/changepw").await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_watch_at_a_lagging_follower_shows_nothing_that_follows_the_revocation() {
     let (lagging, token) = Lagging::start("ann").await;
     let open = || Chunks::open(lagging.address(), "/watch", &format!("Authorization: {token}\r\n"));
@@ -111,6 +114,7 @@ async fn a_watch_at_a_lagging_follower_shows_nothing_that_follows_the_revocation
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_right_that_was_just_granted_holds_for_every_call_at_a_lagging_follower() {
     let (lagging, token) = Lagging::start("ann").await;
     lagging.root.ok("/auth/user/grant", &json!({"user": "ann", "role": "root"}));

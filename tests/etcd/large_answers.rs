@@ -87,6 +87,7 @@ async fn a_conflict_returns_its_large_keys_and_a_delete_its_previous_values() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn without_a_history_by_age_a_large_answer_is_refused_before_the_write() {
     let (_cluster, node) = filled("history_bytes = 65_536\n").await;
     let (status, refusal) = node.post("/kv/deleterange", &range(json!({"prev_kv": true})));

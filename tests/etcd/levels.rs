@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::etcd::{Gateway, b64, start};
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_silent_member_holds_requests_back_only_if_it_was_never_seen_upgraded() {
     let mut cluster = start(3, "");
     let node = Gateway::at(cluster.endpoint(1));

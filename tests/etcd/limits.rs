@@ -38,6 +38,7 @@ fn a_body_over_the_limit_is_refused_with_the_limit() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn waiting_calls_share_the_limit_of_http_requests() {
     let cluster = start(1, "[limits]\nhttp_requests = 2\n");
     let node = Gateway::at(cluster.endpoint(1));
@@ -56,6 +57,7 @@ fn waiting_calls_share_the_limit_of_http_requests() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn unfinished_bodies_hold_back_only_the_largest_requests() {
     let cluster = start(1, ARRIVING);
     let node = Gateway::at(cluster.endpoint(1));
@@ -118,6 +120,7 @@ fn many_keys(node: &Gateway) -> Value {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_delete_of_more_than_10_000_keys_is_one_revision_and_survives_a_restart() {
     let mut cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -134,6 +137,7 @@ fn a_delete_of_more_than_10_000_keys_is_one_revision_and_survives_a_restart() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_write_whose_ranges_would_stall_the_nodes_is_refused() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));

@@ -61,6 +61,7 @@ async fn recent_changes_stay_on_disk_through_restarts_and_snapshots_until_a_clie
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn changes_beyond_the_last_64_mib_stay_for_history_ms_and_then_go() {
     let cluster = start(1, "history_ms = 8_000\n");
     let gateway = Gateway::at(cluster.endpoint(1));
@@ -81,6 +82,7 @@ async fn changes_beyond_the_last_64_mib_stay_for_history_ms_and_then_go() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_watch_of_quiet_keys_resumes_after_a_restart_unless_a_client_has_compacted() {
     let mut cluster = start(1, "history_bytes = 100_000\n");
     let gateway = Gateway::at(cluster.endpoint(1));
@@ -110,6 +112,7 @@ async fn a_watch_of_quiet_keys_resumes_after_a_restart_unless_a_client_has_compa
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_delete_that_is_larger_than_the_history_reaches_its_watchers_whole_and_stays() {
     let cluster = start(1, "history_bytes = 4_000_000\n");
     let node = Grpc::at(cluster.endpoint(1)).await;

@@ -102,6 +102,7 @@ async fn ahead_of_a_put(other: &Grpc, call: impl AsyncFn()) -> i64 {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_put_does_not_wait_for_all_costly_transactions_of_another_connection() {
     let cluster = start(1, "");
     let [greedy, other] =

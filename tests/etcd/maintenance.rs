@@ -39,6 +39,7 @@ fn assert_out_of_space(node: &Gateway, id: &Value) {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_alarm_of_a_leader_that_is_short_of_space_cannot_be_cleared_and_ends_by_itself() {
     let setup = Setup::new(quorate(), 3).more(steady::RAFT).more("step_aside = false\n");
     let mut cluster = steady::start_from(setup);
@@ -92,6 +93,7 @@ fn a_raised_alarm_holds_until_it_is_cleared() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn hashes_follow_the_keys_and_a_node_without_a_leader_still_reports() {
     let mut cluster = start(3, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -116,6 +118,7 @@ fn hashes_follow_the_keys_and_a_node_without_a_leader_still_reports() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_snapshot_is_a_backup_that_can_be_restored() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));

@@ -37,6 +37,7 @@ async fn member_ids_differ_as_doubles_and_those_of_0_3_0_are_accepted() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_series_of_etcds_alerts_follow_a_lost_member_and_a_lost_quorum() {
     let mut cluster = start(3, "");
     let node = Gateway::at(cluster.endpoint(1));

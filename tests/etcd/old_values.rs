@@ -123,6 +123,7 @@ async fn no_shared_thread_reads_a_file_for_a_native_read_or_watch() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn no_shared_thread_reads_a_file_for_a_range_of_etcds_api() {
     let cluster = with_old_values().await;
     let node = Grpc::at(cluster.endpoint(1)).await;
@@ -151,6 +152,7 @@ async fn no_shared_thread_reads_a_file_for_a_range_of_etcds_api() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn no_shared_thread_reads_a_file_for_a_watch_of_etcds_api() {
     let cluster = with_old_values().await;
     let node = Grpc::at(cluster.endpoint(1)).await;

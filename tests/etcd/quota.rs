@@ -36,6 +36,7 @@ async fn await_quota(cluster: &Cluster, id: u64, bytes: u64) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn at_the_quota_only_writes_that_add_data_are_refused_until_there_is_room() {
     let cluster = steady::start("quota_bytes = 2_000_000\n");
     let leader = cluster.leader().await;
@@ -74,6 +75,7 @@ async fn at_the_quota_only_writes_that_add_data_are_refused_until_there_is_room(
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_store_beyond_its_quota_opens_and_can_be_cleaned_up() {
     let mut cluster = start(1, "quota_bytes = 30_000_000\n");
     let stored = fill(&Grpc::at(cluster.endpoint(1)).await).await;
@@ -86,6 +88,7 @@ async fn a_store_beyond_its_quota_opens_and_can_be_cleaned_up() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_member_with_the_least_memory_sets_the_quota_also_while_it_is_down() {
     let mut cluster =
         Setup::new(quorate(), 3).more("[runtime]\nmemory_bytes = 150_994_944\n").prepare();

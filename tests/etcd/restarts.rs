@@ -57,12 +57,14 @@ async fn serves_everything_again_without_a_quorum(stop: fn(&mut Cluster, u64)) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stopped_member_serves_everything_again_without_a_quorum() {
     serves_everything_again_without_a_quorum(|cluster, id| assert_eq!(cluster.stop(id), Some(0)))
         .await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_killed_member_serves_everything_again_without_a_quorum() {
     serves_everything_again_without_a_quorum(Cluster::kill).await;
 }
@@ -86,6 +88,7 @@ async fn a_member_that_does_not_know_what_it_has_served_waits_for_a_leader() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_member_that_receives_no_entries_acknowledges_no_write() {
     let cluster = steady::with_proxies();
     let leader = cluster.leader().await;

@@ -49,6 +49,7 @@ async fn write_by_all(cluster: &Cluster, node: u64, session: u64) -> Vec<String>
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn at_the_quota_a_retry_gets_its_first_reply_by_every_protocol_at_every_node() {
     let mut cluster = steady::start("quota_bytes = 1_000_000\n");
     let leader = cluster.leader().await;
@@ -75,6 +76,7 @@ async fn at_the_quota_a_retry_gets_its_first_reply_by_every_protocol_at_every_no
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_retry_gets_its_first_reply_under_an_operators_alarm_and_while_a_level_is_unknown() {
     let mut cluster = start(3, "");
     let leader = cluster.leader().await;

@@ -39,6 +39,7 @@ fn pairs() -> Vec<[(&'static str, String, String); 2]> {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_used_key_refuses_another_request_at_every_member_and_after_a_restart() {
     let mut cluster = steady::start("");
     let members = cluster.endpoints().iter().map(|it| Gateway::at(it)).collect::<Vec<_>>();

@@ -59,6 +59,7 @@ fn calls_on(keys: &Value) -> Vec<(&'static str, Value, bool)> {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn every_call_on_keys_needs_its_right_on_a_follower_too() {
     let cluster = steady::start("");
     let node = Gateway::at(cluster.endpoint(cluster.leader().await % 3 + 1));
@@ -163,6 +164,7 @@ async fn post_as(cluster: &Cluster, name: &str, path: &str, request: &Value) -> 
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_certificate_stands_for_the_token_or_user_of_its_name() {
     let tls = "[tls]\nmode = \"require\"\nclient_certificates = true\n";
     let mut cluster = Setup::new(quorate(), 1).more(tls).prepare();

@@ -189,6 +189,7 @@ fn the_table_has_every_call_of_the_api() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn each_call_is_denied_to_exactly_the_tokens_that_lack_its_right() {
     check_table(async |address, token, path, request| {
         first_message(send(address, token, path, request))

@@ -33,6 +33,7 @@ async fn part(cluster: &Cluster, name: &str) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_full_store_takes_small_overwrites_deletes_and_tokens_but_no_more_data() {
     let cluster = steady::start("quota_bytes = 2_000_000\n");
     let follower = cluster.endpoint(cluster.leader().await % 3 + 1);
@@ -103,6 +104,7 @@ async fn replies_are_acknowledged_by_every_protocol() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_that_acknowledges_nothing_cannot_fill_the_store_and_no_write_is_doubled() {
     let cluster = start(1, "quota_bytes = 4_000_000\n");
     let address = cluster.endpoint(1);
@@ -149,6 +151,7 @@ async fn du_adds_up_to_the_size_and_an_owners_leases_can_be_revoked() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn only_the_full_prefix_is_refused_by_every_protocol_also_after_a_restore() {
     let mut cluster = steady::start("");
     cluster.quorate(&["quota", "set", "k/", "1MB"]).success();

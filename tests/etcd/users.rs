@@ -64,6 +64,7 @@ fn assert_refused(client: &Gateway, path: &str, request: &Value, code: u64, text
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn wrong_changes_are_refused_with_etcds_codes_and_texts() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -106,6 +107,7 @@ fn wrong_changes_are_refused_with_etcds_codes_and_texts() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn permissions_add_up_and_cover_nothing_else() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -140,6 +142,7 @@ fn permissions_add_up_and_cover_nothing_else() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_login_holds_at_every_node_and_after_restarts_until_its_password_changes() {
     let mut cluster = steady::start("");
     let nodes = [1, 2, 3].map(|id| Gateway::at(cluster.endpoint(id)));
@@ -162,6 +165,7 @@ fn a_login_holds_at_every_node_and_after_restarts_until_its_password_changes() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_watch_ends_when_its_user_loses_the_right_and_the_others_go_on() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -187,6 +191,7 @@ fn a_watch_ends_when_its_user_loses_the_right_and_the_others_go_on() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_login_token_counts_in_each_header_that_etcd_reads() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -202,6 +207,7 @@ fn a_login_token_counts_in_each_header_that_etcd_reads() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn enabling_closes_every_interface_and_the_watches_that_are_open() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -224,6 +230,7 @@ async fn enabling_closes_every_interface_and_the_watches_that_are_open() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn disabling_does_not_open_a_cluster_that_has_tokens() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -247,6 +254,7 @@ fn contains(path: &Path, text: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_backup_has_the_users_but_no_file_has_a_password_or_login_token() {
     let mut cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -271,6 +279,7 @@ fn a_backup_has_the_users_but_no_file_has_a_password_or_login_token() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn wrong_passwords_are_slowed_without_locking_out_the_right_one() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));

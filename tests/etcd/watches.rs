@@ -142,6 +142,7 @@ fn only_a_watch_that_asks_gets_periodic_progress() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_watch_starts_after_the_writes_that_its_node_has_answered() {
     let cluster = steady::start("");
     for address in cluster.endpoints() {
@@ -156,6 +157,7 @@ fn a_watch_starts_after_the_writes_that_its_node_has_answered() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_huge_revision_comes_in_fragments_or_whole() {
     let (cluster, gateway) = start(1, "");
     for number in 0..18 {
@@ -177,6 +179,7 @@ fn a_huge_revision_comes_in_fragments_or_whole() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_slow_reader_delays_nobody_and_is_not_buffered_for() {
     let (cluster, gateway) = start(1, "[limits]\nwatch_lag_bytes = 65536");
     let [mut fast, mut slow, mut too_slow] = [(); 3].map(|()| {

@@ -17,6 +17,7 @@ mod stage;
 use quorate_core::gateway::{Rule, Way};
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn every_rule_holds_by_every_way_in() {
     let mut wrong = Vec::new();
     for rule in Rule::ALL {
@@ -26,11 +27,13 @@ fn every_rule_holds_by_every_way_in() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_read_takes_its_route_by_every_way_in() {
     assert_all_right(&rules::read_route().wrong);
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_write_reaches_the_leader_once_by_every_way_in() {
     assert_all_right(&rules::write_route().wrong);
 }

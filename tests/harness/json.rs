@@ -24,6 +24,9 @@ pub fn agent(redirects: u32) -> Agent {
         .max_redirects(redirects)
         .max_redirects_will_error(false)
         .proxy(None)
+        // Each connection zeroes its buffers, which is slow without optimization.
+        .input_buffer_size(16 << 10)
+        .output_buffer_size(16 << 10)
         .timeout_connect(Some(PATIENCE))
         .timeout_send_body(Some(PATIENCE))
         .timeout_recv_response(Some(PATIENCE))

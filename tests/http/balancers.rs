@@ -45,6 +45,7 @@ async fn a_balancer_finds_the_leader_under_its_own_host_name_and_the_page_below_
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_idle_connection_stays_open_unless_it_is_over_the_limit() {
     let cluster = Cluster::start(quorate(), 1, "[limits]\nconnections = 1\n");
     logged(&cluster, 1, "serves clients").await;
@@ -63,6 +64,7 @@ async fn an_idle_connection_stays_open_unless_it_is_over_the_limit() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn commands_show_why_a_node_refuses_and_the_log_says_it_once() {
     let cluster = Cluster::start(quorate(), 1, "[http]\nenabled = false\n");
     cluster.leader().await;
@@ -84,6 +86,7 @@ async fn commands_show_why_a_node_refuses_and_the_log_says_it_once() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_at_its_limit_of_connections_is_named_though_followers_answer() {
     let cluster = steady::start("[limits]\nconnections_per_address = 1\n");
     let leader = cluster.leader().await;
@@ -142,6 +145,7 @@ fn proxy_without_websockets(node: String) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn export_works_through_a_proxy_without_websockets() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;

@@ -93,6 +93,7 @@ async fn an_idempotency_key_makes_a_write_happen_once() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_redirects_and_pages_follow_each_other() {
     let cluster = steady::start("");
     let leader = cluster.leader().await;
@@ -125,6 +126,7 @@ async fn a_follower_redirects_and_pages_follow_each_other() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn health_readiness_status_and_metrics_answer() {
     let began = Instant::now();
     let mut cluster = steady::start("");

@@ -14,7 +14,10 @@ use serde_json::Value;
 use super::quorate;
 
 const ALERTS: &str = include_str!("../../packaging/monitoring/alerts.yml");
-const ALERT_TESTS: &str = include_str!("../../packaging/monitoring/alerts_test.yml");
+const ALERT_TESTS: &str = concat!(
+    include_str!("../../packaging/monitoring/alerts_test.yml"),
+    include_str!("../../packaging/monitoring/long_alerts_test.yml")
+);
 const DASHBOARD: &str = include_str!("../../packaging/monitoring/dashboard.json");
 const PAGE: &str = include_str!("../../docs/monitoring.md");
 const ETCD_PUT: &[u8] = br#"{"key": "YQ==", "value": "YQ=="}"#;
@@ -64,7 +67,7 @@ fn each_alert_has_a_paragraph_and_is_tested_firing_and_silent() {
 #[tokio::test]
 #[ignore = "needs promtool"]
 async fn prometheus_accepts_the_alerts_its_configuration_and_the_metrics() {
-    run(promtool("test rules alerts_test.yml")).success();
+    run(promtool("test rules alerts_test.yml long_alerts_test.yml")).success();
     run(promtool("check config --syntax-only prometheus.yml")).success();
     // etcd uses this name for a gauge, although Prometheus reserves `_total` for counters.
     let text = metrics_of_a_leader().await.replace("mvcc_watcher_total", "mvcc_watchers");
@@ -110,6 +113,7 @@ async fn a_leader_exports_every_metric_of_the_alerts_and_the_dashboard() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn every_end_of_a_watch_is_counted_and_logged_with_its_reason() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
@@ -172,6 +176,7 @@ async fn writes_refused_for_space_count_as_failed_and_doctor_names_the_alert() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn doctor_warns_of_a_slow_disk_and_slow_requests() {
     let setup = Setup::new(quorate(), 1).more("[raft]\nelection_timeout_ms = 3_000\n");
     let cluster = setup.disk_faults(Shim::compile().unwrap()).start();
@@ -186,6 +191,7 @@ async fn doctor_warns_of_a_slow_disk_and_slow_requests() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stopped_follower_lags_and_then_reaches_the_same_hash() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let follower = cluster.leader().await % 3 + 1;
@@ -209,6 +215,7 @@ async fn a_stopped_follower_lags_and_then_reaches_the_same_hash() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_damaged_checkpoint_is_reported_until_it_is_deleted() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
@@ -240,6 +247,7 @@ async fn a_silent_link_between_followers_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_json_log_has_one_object_a_line() {
     let mut cluster = Cluster::start(quorate(), 1, "[log]\nformat = \"json\"\n");
     cluster.leader().await;

@@ -18,6 +18,7 @@ fn shape(answer: &Answer) -> (u16, BTreeSet<String>) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_shortcut_answers_like_the_router_on_every_node() {
     let cluster = steady::start("");
     let leader = cluster.leader().await;

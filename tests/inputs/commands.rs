@@ -123,12 +123,14 @@ fn json_and_table_have_an_effect() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_peer_address_is_named_as_such() {
     let peer = r#"$(sed -n 's/^peer = "\(.*\)"/\1/p' config.toml)"#;
     Place::new().refused(&format!("quorate --endpoints {peer} ls"), "peer address");
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_watch_beyond_the_limit_names_the_limit() {
     let place = Place::with("[limits]\nwatches = 1");
     let client = place.cluster.client().await;

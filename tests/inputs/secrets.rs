@@ -15,6 +15,7 @@ fn assert_hidden(secret: &str, said: &str) {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_token_or_key_in_place_of_any_argument_is_not_repeated() {
     let place = Place::new();
     let key = rcgen::KeyPair::generate().unwrap().serialize_pem();

@@ -113,6 +113,7 @@ async fn lives_on(name: &str, size: u64, cut: impl FnOnce(&Cluster, &[u64])) -> 
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_that_one_follower_cannot_reach_goes_on_leading() {
     // The Cloudflare case: the third node still reaches both.
     let seen = lives_on("two of three are cut from each other", 3, |cluster, nodes| {
@@ -123,6 +124,7 @@ async fn a_leader_that_one_follower_cannot_reach_goes_on_leading() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_that_can_send_but_not_receive_is_replaced() {
     let seen = lives_on("the leader is deaf", 3, |cluster, nodes| {
         for other in &nodes[1..] {
@@ -133,6 +135,7 @@ async fn a_leader_that_can_send_but_not_receive_is_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_that_can_receive_but_not_send_is_replaced() {
     let seen = lives_on("the leader is mute", 3, |cluster, nodes| {
         for other in &nodes[1..] {
@@ -143,6 +146,7 @@ async fn a_leader_that_can_receive_but_not_send_is_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_that_hears_nothing_of_its_leader_and_is_heard_disturbs_nobody() {
     let seen = lives_on("one follower is deaf to its leader", 3, |cluster, nodes| {
         cluster.net().change(Way::nodes(nodes[0], nodes[1]), |rules| rules.cut = true);
@@ -152,6 +156,7 @@ async fn a_follower_that_hears_nothing_of_its_leader_and_is_heard_disturbs_nobod
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn two_halves_that_are_joined_by_one_node_keep_their_leader() {
     // Node 2 bridges the halves {0, 1} and {3, 4}, and forms a quorum with either.
     let seen = lives_on("a bridge", 5, |cluster, nodes| {
@@ -163,6 +168,7 @@ async fn two_halves_that_are_joined_by_one_node_keep_their_leader() {
 
 /// The leader must step down. The bridge, which still hears it, must then stop refusing votes.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_that_reaches_only_the_bridge_gives_way_to_the_other_side() {
     let seen = lives_on("the leader reaches only the bridge", 5, |cluster, nodes| {
         only(cluster, nodes, &[(0, 1), (1, 2), (1, 3), (2, 3), (2, 4), (3, 4)]);
@@ -171,6 +177,7 @@ async fn a_leader_that_reaches_only_the_bridge_gives_way_to_the_other_side() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_chain_with_its_leader_at_one_end_finds_one_in_the_middle() {
     let seen = lives_on("a chain", 5, |cluster, nodes| {
         only(cluster, nodes, &[(0, 1), (1, 2), (2, 3), (3, 4)]);
@@ -180,6 +187,7 @@ async fn a_chain_with_its_leader_at_one_end_finds_one_in_the_middle() {
 
 /// Two nodes, one of them the leader, each reach only one other node.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_at_the_rim_gives_way_to_one_of_those_that_see_each_other() {
     let seen = lives_on("two nodes at the rim", 5, |cluster, nodes| {
         only(cluster, nodes, &[(0, 2), (1, 3), (2, 3), (2, 4), (3, 4)]);

@@ -68,6 +68,7 @@ fn put(bytes: usize) -> Op {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_slow_entry_causes_no_election_holds_up_no_read_and_is_sent_once() {
     let mut narrow = Narrow::start().await;
     let mut reader = narrow.resume().await;
@@ -85,6 +86,7 @@ async fn a_slow_entry_causes_no_election_holds_up_no_read_and_is_sent_once() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_repeated_write_gets_the_first_answer_and_no_second_entry() {
     let mut narrow = Narrow::start().await;
     let mut early = narrow.resume().await;
@@ -103,6 +105,7 @@ async fn a_repeated_write_gets_the_first_answer_and_no_second_entry() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_whose_heartbeats_pass_while_its_entries_are_stuck_is_replaced() {
     let mut narrow = Narrow::start().await;
     let mut again = narrow.resume().await;

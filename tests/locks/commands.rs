@@ -38,6 +38,7 @@ fn exit_code(process: &mut Running) -> Option<i32> {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_command_leaves_the_line_however_it_ends() {
     let cluster = cluster(1);
     let mut holder = join(&cluster);
@@ -58,6 +59,7 @@ fn a_command_leaves_the_line_however_it_ends() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn descendants_in_other_groups_and_sessions_end_with_the_job() {
     let cluster = cluster(1);
     let file = cluster.dir.path().join("ids");
@@ -95,6 +97,7 @@ fn a_job_that_asks_at_the_terminal_fails_instead_of_stopping() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn an_export_with_a_held_lock_is_imported_without_the_lock() {
     let cluster = cluster(1);
     let mut holder = join(&cluster);

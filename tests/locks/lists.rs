@@ -71,6 +71,7 @@ fn commands_list_one_revision(cluster: &Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn lists_are_of_one_revision_beside_writes_however_short_the_history() {
     for history_bytes in [1, 4 << 20] {
         let (cluster, client) = busy(history_bytes).await;

@@ -138,6 +138,7 @@ async fn two_holders_never_write_while_holders_and_nodes_are_killed_and_paused()
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lost_lock_is_reported_before_its_lease_expires_and_cancels_the_work() {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
     let cluster = Setup::new(program, 1).proxies(1).start();
@@ -166,6 +167,7 @@ async fn a_lost_lock_is_reported_before_its_lease_expires_and_cancels_the_work()
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lock_survives_a_failover() {
     let mut cluster = cluster(3);
     let client = cluster.client().await;
@@ -257,6 +259,7 @@ async fn taking_several_locks_does_not_deadlock() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_key_is_deleted_with_its_lease_and_watches_get_the_reason() {
     let cluster = cluster(1);
     let client = cluster.client().await;
@@ -298,6 +301,7 @@ async fn a_long_range_is_read_at_one_revision_while_it_is_written() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn resolve_gives_a_final_answer() {
     let cluster = cluster(3);
     let others = cluster.client().await;
@@ -337,6 +341,7 @@ async fn resolve_gives_a_final_answer() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_election_reports_its_leader_and_the_next_candidate_takes_over() {
     let cluster = cluster(3);
     let client = cluster.client().await;
@@ -377,6 +382,7 @@ fn take_and_die(endpoints: Vec<String>) -> Bytes {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn unacknowledged_queue_items_return_and_each_counts_once() {
     const COUNT: i64 = 30;
     let mut cluster = cluster(3);
@@ -419,6 +425,7 @@ async fn unacknowledged_queue_items_return_and_each_counts_once() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_item_whose_put_got_no_answer_is_queued_once_by_following_the_error() {
     let cluster = cluster(1);
     cluster.leader().await;
@@ -441,6 +448,7 @@ async fn an_item_whose_put_got_no_answer_is_queued_once_by_following_the_error()
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_view_is_complete_across_a_restart_of_all_nodes() {
     let mut cluster = cluster(3);
     let client = cluster.client().await;

@@ -126,6 +126,7 @@ impl Site {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_grown_list_makes_no_second_cluster_and_the_named_commands_add_the_node() {
     let mut site = Site::with_data(&[1]).await;
     THREE.iter().for_each(|id| site.start(*id, THREE, &[]));
@@ -146,6 +147,7 @@ async fn a_grown_list_makes_no_second_cluster_and_the_named_commands_add_the_nod
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_wiped_node_that_already_tries_to_join_can_be_replaced() {
     let mut site = Site::with_data(THREE).await;
     site.wipe(1);
@@ -165,6 +167,7 @@ async fn a_wiped_node_that_already_tries_to_join_can_be_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_restore_overwrites_a_refused_start_but_no_data() {
     let mut site = Site::with_data(&[1]).await;
     let backup = site.path(1, ".backup");
@@ -185,6 +188,7 @@ async fn a_restore_overwrites_a_refused_start_but_no_data() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn two_empty_disks_wait_for_the_node_with_the_data() {
     let mut site = Site::with_data(THREE).await;
     site.kill(1);
@@ -201,6 +205,7 @@ async fn two_empty_disks_wait_for_the_node_with_the_data() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn removed_nodes_that_return_empty_do_not_begin_the_cluster_again() {
     let mut site = Site::with_data(THREE).await;
     for id in [2, 3] {
@@ -217,6 +222,7 @@ async fn removed_nodes_that_return_empty_do_not_begin_the_cluster_again() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_corrected_file_needs_no_cleanup_and_a_wiped_directory_does_no_harm() {
     let mut site = Site::new();
     site.start(1, THREE, &[]);
@@ -235,6 +241,7 @@ async fn a_corrected_file_needs_no_cleanup_and_a_wiped_directory_does_no_harm() 
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_majority_begins_after_the_wait_and_a_late_node_does_not_wait_again() {
     let mut site = Site::new();
     for id in [1, 2] {
@@ -302,6 +309,7 @@ async fn random_lists(seed: u64) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn random_lists_never_make_two_clusters_that_acknowledge_writes() {
     let seeds = std::env::var("QUORATE_SEEDS").map_or(5, |count| count.parse().unwrap());
     for seed in 0..seeds {
@@ -329,6 +337,7 @@ async fn split_is_reported(mut site: Site, expected: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_split_by_a_grown_list_is_reported_on_both_sides() {
     let mut site = Site::with_data(&[1]).await;
     site.kill(1);
@@ -336,6 +345,7 @@ async fn a_split_by_a_grown_list_is_reported_on_both_sides() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_split_by_lost_disks_names_the_directory_to_keep() {
     let mut site = Site::with_data(THREE).await;
     let met = || std::fs::read_to_string(site.path(1, "/peers.toml")).unwrap_or_default();

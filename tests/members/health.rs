@@ -45,6 +45,7 @@ async fn roles(cluster: &Cluster) -> [u64; 3] {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn standbys_and_nodes_that_are_only_in_the_file_do_not_count() {
     let mut cluster = Cluster::start_one_of(quorate(), 4, "");
     for id in [2, 3] {
@@ -72,6 +73,7 @@ async fn standbys_and_nodes_that_are_only_in_the_file_do_not_count() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_voter_that_answers_heartbeats_and_stores_nothing_does_not_count() {
     let cluster = Setup::new(quorate(), 3).proxies(1).start();
     let [leader, other, starved] = roles(&cluster).await;
@@ -96,6 +98,7 @@ async fn a_voter_that_answers_heartbeats_and_stores_nothing_does_not_count() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_whose_followers_disks_hang_is_not_reported_healthy() {
     let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();
     let [_, followers @ ..] = roles(&cluster).await;
@@ -106,6 +109,7 @@ async fn a_leader_whose_followers_disks_hang_is_not_reported_healthy() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn doctor_names_recover_only_where_the_quorum_is_lost() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let [_, first, second] = roles(&cluster).await;

@@ -153,6 +153,7 @@ async fn leader_transfer_and_a_planned_stop_lose_no_write() {
 /// A node that missed its own removal asks for the vote of a member that has since been replaced
 /// with an empty disk. Together, the two are a majority of its outdated membership.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_removed_node_and_a_new_disk_do_not_lead_a_group_of_their_own() {
     let more = format!("{SMALL}\n[log]\nlevel = \"debug\"\n");
     let mut cluster = Setup::new(quorate(), 4).more(&more).proxies(20).start();
@@ -204,6 +205,7 @@ async fn a_removed_node_and_a_new_disk_do_not_lead_a_group_of_their_own() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn doctor_names_the_commands_that_repair_a_cluster_whose_nodes_all_moved() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;

@@ -21,6 +21,7 @@ fn assert_unknown(output: &Finished) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_wrong_id_in_a_move_is_refused_by_each_protocol() {
     let mut cluster = Cluster::start(quorate(), 3, STEADY);
     let leader = cluster.leader().await;
@@ -50,6 +51,7 @@ async fn a_wrong_id_in_a_move_is_refused_by_each_protocol() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_forced_move_is_done_or_unknown() {
     let mut cluster = Cluster::start(quorate(), 2, STEADY);
     let follower = cluster.leader().await % 2 + 1;
@@ -72,6 +74,7 @@ async fn a_forced_move_is_done_or_unknown() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_removal_that_outlasts_its_leader_is_not_called_refused() {
     let mut cluster = Cluster::start(quorate(), 3, STEADY);
     let leader = cluster.leader().await;
@@ -92,6 +95,7 @@ async fn a_removal_that_outlasts_its_leader_is_not_called_refused() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_quota_is_unknown_only_if_it_was_sent() {
     let mut cluster = Cluster::start(quorate(), 2, STEADY);
     let leader = cluster.leader().await;

@@ -79,6 +79,7 @@ fn a_renewal_that_a_start_or_a_peer_would_refuse_is_not_taken() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn certificates_of_a_ca_that_only_one_node_trusts_are_reported_while_the_old_links_last() {
     let mut cluster = prepared(3, "ca = 'certs/ca-{id}.pem'\n");
     done(&cluster, "certs init");
@@ -162,6 +163,7 @@ fn certificates_that_name_only_hosts_work_by_a_setting_and_only_for_their_host()
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_peer_secret_is_changed_while_any_node_may_restart() {
     let cluster = Setup::new(quorate(), 3).prepare();
     let dir = cluster.dir.path().to_owned();
@@ -198,6 +200,7 @@ fn the_peer_secret_is_changed_while_any_node_may_restart() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_secret_that_is_taken_out_of_the_file_stays_in_force() {
     let mut cluster = Setup::new(quorate(), 2).prepare();
     sh(&cluster, "umask 077; head -c 32 /dev/urandom | base64 > secret");

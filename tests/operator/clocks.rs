@@ -18,6 +18,7 @@ fn seconds(cluster: &Cluster, name: &str, id: u64, peer: u64) -> Option<f64> {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_wrong_clock_is_named_and_moves_no_leadership() {
     let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();
     let wrong = cluster.leader().await;

@@ -39,6 +39,7 @@ fn import(cluster: &Cluster, count: usize) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn times_and_authors_outlast_a_restart_and_the_token() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     run(&cluster, "put k first").success();
@@ -103,6 +104,7 @@ async fn a_prefix_of_100_000_keys_comes_back_under_load_from_the_history_and_fro
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_rollback_reports_what_it_overwrites_and_leaves_what_others_wrote_again() {
     let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
@@ -175,6 +177,7 @@ fn a_deleted_prefix_comes_back_with_the_time_to_live_of_its_keys() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_key_that_is_written_during_a_rollback_is_kept_and_an_interrupted_one_can_go_on() {
     /// A rollback has four transactions in flight, each with `txn_ops` keys.
     const KEYS_IN_FLIGHT: u64 = 16;
@@ -215,6 +218,7 @@ async fn a_key_that_is_written_during_a_rollback_is_kept_and_an_interrupted_one_
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_rollback_of_patterns_can_be_taken_back_but_not_in_another_cluster() {
     let cluster = Cluster::start(quorate(), 1, "");
     for key in ["r/ns/shop", "r/pods/shop/a", "r/x.io/things/shop/b", "r/pods/other/shop", "q/1"] {
@@ -246,6 +250,7 @@ fn a_rollback_of_patterns_can_be_taken_back_but_not_in_another_cluster() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_restored_cluster_records_times_and_takes_a_printed_time_back() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     run(&cluster, "put k first").success();
@@ -264,6 +269,7 @@ fn a_restored_cluster_records_times_and_takes_a_printed_time_back() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_time_is_counted_by_the_leaders_clock_and_a_doubtful_one_writes_nothing() {
     let cluster = Setup::new(quorate(), 1).disk_faults(Shim::compile().unwrap()).start();
     run(&cluster, "put orders/0 paid").success();

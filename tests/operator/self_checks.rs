@@ -42,6 +42,7 @@ fn empty_directory(cluster: &Cluster, id: u64) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_without_its_directory_counts_in_no_quorum_until_the_files_are_back() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let lost = cluster.leader().await;
@@ -64,6 +65,7 @@ async fn a_node_without_its_directory_counts_in_no_quorum_until_the_files_are_ba
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_data_is_saved_from_memory_after_all_directories_were_emptied() {
     for size in [1, 3] {
         let mut cluster = Cluster::start(quorate(), size, "");
@@ -98,6 +100,7 @@ async fn the_data_is_saved_from_memory_after_all_directories_were_emptied() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn one_replaced_file_of_the_log_or_of_the_values_is_noticed() {
     for folder in ["log", "state/values"] {
         let cluster = Cluster::start(quorate(), 1, "");
@@ -120,6 +123,7 @@ async fn one_replaced_file_of_the_log_or_of_the_values_is_noticed() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn readers_of_the_history_do_not_end_a_node_that_has_lost_its_directory() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
@@ -143,6 +147,7 @@ async fn readers_of_the_history_do_not_end_a_node_that_has_lost_its_directory() 
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_configuration_that_would_not_come_back_is_reported_and_the_node_is_not_safe_to_stop() {
     let cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -174,6 +179,7 @@ async fn a_configuration_that_would_not_come_back_is_reported_and_the_node_is_no
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn listed_nodes_that_are_not_members_are_reported() {
     let cluster = Cluster::start_one_of(quorate(), 3, "");
     cluster.leader().await;
@@ -181,6 +187,7 @@ async fn listed_nodes_that_are_not_members_are_reported() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_second_process_on_a_copy_of_a_disk_is_reported() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.settled().await;
@@ -198,6 +205,7 @@ async fn a_second_process_on_a_copy_of_a_disk_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_without_space_steps_aside_despite_its_priority() {
     let mut cluster = Setup::new(quorate(), 3).more("min_free_bytes = 0\n").prepare();
     cluster.edit_config("id = 1\n", "id = 1\npriority = 9\n");
@@ -213,6 +221,7 @@ async fn a_leader_without_space_steps_aside_despite_its_priority() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_with_a_slow_disk_steps_aside() {
     let setup = Setup::new(quorate(), 3)
         .more("[log]\nslow_sync_ms = 400\n[raft]\nelection_timeout_ms = 2_000\n");
@@ -230,6 +239,7 @@ async fn a_leader_with_a_slow_disk_steps_aside() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_that_cannot_check_a_token_is_not_called_dead() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -253,6 +263,7 @@ async fn a_node_that_cannot_check_a_token_is_not_called_dead() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn doctor_does_not_advise_replacing_a_node_that_the_others_never_met() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.client().await.put("precious", "1").await.unwrap();

@@ -11,6 +11,7 @@ use super::quorate;
 use super::top::within_one_period;
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_night_with_three_incidents_can_be_read_after_a_restart() {
     let mut cluster = Cluster::start(quorate(), 3, "quota_bytes = 100_000\n");
     let leader = cluster.leader().await;
@@ -90,6 +91,7 @@ async fn a_lock_names_its_holder_and_breaking_it_is_recorded_for_those_that_may_
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_checkpoint_that_one_node_misses_is_a_failure() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.kill(cluster.leader().await % 3 + 1);

@@ -90,6 +90,7 @@ fn connections(address: &str) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn each_kind_of_misbehaviour_stands_out_among_fifty_programs() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
@@ -145,6 +146,7 @@ async fn each_kind_of_misbehaviour_stands_out_among_fifty_programs() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_program_that_leaks_a_connection_with_each_watch_stands_out() {
     let cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -158,6 +160,7 @@ async fn a_program_that_leaks_a_connection_with_each_watch_stands_out() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn every_protocol_is_listed_counted_and_can_be_closed_through_another_node() {
     // A stall must not make the follower a leader.
     let cluster = Cluster::start(quorate(), 3, "[raft]\nelection_timeout_ms = 3_000\n");
@@ -271,6 +274,7 @@ async fn the_time_that_a_client_waits_for_its_share_is_shown() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_that_does_not_answer_is_named_also_without_a_quorum() {
     let mut cluster = Cluster::start(quorate(), 3, "[http]\nenabled = false\nui = false\n");
     cluster.leader().await;
@@ -285,6 +289,7 @@ async fn a_node_that_does_not_answer_is_named_also_without_a_quorum() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_token_with_a_prefix_sees_and_closes_only_its_own_clients() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
@@ -353,6 +358,7 @@ async fn names_and_keys_cannot_control_the_terminal() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn in_a_terminal_it_refreshes_sorts_marks_old_figures_and_gives_the_screen_back() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;

@@ -103,6 +103,7 @@ async fn read(socket: &mut Socket, id: u64, consistency: Consistency) -> String 
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_is_relayed_while_the_leader_is_far_and_redirected_once_it_is_close() {
     let three = Three::start().await;
     three.move_apart().await;
@@ -122,6 +123,7 @@ async fn a_client_is_relayed_while_the_leader_is_far_and_redirected_once_it_is_c
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_client_stays_at_a_follower_and_writes_exactly_once_across_a_failover() {
     let mut three = Three::start().await;
     three.served(None, Relay::Always).await;
@@ -139,6 +141,7 @@ async fn the_client_stays_at_a_follower_and_writes_exactly_once_across_a_failove
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn every_kind_of_request_works_through_a_follower() {
     let three = Three::start().await;
     let (mut socket, session) = three.served(None, Relay::Unreachable(NodeId(three.leader))).await;
@@ -174,6 +177,7 @@ async fn every_kind_of_request_works_through_a_follower() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_write_whose_leader_dies_is_unknown_and_its_retry_is_executed_once() {
     let mut three = Three::start().await;
     let (mut socket, session) = three.served(None, Relay::Always).await;
@@ -194,6 +198,7 @@ async fn a_write_whose_leader_dies_is_unknown_and_its_retry_is_executed_once() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_answers_a_write_before_the_leader_knows_that_it_is_committed() {
     let three = Three::start().await;
     three.move_apart().await;
@@ -210,6 +215,7 @@ async fn a_follower_answers_a_write_before_the_leader_knows_that_it_is_committed
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_write_that_the_leader_refuses_holds_up_the_later_ones_of_its_connection_only() {
     let three = Three::with_raft_settings("uncommitted_bytes = 4194304\n").await;
     let (mut socket, _) = three.served(None, Relay::Always).await;
@@ -231,6 +237,7 @@ async fn a_write_that_the_leader_refuses_holds_up_the_later_ones_of_its_connecti
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_lagging_follower_does_not_permit_an_operator_request_by_outdated_rights() {
     let three = Three::start().await;
     let (mut socket, _) = three.served(None, Relay::Always).await;

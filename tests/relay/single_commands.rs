@@ -16,6 +16,7 @@ const HELLO: &str = "quorate-hello";
 const LASTING: &str = "[session]\nttl_ms = 3_600_000\n";
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
     let three = Three::with_raft_settings(LASTING).await;
     three.move_apart().await;
@@ -38,6 +39,7 @@ async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_bye_that_arrives_with_the_end_of_the_connection_is_executed() {
     let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, LASTING);
     cluster.leader().await;
@@ -53,6 +55,7 @@ async fn a_bye_that_arrives_with_the_end_of_the_connection_is_executed() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_hello_in_the_upgrade_request_is_answered_like_any_other() {
     let three = Three::start().await;
     three.served(Some(0), Relay::Always).await;

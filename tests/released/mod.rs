@@ -177,16 +177,19 @@ async fn a_cluster_goes_on_with(stored: &Stored) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_cluster_goes_on_with_what_0_1_0_stored() {
     a_cluster_goes_on_with(&SEGMENTS).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_cluster_whose_log_is_in_sled_goes_on_with_what_0_1_0_stored() {
     a_cluster_goes_on_with(&SLED).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_small_store_of_an_older_version_records_times_only_with_start_times() {
     let mut cluster = on_copies("0.1.0", "bb", SEGMENTS.log);
     cluster.ids().into_iter().for_each(|id| cluster.start_node(id));

@@ -39,6 +39,7 @@ fn released_lines_keep_their_places_and_searches_find_no_new_line() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_way_back_to_0_4_0_closes_with_the_first_quota_and_stays_closed_without_it() {
     let mut cluster = setup().start();
     // The first write of a new store gets a time, which 0.3.0 cannot read.
@@ -61,6 +62,7 @@ fn the_way_back_to_0_4_0_closes_with_the_first_quota_and_stays_closed_without_it
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_script_waits_until_a_node_is_safe_to_stop() {
     let mut cluster = setup().start();
     assert_eq!(ask(&cluster, "3 --wait 30s"), (Some(0), "safe to stop node 3".into()));
@@ -86,6 +88,7 @@ fn a_script_waits_until_a_node_is_safe_to_stop() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_link_that_is_too_slow_for_the_timeout_is_measured_and_reported() {
     let mut cluster = setup().proxies(1).prepare();
     for way in [Way::nodes(1, 3), Way::nodes(3, 1)] {

@@ -65,6 +65,7 @@ impl Expected {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_cluster_goes_on_with_the_leases_tokens_and_history_of_0_2_0() {
     for log in ["segments", "sled"] {
         let expected = Expected::of(log);
@@ -85,6 +86,7 @@ async fn a_cluster_goes_on_with_the_leases_tokens_and_history_of_0_2_0() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_new_cluster_begins_with_a_backup_of_0_2_0() {
     for log in ["segments", "sled"] {
         let expected = Expected::of(log);

@@ -52,6 +52,7 @@ fn assert_keys_leases_and_users(cluster: &Cluster, id: u64, expected: &Value) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_cluster_goes_on_with_what_0_3_0_stored_through_etcds_api() {
     for log in ["segments", "sled"] {
         let dir = TempDir::new().unwrap();
@@ -82,6 +83,7 @@ async fn a_cluster_goes_on_with_what_0_3_0_stored_through_etcds_api() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_new_cluster_begins_with_a_snapshot_that_etcdctl_took_of_0_3_0() {
     for log in ["segments", "sled"] {
         let dir = TempDir::new().unwrap();

@@ -18,6 +18,7 @@ async fn fence(cluster: &Cluster) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn fencing_numbers_rise_through_repeated_and_chained_restores() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let first = save(&cluster, "first");
@@ -33,6 +34,7 @@ async fn fencing_numbers_rise_through_repeated_and_chained_restores() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn nodes_that_are_restored_at_different_moments_have_one_state() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.client().await.put("kept", "value").await.unwrap();
@@ -56,6 +58,7 @@ async fn nodes_that_are_restored_at_different_moments_have_one_state() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_wrong_clock_still_raises_the_revision_and_is_reported() {
     let mut cluster = Setup::new(quorate(), 1).disk_faults(Shim::compile().unwrap()).start();
     let backup = save(&cluster, "first");
@@ -75,6 +78,7 @@ async fn a_wrong_clock_still_raises_the_revision_and_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_explicit_jump_is_exact_and_cannot_pass_2_to_the_53() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let revision = cluster.client().await.put("kept", "value").await.unwrap().revision;
@@ -94,6 +98,7 @@ async fn an_explicit_jump_is_exact_and_cannot_pass_2_to_the_53() {
 
 /// The client resumes at a node that has no leader yet, and so still has the backup's revision.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn no_position_of_the_lost_cluster_fits_the_restored_one() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let client = cluster.client().await;
@@ -126,6 +131,7 @@ async fn no_position_of_the_lost_cluster_fits_the_restored_one() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_scan_does_not_use_its_revision_in_another_store() {
     let mut cluster = Cluster::start(quorate(), 1, "[limits]\nrange_page_entries = 1\n");
     let store = cluster.client().await.store();
@@ -149,6 +155,7 @@ async fn a_scan_does_not_use_its_revision_in_another_store() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn restore_warns_of_a_backup_that_is_ahead_of_the_clock() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let first = save(&cluster, "first");

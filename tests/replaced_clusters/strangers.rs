@@ -52,6 +52,7 @@ async fn a_list_whose_nodes_disagree_is_refused_on_every_kind_of_connection() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_waits_for_its_cluster_and_keeps_its_session_and_its_watch() {
     let (mut own, staging) = two_clusters().await;
     let client = wrong_first(&own, &staging).cluster(&own.name).connect().await.unwrap();
@@ -70,6 +71,7 @@ async fn a_client_waits_for_its_cluster_and_keeps_its_session_and_its_watch() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_address_that_passes_to_another_cluster_is_not_followed() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
@@ -96,6 +98,7 @@ fn command(own: &Cluster, staging: &Cluster, line: &str) -> Command {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn commands_refuse_a_mixed_list_unless_the_cluster_is_named() {
     let (own, staging) = two_clusters().await;
     for (line, result) in [
@@ -124,6 +127,7 @@ async fn commands_refuse_a_mixed_list_unless_the_cluster_is_named() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn commands_keep_to_the_name_in_the_configuration_that_lists_the_nodes() {
     let (own, staging) = two_clusters().await;
     let config = std::fs::read_to_string(&own.config).unwrap();
@@ -155,6 +159,7 @@ async fn a_token_error_of_another_cluster_fails_no_call() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_learned_address_does_not_lead_to_another_cluster_of_the_same_name() {
     let other = Cluster::start(quorate(), 1, "");
     other.client().await.put("name", "other").await.unwrap();
@@ -192,6 +197,7 @@ async fn twins() -> (Cluster, Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_redirect_does_not_lead_to_another_cluster_of_the_same_name() {
     let (own, other) = twins().await;
     let at = |id| {
@@ -217,6 +223,7 @@ async fn a_redirect_does_not_lead_to_another_cluster_of_the_same_name() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn commands_and_plain_http_stay_in_the_store_of_the_given_node() {
     let (own, other) = twins().await;
     let follower = own.endpoint(own.leader().await % 3 + 1);

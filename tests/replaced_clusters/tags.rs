@@ -44,6 +44,7 @@ fn tags_do_not_outlast(cluster: &mut Cluster, replace: impl Fn(&mut Cluster)) {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_tag_is_not_valid_in_a_recreated_cluster() {
     tags_do_not_outlast(&mut Cluster::start(quorate(), 1, ""), |cluster| {
         cluster.kill(1);
@@ -60,6 +61,7 @@ fn a_tag_is_not_valid_in_another_restore_with_the_same_revisions() {
 
 /// Without a checkpoint, a node learns its store's number anew from the log.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_tag_is_valid_at_a_node_that_has_just_restarted() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let follower = cluster.leader().await % 3 + 1;
@@ -79,6 +81,7 @@ async fn a_tag_is_valid_at_a_node_that_has_just_restarted() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_login_token_outlasts_a_restart_but_not_a_restore() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     let node = Gateway::at(cluster.endpoint(1));

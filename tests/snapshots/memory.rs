@@ -5,6 +5,7 @@ use quorate_harness::Setup;
 use super::quorate;
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_start_with_a_long_log_needs_no_more_memory_than_the_running_node() {
     // A large history would hide the memory that reading the log takes.
     let more = "history_bytes = 4_194_304\n[raft]\nsnapshot_bytes = 1_000_000_000\n";

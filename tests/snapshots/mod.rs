@@ -74,6 +74,7 @@ async fn status_of(cluster: &Cluster, id: u64) -> Status {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_log_is_trimmed_after_checkpoints_and_a_restart_loses_nothing() {
     let mut cluster = Cluster::start(quorate(), 3, SMALL);
     cluster.leader().await;
@@ -113,6 +114,7 @@ async fn a_log_is_trimmed_after_checkpoints_and_a_restart_loses_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_that_was_away_too_long_catches_up_from_a_snapshot() {
     let mut cluster = Cluster::start(quorate(), 3, SMALL);
     let leader = cluster.leader().await;
@@ -133,6 +135,7 @@ async fn a_follower_that_was_away_too_long_catches_up_from_a_snapshot() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_follower_is_not_ready_while_its_snapshot_is_on_the_way() {
     let mut cluster = Setup::new(quorate(), 3).more(SMALL).proxies(1).start();
     let leader = cluster.leader().await;
@@ -216,6 +219,7 @@ async fn a_follower_without_room_for_the_state_gets_the_log() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_damaged_checkpoint_is_moved_aside_and_the_state_comes_from_the_leader() {
     let mut cluster = Cluster::start(quorate(), 3, SMALL);
     let leader = cluster.leader().await;
@@ -252,6 +256,7 @@ async fn a_damaged_checkpoint_is_moved_aside_and_the_state_comes_from_the_leader
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_whose_log_is_gone_does_not_start_from_its_checkpoint() {
     let mut cluster = Cluster::start(quorate(), 1, SMALL);
     cluster.leader().await;
@@ -286,6 +291,7 @@ async fn a_node_whose_log_is_gone_does_not_start_from_its_checkpoint() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_cluster_with_its_logs_in_sled_trims_them_and_survives_kills() {
     let mut cluster = Cluster::start(quorate(), 3, &format!("log = \"sled\"\n{SMALL}"));
     cluster.leader().await;
@@ -328,6 +334,7 @@ async fn has_everything(cluster: &Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_interrupted_start_does_not_lose_the_clusters_state() {
     let mut cluster = stopped(1).await;
     let state = cluster.data_dir(1).join("state");
@@ -342,6 +349,7 @@ async fn an_interrupted_start_does_not_lose_the_clusters_state() {
 
 /// An earlier version could mistake intact checkpoints for damaged ones on all nodes.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_checkpoint_that_was_moved_aside_can_be_put_back_if_no_other_node_has_the_state() {
     for size in [1, 3] {
         let mut cluster = stopped(size).await;
@@ -402,6 +410,7 @@ fn spoil(state: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_cluster_of_one_keeps_a_damaged_state_and_its_log_until_it_is_mended() {
     let mut cluster = stopped(1).await;
     let dir = cluster.data_dir(1);

@@ -124,6 +124,7 @@ async fn no_more_than_sixteen_guests_are_dialled_and_none_of_an_id_that_cannot_b
 
 /// A node of an older version would stop at an entry that it cannot read.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn sessions_are_numbered_as_the_oldest_member_reads_it() {
     const DRAWN: u64 = 1 << 52;
     let mut cluster = Cluster::start(quorate(), 3, "");

@@ -59,6 +59,7 @@ fn value(success: &Success) -> Option<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn three_nodes_execute_a_retried_request_once() {
     let cluster = Cluster::start(quorate(), 3, STEADY);
     let (mut socket, session) = at_leader(&cluster, &[1, 2, 3]).await;
@@ -73,6 +74,7 @@ async fn three_nodes_execute_a_retried_request_once() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn pipelined_requests_after_hello_are_all_answered() {
     let cluster = Cluster::start(quorate(), 3, STEADY);
     cluster.leader().await;
@@ -98,6 +100,7 @@ async fn pipelined_requests_after_hello_are_all_answered() {
 
 /// Even a single node must not answer before its own sync, and many proposals share one sync.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn no_write_is_answered_before_its_sync_and_many_share_one() {
     let cluster = Setup::new(quorate(), 1).disk_faults(Shim::compile().unwrap()).start();
     let (mut socket, _) = at_leader(&cluster, &[1]).await;
@@ -131,6 +134,7 @@ async fn requests_before_a_malformed_one_are_answered() {
 
 /// The follower lags although it still receives its leader's heartbeats.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_read_that_may_be_so_old_is_not_answered_from_an_older_state() {
     let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();
     let client = cluster.client().await;

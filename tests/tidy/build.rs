@@ -21,6 +21,7 @@ fn each_file_or_folder_of_tests_is_a_module_and_has_a_row_in_the_table() {
     let page = read("tests/README.md");
     let rows: Vec<&str> = page
         .lines()
+        .skip_while(|line| !line.starts_with("| module "))
         .take_while(|line| !line.starts_with("## "))
         .filter_map(|line| line.strip_prefix("| `")?.split('`').next())
         .collect();

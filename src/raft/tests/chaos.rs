@@ -198,6 +198,7 @@ fn quiet(cluster: &mut Cluster) {
 
 // Every kind of fault at once.
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn random_faults_break_no_promise_and_leave_no_wedge() {
     let seeds = match number("QUORATE_SEED") {
         Some(seed) => seed..seed + 1,

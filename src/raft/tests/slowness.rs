@@ -90,6 +90,7 @@ fn the_first_winner_stays_leader_when_all_disks_are_slow() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_candidate_that_has_lost_does_not_delay_the_next_election() {
     // The time depends on the turn of the node with the fast disk.
     for slow in [[2, 3], [1, 3], [1, 2]] {

@@ -39,6 +39,7 @@ fn a_seed_gives_the_same_run_on_every_machine() {
 
 /// Each plan is named after the claim that it broke.
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn every_kept_plan_holds() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("plans");
     let mut count = 0;

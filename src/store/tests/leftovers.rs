@@ -52,6 +52,7 @@ fn leftovers(dir: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn what_a_start_left_that_was_cut_short_costs_no_checkpoint() {
     let (dir, state) = of_a_checkpoint();
     for (name, bytes) in leftovers(dir.path()) {
@@ -65,6 +66,7 @@ fn what_a_start_left_that_was_cut_short_costs_no_checkpoint() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn what_a_start_left_that_was_cut_short_costs_no_log() {
     let dir = TempDir::new().unwrap();
     let entries = written(dir.path(), 20);
@@ -93,6 +95,7 @@ fn a_log_whose_making_was_cut_short_is_made_again() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_database_that_ends_anywhere_is_damage_and_not_the_disk_s_refusal() {
     let (dir, state) = of_a_checkpoint();
     let db = std::fs::read(dir.path().join("db")).unwrap();
@@ -112,6 +115,7 @@ fn a_database_that_ends_anywhere_is_damage_and_not_the_disk_s_refusal() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_log_s_database_that_ends_anywhere_is_damage_and_not_the_disk_s_refusal() {
     let dir = TempDir::new().unwrap();
     let entries = written(dir.path(), 300);

@@ -235,6 +235,7 @@ fn live(seed: u64) {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_full_store_of_any_shape_stays_within_the_memory_that_its_quota_promises() {
     let seeds = std::env::var("QUORATE_SHAPES").map_or(6, |count| count.parse().unwrap());
     (0..seeds).for_each(live);

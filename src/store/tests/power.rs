@@ -70,6 +70,7 @@ fn state_with(dir: &Path, db: &[u8]) -> Result<Option<(Position, u64)>, String> 
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_loss_of_power_in_the_middle_of_a_checkpoint_leaves_the_one_before() {
     let dir = TempDir::new().unwrap();
     let (mut store, _) = open(dir.path()).unwrap();

@@ -142,6 +142,7 @@ fn refusal(host: &Host, backup: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_grown_cluster_is_restored_as_one_by_the_manuals_steps() {
     let mut hosts = grown(3, "http");
     let backup = hosts[0].backup("");
@@ -189,6 +190,7 @@ fn files_without_the_other_members_are_refused_and_the_printed_command_replaces_
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_restore_leaves_out_learners_and_removed_members() {
     let mut hosts = grown(3, "http");
     add(&mut hosts, "http");
@@ -205,6 +207,7 @@ fn a_restore_leaves_out_learners_and_removed_members() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn one_member_is_restored_alone_on_request_and_doctor_finds_a_second_such_cluster() {
     let mut hosts = grown(2, "https");
     let backup = hosts[0].backup("");

@@ -35,6 +35,7 @@ async fn fill(node: &Grpc) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn the_messages_add_up_to_the_range() {
     let cluster = start(1, "");
     let node = Grpc::at(cluster.endpoint(1)).await;
@@ -63,6 +64,7 @@ async fn the_messages_add_up_to_the_range() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_write_during_the_stream_is_not_in_it() {
     let cluster = start(1, "");
     let node = Grpc::at(cluster.endpoint(1)).await;

@@ -35,6 +35,7 @@ async fn a_waiter_leaves_the_queue_when_it_cancels_or_its_deadline_passes() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn slow_watchers_cost_little_memory_and_miss_nothing() {
     let cluster = start_counted(1, "[limits]\nwatch_lag_bytes = 65_536\n");
     let node = Grpc::at(cluster.endpoint(1)).await;
@@ -75,6 +76,7 @@ async fn thousands_of_renewals_may_arrive_at_once() {
 
 /// A health request is encoded like a single string, and its response like a single number.
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_node_without_a_leader_is_not_serving_and_ends_the_calls_that_require_one() {
     let mut cluster = start(2, "");
     let node = Grpc::at(cluster.endpoint(1)).await;
@@ -94,6 +96,7 @@ async fn a_node_without_a_leader_is_not_serving_and_ends_the_calls_that_require_
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stop_ends_streams_with_a_code_that_clients_retry() {
     let cluster = start(1, "");
     let watch = Grpc::at(cluster.endpoint(1)).await.watch("a").await.unwrap();

@@ -157,6 +157,7 @@ fn no_damage_to_a_file_of_etcd_makes_the_reader_panic_or_loop() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_snapshot_in_etcds_format_keeps_what_only_quorate_has() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -183,6 +184,7 @@ fn a_snapshot_in_etcds_format_keeps_what_only_quorate_has() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn nodes_that_were_restored_with_different_histories_are_not_one_cluster() {
     let cluster = start(1, "");
     fill(&Gateway::at(cluster.endpoint(1)));
@@ -201,6 +203,7 @@ fn nodes_that_were_restored_with_different_histories_are_not_one_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn nodes_restored_with_different_histories_refuse_each_other_and_equal_ones_do_not() {
     let source = start(1, "");
     let node = Gateway::at(source.endpoint(1));

@@ -105,6 +105,7 @@ fn the_snapshots_of_version_0_5_stay_closed_through_etcds_restore() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn new_users_neither_replace_a_restored_token_nor_lend_it_their_rights() {
     let cluster = start(1, "");
     let admin = cluster.quorate(&["auth", "init"]).trimmed().success();
@@ -129,6 +130,7 @@ fn new_users_neither_replace_a_restored_token_nor_lend_it_their_rights() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_advice_of_migrate_closes_the_copy_of_a_store_with_logins() {
     let (source, copy) = (start(1, ""), start(1, ""));
     add_users(&Gateway::at(source.endpoint(1)));

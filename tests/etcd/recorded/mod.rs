@@ -28,6 +28,7 @@ const COUNT: usize = 10_000;
 const RECORDING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/etcd/recorded/digests.txt");
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_state_machine_answers_as_etcd_did() {
     let store = InMemory::new();
     replay(COUNT, |path, request| store.post(path, request));
@@ -38,6 +39,7 @@ fn the_state_machine_answers_as_etcd_did() {
 /// A part of the requests is enough here. All of them pass the JSON codec in the test above, and a
 /// real node in the test below.
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_json_gateway_answers_as_etcd_did() {
     let cluster = crate::etcd::start(1, "");
     // Unlike `Gateway`, this keeps its connection.
@@ -50,6 +52,7 @@ fn the_json_gateway_answers_as_etcd_did() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn grpc_answers_as_etcd_did() {
     let cluster = crate::etcd::start(1, "");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -286,6 +286,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: `cargo xtask ci slow` runs it"]
     fn the_plans_beside_this_crate_hold_in_the_simulator_where_they_apply() {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("plans");
         let mut both = 0;

@@ -316,6 +316,7 @@ fn an_inconsistency_moves_the_next_index_back_and_is_tried_again() {
 /// matchIndex[i] ≥ N, and log[N].term == currentTerm: set commitIndex = N". Tests all match indexes
 /// of two, three and four followers, with the leader's own log as one more copy.
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_commit_index_is_the_largest_that_a_majority_holds() {
     // Entries 1 to 3 are of term 1, the leader's own term begins with entry 4.
     let last = 6;

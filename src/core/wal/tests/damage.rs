@@ -38,6 +38,7 @@ fn is_named(error: &StoreError) -> bool {
 
 /// Flips every bit of the records and the header fields, and a few bits of the padding.
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn any_flipped_bit_is_named_or_of_no_consequence() {
     let log = written();
     for path in paths(&log.disk) {

@@ -66,6 +66,7 @@ fn the_pieces_of_a_range_are_short_and_add_up_to_the_whole() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn the_pieces_of_events_add_up_to_the_whole_whether_they_are_shared_or_not() {
     let budgets = Budgets::of(&Queues::default());
     for (sizes, encoding) in shapes().iter().flat_map(|sizes| ENCODINGS.map(|it| (sizes, it))) {

@@ -147,6 +147,7 @@ impl Hunt<'_> {
             let mut tests = Command::new("cargo");
             let packages = CORE.iter().flat_map(|package| ["-p", package]);
             tests.args(["test", "--no-fail-fast"]).args(packages).args(chosen);
+            tests.args(["--", "--include-ignored", "--skip", "on_demand_"]);
             // Do not save failures caused by a planted bug as regression cases.
             tests.env("QUORATE_MUTANT", bug).env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
             let output = tests.current_dir(ledger::project(".")).output().ok()?;

@@ -199,6 +199,7 @@ mod tests {
     use crate::coverage::{Coverage, Sometimes};
 
     #[test]
+    #[ignore = "slow: `cargo xtask ci slow` runs it"]
     fn the_claims_hold_in_runs_that_reach_each_of_their_situations() {
         let mut coverage = Coverage::default();
         let own = Sometimes::ForwardExecuted..=Sometimes::OldReportOfAPeer;

@@ -158,6 +158,7 @@ fn replay(log: &[Command]) -> Replica {
 
 proptest! {
     #[test]
+    #[ignore = "slow: `cargo xtask ci slow` runs it"]
     fn the_incremental_hash_and_size_equal_a_recount(log in any_log()) {
         let mut replica = Replica::default();
         for command in &log {

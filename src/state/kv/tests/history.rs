@@ -81,6 +81,7 @@ impl Node {
 
 proptest! {
     #[test]
+    #[ignore = "slow: `cargo xtask ci slow` runs it"]
     fn an_old_revision_reads_as_it_was(log in any_log(), bound in 1_000..40_000_u64) {
         let mut replica = keeping(bound);
         let mut was = BTreeMap::from([(1, vec![])]);
@@ -112,6 +113,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow: `cargo xtask ci slow` runs it"]
     fn local_activity_does_not_change_the_shared_history(
         log in any_log(),
         bytes in 1_000..40_000_u64,

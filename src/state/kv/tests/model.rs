@@ -397,6 +397,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
+    #[ignore = "slow: `cargo xtask ci slow` runs it"]
     fn the_state_machine_answers_as_the_model_does(log in any_log()) {
         let mut replica = Replica::default();
         let mut model = Model::new();

@@ -161,6 +161,7 @@ fn a_snapshot_cannot_name_a_file() {
 
 /// One replica never stops. The other spills, restarts and receives snapshots.
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn replicas_evict_alike_and_read_alike_wherever_their_values_are() {
     for seed in 0..12 {
         let random = &mut Random::new(seed);

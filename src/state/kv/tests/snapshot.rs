@@ -55,6 +55,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_failure_persistence(WithSource("seeds")))]
 
     #[test]
+    #[ignore = "slow: `cargo xtask ci slow` runs it"]
     fn a_state_comes_back_from_its_records_and_goes_on_alike(log in any_log(), rest in any_log()) {
         let mut replica = Replica::default();
         log.iter().for_each(|command| drop(replica.apply(command)));
@@ -88,6 +89,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow: `cargo xtask ci slow` runs it"]
     fn changes_are_all_that_changed(
         logs in prop::collection::vec((any_log(), 0..3u8), 1..5),
     ) {

@@ -172,6 +172,7 @@ fn unsynced_files(path: &Path) -> usize {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn no_node_is_so_long_that_sled_moves_it_to_a_file_that_it_never_syncs() {
     let dir = TempDir::new().unwrap();
     let (mut store, _) = open(dir.path()).unwrap();

@@ -74,6 +74,7 @@ async fn check_list(node: &Grpc, cache: &mut Cache, stream: Call) -> Call {
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn lists_and_watches_show_exactly_the_acknowledged_writes_across_a_failover() {
     let mut cluster = start(3, "");
     let leader = cluster.leader().await;
@@ -105,6 +106,7 @@ async fn lists_and_watches_show_exactly_the_acknowledged_writes_across_a_failove
 }
 
 #[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn an_object_with_a_lease_expires_under_the_next_leader() {
     let mut cluster = start(3, "");
     let leader = cluster.leader().await;
