@@ -128,7 +128,7 @@ async fn a_client_that_never_reads_its_answers_costs_no_memory_and_hinders_nobod
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn a_crowd_of_long_ranges_costs_little_memory_and_hinders_nobody() {
+async fn a_crowd_of_long_ranges_costs_little_memory_and_blocks_nobody() {
     let cluster = Setup::new(quorate(), 1)
         .more("[limits]\nrange_page_entries = 20_000\n")
         .count_heap()

@@ -49,6 +49,7 @@ async fn failover_loses_and_doubles_no_write() {
         kills(),
         longest.as_millis()
     );
+    assert!(longest < Duration::from_secs(15), "an outage lasted thirty election timeouts");
 }
 
 /// A client that is pinned to one node and ignores leader hints.

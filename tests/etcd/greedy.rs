@@ -31,7 +31,7 @@ async fn lists_that_nobody_reads_take_little_memory_and_hold_up_no_other() {
     let before = cluster.heap(1);
     let mut unread: Vec<Call> = (0..40).map(|_| slow.start(RANGE, &all_keys())).collect();
     (&mut unread[0].head).await.unwrap();
-    let modest = Grpc::at(cluster.endpoint(1)).await;
+    let modest = Grpc::at(cluster.endpoint(1)).await.unhindered();
     let page = RangeRequest { limit: 2, ..all_keys() };
     for page in join_all((0..100).map(|_| modest.start(RANGE, &page).only::<RangeResponse>())).await
     {

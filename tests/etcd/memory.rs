@@ -77,7 +77,7 @@ async fn unread_lists_of_many_small_keys_wait_for_memory_and_short_ones_go_on() 
     let mut unread: Vec<_> = greedy.iter().map(|it| it.start(RANGE, &all_keys())).collect();
     select_all(unread.iter_mut().map(|list| &mut list.head)).await.0.unwrap();
     for _ in 0..20 {
-        let page = node.start(RANGE, &RangeRequest { limit: 500, ..all_keys() });
+        let page = node.unhindered().start(RANGE, &RangeRequest { limit: 500, ..all_keys() });
         assert_eq!(page.only::<RangeResponse>().await.unwrap().kvs.len(), 500);
     }
     cluster.assert_heap_grew_less(1, before, 50);

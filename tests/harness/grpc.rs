@@ -90,6 +90,12 @@ impl Grpc {
         client
     }
 
+    /// A client whose calls fail if they wait for the 30 s after which a node drops unread responses.
+    #[must_use]
+    pub fn unhindered(&self) -> Self {
+        self.with("grpc-timeout", "20S")
+    }
+
     /// Starts a call without a request.
     #[must_use]
     pub fn open(&self, method: &str) -> Call {

@@ -84,7 +84,7 @@ async fn unread_responses_hold_back_their_own_connection_only() {
     let get = RangeRequest { key: "a".into(), ..RangeRequest::default() };
     let unread: Vec<_> = (0..100).map(|_| node.start(RANGE, &get)).collect();
     until("a wait", async || code(node.with("grpc-timeout", "1S").put("b", 1).await) == 4).await;
-    other.everything().await.unwrap();
+    other.unhindered().everything().await.unwrap();
     drop(unread);
     node.put("b", 1).await.unwrap();
 }
@@ -98,7 +98,7 @@ async fn unread_long_ranges_hold_back_long_ranges_only() {
     }
     let unread: Vec<_> = (0..20).map(|_| node.start(RANGE, &all_keys())).collect();
     until("a wait", async || code(node.with("grpc-timeout", "1S").everything().await) == 4).await;
-    node.put("a", 1).await.unwrap();
+    node.unhindered().put("a", 1).await.unwrap();
     drop(unread);
     node.everything().await.unwrap();
 }
