@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_all};
 use futures_util::stream::{self, FuturesUnordered};
 use prost::Message;
 use quorate_etcd::messages::{
@@ -30,7 +30,8 @@ async fn lists_that_nobody_reads_take_little_memory_and_hold_up_no_other() {
     }
     let before = cluster.heap(1);
     let mut unread: Vec<Call> = (0..40).map(|_| slow.start(RANGE, &all_keys())).collect();
-    (&mut unread[0].head).await.unwrap();
+    // Any of them may get the first turn, and the others then wait for it.
+    select_all(unread.iter_mut().map(|list| &mut list.head)).await.0.unwrap();
     let modest = Grpc::at(cluster.endpoint(1)).await.unhindered();
     let page = RangeRequest { limit: 2, ..all_keys() };
     for page in join_all((0..100).map(|_| modest.start(RANGE, &page).only::<RangeResponse>())).await
