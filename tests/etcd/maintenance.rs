@@ -66,6 +66,12 @@ fn the_alarm_of_a_leader_that_is_short_of_space_cannot_be_cleared_and_ends_by_it
     let leader = lead_with_reserve(1 << 60);
     let clear = json!({"action": "DEACTIVATE", "memberID": id, "alarm": "NOSPACE"});
     assert_eq!(leader.ok(ALARM, &clear)["alarms"], Value::Null);
+    // For its first election timeout, a leader asks for retries, because another may take over.
+    wait_until("a final refusal", || {
+        let (status, body) = node.post("/kv/put", &json!({"key": b64("a")}));
+        assert!([429, 503].contains(&status), "{body}");
+        body.to_string().contains("database space exceeded")
+    });
     assert_out_of_space(&node, &id);
     let error = format!("memberID:{} alarm:NOSPACE ", id.as_str().unwrap());
     assert_eq!(ask(&leader, "status")["errors"], json!([error]));

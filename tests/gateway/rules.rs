@@ -217,6 +217,9 @@ fn space() -> Stage {
     let mut scene = stage.scene("only the leader is short of space", &WRITES);
     stage.cluster.quorate(&["leader", "transfer", "--to", &low.to_string()]).success();
     stage.follower = std::mem::replace(&mut stage.leader, low);
+    // For its first election timeout, a leader asks for retries, because another may take over.
+    let put = || stage.admin_at(low).send("POST", "/v3/kv/put", r#"{"key": "YQ=="}"#).unwrap().1;
+    wait_until("a final refusal", || put().to_string().contains("database space exceeded"));
     stage.lag(&mut scene);
     stage.play(scene, |_, request| match request {
         Put(_) | PutInTransaction(_) => Answer::NoSpace,
