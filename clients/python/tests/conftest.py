@@ -21,3 +21,11 @@ def pytest_pyfunc_call(pyfuncitem):
 def endpoints():
     with testing.Cluster() as cluster:
         yield cluster.endpoints
+
+
+@pytest.fixture
+def unused_address():
+    """An address where nothing listens. It is released with the test, not by a later collection."""
+    unstarted = testing.Cluster()
+    yield unstarted.endpoints
+    unstarted.stop()

@@ -133,11 +133,9 @@ def test_mistakes_are_named(quorate_cluster):
         db.get("a")
 
 
-def test_an_unreachable_cluster_is_reported_in_time():
-    unstarted = testing.Cluster()
-    address = unstarted.endpoints
+def test_an_unreachable_cluster_is_reported_in_time(unused_address):
     with pytest.raises(quorate.NotExecuted, match="unreachable") as refused:
-        sync.connect(address, deadline=0.3)
+        sync.connect(unused_address, deadline=0.3)
     assert refused.value.may_retry
 
 

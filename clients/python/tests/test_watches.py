@@ -147,9 +147,8 @@ async def test_more_watches_than_a_connection_takes(endpoints):
         assert [change.revision for change in changes] == [revision] * 20
 
 
-async def test_compacted_is_raised_although_one_node_is_down(endpoints):
-    unstarted = testing.Cluster()
-    async with quorate.connect([endpoints, unstarted.endpoints]) as db:
+async def test_compacted_is_raised_although_one_node_is_down(endpoints, unused_address):
+    async with quorate.connect([endpoints, unused_address]) as db:
         await db.put("old", "")
         await db.call("compact", {"revision": await db.put("old", "")})
         with pytest.raises(quorate.Compacted):
