@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_core::capacity::{Capacity, Policy};
-use quorate_core::kv::Page;
-use quorate_core::raft;
-use quorate_core::types::{ClusterId, NodeId};
-use quorate_core::watch::Bounds;
-use quorate_core::wire::client::Limits;
+use quorate_protocol::types::{ClusterId, NodeId};
+use quorate_protocol::wire::client::Limits;
+use quorate_raft as raft;
+use quorate_state::kv::Page;
+use quorate_state::watch::Bounds;
 
 use crate::peer::secrets::Secrets;
 use crate::sockets::tls::Tls;

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
-use quorate_core::wire::client::{
+use quorate_harness::{Cluster, PATIENCE, wait_for};
+use quorate_protocol::wire::client::{
     Append, ErrorCode, Failure, Get, Hello, Op, RawReply, Replies, Success, decode_success,
     encode_request,
 };
-use quorate_harness::{Cluster, PATIENCE, wait_for};
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};

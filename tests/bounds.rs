@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use quorate_client::{Client, Error};
-use quorate_core::wire::client::{ErrorCode, Get, Hello, KeyRange, Op, Put, Range, Replies};
 use quorate_harness::bare::{Deaf, Socket, encoded, http};
 use quorate_harness::disk::Shim;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_protocol::wire::client::{ErrorCode, Get, Hello, KeyRange, Op, Put, Range, Replies};
 
 const MIB: usize = 1 << 20;
 

@@ -9,8 +9,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use quorate_core::wire::client::Status;
 use quorate_harness::{Cluster, PATIENCE, Setup, free_addresses, run, wait_for};
+use quorate_protocol::wire::client::Status;
 use serde_json::Value;
 
 fn quorate() -> &'static Path {

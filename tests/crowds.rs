@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::join_all;
 use quorate_client::Client;
-use quorate_core::wire::client::{Op, Put};
 use quorate_harness::bare::{Socket, allow_open_files};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_protocol::wire::client::{Op, Put};
 
 /// Enough for one end of each connection, plus the process's other files.
 const OPEN_FILES: u64 = 4_096;

@@ -10,9 +10,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_client::{Client, Error};
-use quorate_core::wire::client::{ErrorCode, Op, Put, Status};
 use quorate_harness::bare::{Socket, http};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
+use quorate_protocol::wire::client::{ErrorCode, Op, Put, Status};
 
 const MIB: u64 = 1 << 20;
 

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_client::Client;
-use quorate_core::wire::client::{Consistency, Get, Op, Put, Success};
 use quorate_harness::load::Load;
 use quorate_harness::{Cluster, PATIENCE, wait_for};
+use quorate_protocol::wire::client::{Consistency, Get, Op, Put, Success};
 use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
 
 /// Keeps the leader in place while the machine stalls.

@@ -13,15 +13,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_client::Client;
-use quorate_core::client::Outcome;
-use quorate_core::raft::Random;
-use quorate_core::wire::client::{Append, Get, Op, Put, Success};
 use quorate_harness::course::{Lab, is_full, length};
 use quorate_harness::judge::judge;
 use quorate_harness::proxy::Rules;
 use quorate_harness::recorder::Recorder;
 use quorate_harness::wait_for;
 use quorate_harness::{PATIENCE, history};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{Append, Get, Op, Put, Success};
+use quorate_raft::Random;
 use tokio::time::sleep;
 
 /// A checkpoint after a thousand entries or a mebibyte, and files of a mebibyte: the course's

@@ -7,10 +7,10 @@
 use std::path::Path;
 
 use quorate_client::Client;
-use quorate_core::wire::client::{Op, Put};
 use quorate_harness::course::{Lab, length};
 use quorate_harness::proxy::Rules;
 use quorate_harness::{PATIENCE, wait_for};
+use quorate_protocol::wire::client::{Op, Put};
 
 /// A checkpoint after at most a thousand entries, a short tail, no entries kept for absent nodes,
 /// and 1 MiB files.

@@ -10,9 +10,9 @@ use quorate_client::{
     Client, Error, ErrorCode, Grant, KeyRange, LeaseOp, Mode, Op, Range, Role, Success, Txn, Watch,
     Watched,
 };
-use quorate_core::wire::client::Put;
 use quorate_harness::bare::Socket;
 use quorate_harness::{Cluster, Finished, PATIENCE, run, wait_for, wait_until};
+use quorate_protocol::wire::client::Put;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -21,8 +21,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{Consistency, Get, Op, Put, Success};
 use quorate_harness::disk::Shim;
 use quorate_harness::etcd::Member;
 use quorate_harness::judge::{EVERY_CALL, Judgement, judge_run};
@@ -33,6 +31,8 @@ use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::recorder::{Record, Recorder};
 use quorate_harness::workload::Load;
 use quorate_harness::{Cluster, Setup, history, ledger};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{Consistency, Get, Op, Put, Success};
 use quorate_sim::history::Operation;
 use tokio::sync::Mutex;
 

@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::join_all;
 use quorate_client::{Client, Error, EventKind, KeyRange, Watch, Watched, Watching};
-use quorate_core::wire::client::{Hello, Op, Replies, WatchOp, decode_event};
 use quorate_harness::bare::{Deaf, encoded};
 use quorate_harness::course::length;
 use quorate_harness::load::Load;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_protocol::wire::client::{Hello, Op, Replies, WatchOp, decode_event};
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))

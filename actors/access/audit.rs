@@ -4,11 +4,11 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use quorate_core::kv::WriteOp;
-use quorate_core::kv::copy::CopyOp;
-use quorate_core::types::Index;
-use quorate_core::wire::client::rights::{shown, told};
-use quorate_core::wire::client::{Failure, KeyRange, OpResult, Success};
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::rights::{shown, told};
+use quorate_protocol::wire::client::{Failure, KeyRange, OpResult, Success};
+use quorate_state::kv::WriteOp;
+use quorate_state::kv::copy::CopyOp;
 
 use crate::runtime::logging::or_unknown;
 use crate::view::View;

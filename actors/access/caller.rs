@@ -3,11 +3,11 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_core::gateway;
-use quorate_core::kv::users::ROOT;
-use quorate_core::kv::{Access, ReadOp, WriteOp};
-use quorate_core::types::StoreId;
-use quorate_core::wire::client::rights::{Rights, needs};
-use quorate_core::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op};
+use quorate_protocol::types::StoreId;
+use quorate_protocol::wire::client::rights::{Rights, needs};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op};
+use quorate_state::kv::users::ROOT;
+use quorate_state::kv::{Access, ReadOp, WriteOp};
 use subtle::ConstantTimeEq;
 
 use super::login_token::Presented;

@@ -5,8 +5,8 @@
 //! still works.
 
 use quorate_core::levels::V0_4;
-use quorate_core::types::StoreId;
-use quorate_core::wire::client::TokenHash;
+use quorate_protocol::types::StoreId;
+use quorate_protocol::wire::client::TokenHash;
 use sha2::{Digest, Sha256};
 
 use crate::view::View;

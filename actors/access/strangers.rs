@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use quorate_core::types::Moment;
+use quorate_protocol::types::Moment;
 
 use crate::runtime::logging::Repeated;
 use crate::sockets::tls::complain;

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 
 use futures_util::FutureExt;
-use quorate_core::wire::client::Failure;
+use quorate_protocol::wire::client::Failure;
 
 use super::*;
 

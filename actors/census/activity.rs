@@ -1,8 +1,8 @@
 //! Reduces a request to its operation and one key or prefix.
 
 use bytes::Bytes;
-use quorate_core::kv::{ReadOp, Transaction, WriteOp};
-use quorate_core::wire::client::{KeyRange, Watched};
+use quorate_protocol::wire::client::{KeyRange, Watched};
+use quorate_state::kv::{ReadOp, Transaction, WriteOp};
 
 /// The most bytes kept of a key. A longer one counts as a prefix.
 const KEY_BYTES: usize = 128;

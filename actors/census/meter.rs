@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use quorate_core::gateway::Way;
-use quorate_core::types::Moment;
+use quorate_protocol::types::Moment;
 
 use super::activity::Activity;
 use super::report::Scope;

@@ -19,8 +19,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use prometheus_client::metrics::gauge::Gauge;
-use quorate_core::kv::ReadOp;
-use quorate_core::types::Moment;
+use quorate_protocol::types::Moment;
+use quorate_state::kv::ReadOp;
 
 use crate::runtime::tasks;
 use crate::view::View;

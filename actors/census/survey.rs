@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_core::kv::Page;
-use quorate_core::wire::client::{KeyRange, Range, Success};
+use quorate_protocol::wire::client::{KeyRange, Range, Success};
+use quorate_state::kv::Page;
 
 use super::activity::Reach;
 use super::busy::Usage;

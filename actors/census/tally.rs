@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use quorate_core::types::Moment;
+use quorate_protocol::types::Moment;
 
 use super::activity::Activity;
 use super::report::Scope;

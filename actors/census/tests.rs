@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use quorate_core::gateway::Way;
-use quorate_core::kv::{Page, ReadOp};
-use quorate_core::wire::client::{Get, KeyRange};
+use quorate_protocol::wire::client::{Get, KeyRange};
+use quorate_state::kv::{Page, ReadOp};
 
 use super::busy::{Usage, most_specific};
 use super::habit::mostly;

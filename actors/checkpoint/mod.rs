@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use actix::prelude::*;
-use quorate_core::kv::{Changes, CheckpointStore, StateMachine};
-use quorate_core::types::Index;
+use quorate_protocol::types::Index;
+use quorate_state::kv::{Changes, CheckpointStore, StateMachine};
 
 use crate::messages::{Captured, Discard, Reload, Save, Saved, Tidy};
 use crate::metrics::Metrics;

@@ -2,9 +2,9 @@
 
 use std::sync::Mutex;
 
-use quorate_core::kv::{Changes, StateMachine};
-use quorate_core::store::StoreError;
-use quorate_core::types::{Entry, Index, Payload, Position, Term};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{Entry, Index, Payload, Position, Term};
+use quorate_state::kv::{Changes, StateMachine};
 
 use super::*;
 use crate::view::fixture;

@@ -6,8 +6,8 @@ use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_core::health::Archives;
-use quorate_core::store::TokenRequest;
-use quorate_core::types::{Member, Membership, NodeId};
+use quorate_protocol::store::TokenRequest;
+use quorate_protocol::types::{Member, Membership, NodeId};
 
 use crate::gateway::Gateway;
 use crate::peer::dial::Dialler;

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use quorate_core::kv::WriteOp;
-use quorate_core::store::TokenRequest;
-use quorate_core::wire::client::rights::told;
-use quorate_core::wire::client::{AccessOp, Grant, Token};
+use quorate_protocol::store::TokenRequest;
+use quorate_protocol::wire::client::rights::told;
+use quorate_protocol::wire::client::{AccessOp, Grant, Token};
+use quorate_state::kv::WriteOp;
 
 use crate::access::audit::Act;
 use crate::forward::Call;

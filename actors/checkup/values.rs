@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_core::kv::Damage;
+use quorate_state::kv::Damage;
 
 use crate::gateway::Gateway;
 use crate::messages::{Capture, Purpose};

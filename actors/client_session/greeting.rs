@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use actix::prelude::*;
 use quorate_core::gateway::Way;
-use quorate_core::kv::Command;
-use quorate_core::wire::client::{Hello, Relay, Success, Welcome};
+use quorate_protocol::wire::client::{Hello, Relay, Success, Welcome};
+use quorate_state::kv::Command;
 
 use super::{ClientSessionActor, Phase};
 use crate::access::caller::Caller;

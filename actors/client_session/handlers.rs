@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use actix::prelude::*;
-use quorate_core::watch::Notice;
-use quorate_core::wire::client::{Mode, Requests};
+use quorate_protocol::wire::client::{Mode, Requests};
+use quorate_state::watch::Notice;
 
 use super::socket::Outgoing;
 use super::{ClientSessionActor, Phase};

@@ -16,8 +16,8 @@ use std::time::Duration;
 use actix::prelude::*;
 use quorate_core::gateway::Way;
 use quorate_core::tunnel::SignsOfLife;
-use quorate_core::types::Moment;
-use quorate_core::wire::client::{Decoded, Failure, Malformed, OpResult, Relay, Requests};
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{Decoded, Failure, Malformed, OpResult, Relay, Requests};
 use tokio::sync::mpsc;
 
 use crate::access::caller::Caller;

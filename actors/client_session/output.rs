@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::tunnel::SignsOfLife;
-use quorate_core::watch::Notice;
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     OpResult, encode_answer, encode_hello_answer, encode_reply, encode_watch_answer,
 };
+use quorate_state::watch::Notice;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::socket::Outgoing;

@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use actix::prelude::*;
 use quorate_core::gateway::RenewalCheck;
-use quorate_core::kv::{Command, ReadOp, WriteOp};
-use quorate_core::types::{Index, Moment};
-use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Op, OpResult, Request, Success};
+use quorate_protocol::types::{Index, Moment};
+use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Op, OpResult, Request, Success};
+use quorate_state::kv::{Command, ReadOp, WriteOp};
 
 use super::{ClientSessionActor, Phase};
 use crate::census::Activity;

@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use quorate_core::gateway::ReadRoute;
-use quorate_core::kv::ReadOp;
 use quorate_core::wire::forward::Request;
+use quorate_state::kv::ReadOp;
 
 use crate::forward::gathering::{Gathering, LONGEST_WAIT};
 use quorate_core::replica::Asked;

@@ -5,7 +5,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use quorate_core::watch::{Notice, StreamNotice};
+use quorate_state::watch::{Notice, StreamNotice};
 
 use crate::messages::{Inbox, Listener, Noticed};
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use actix::prelude::*;
 use actix_ws::{AggregatedMessageStream, Session};
 use quorate_core::gateway::check_forwarded;
-use quorate_core::types::NodeId;
 use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request};
+use quorate_protocol::types::NodeId;
 use tokio::sync::mpsc;
 
 use super::local::Local;

@@ -10,8 +10,8 @@ use actix_rt::task::JoinHandle;
 use futures_util::{SinkExt, StreamExt};
 use quorate_core::forward::{Route, TIMEOUT};
 use quorate_core::tunnel::transfer_time;
-use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::forward::{Decoder, Encoder, Request};
+use quorate_protocol::types::{Moment, NodeId};
 use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
 

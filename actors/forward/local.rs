@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use actix::Addr;
-use quorate_core::kv::ReadOp;
-use quorate_core::types::{Index, Position};
 use quorate_core::wire::forward::Request;
+use quorate_protocol::types::{Index, Position};
+use quorate_state::kv::ReadOp;
 
 use crate::log_store::LogStoreActor;
 use crate::messages::reply::Reply;

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use quorate_core::forward::{Config, Finished, Forwarder, Route};
-use quorate_core::kv::ReadOp;
-use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::forward::{Answer, Request};
+use quorate_protocol::types::{Moment, NodeId};
+use quorate_state::kv::ReadOp;
 
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, CountWaiting, Drain, Question, Read, Returned, Submit};

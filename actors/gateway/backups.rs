@@ -5,11 +5,11 @@ use std::sync::{Arc, PoisonError};
 
 use quorate_core::excerpt::{Excerpt, FORMAT, Found, Head, Mark};
 use quorate_core::health::{ArchiveReport, Archives};
-use quorate_core::kv::StateMachine;
 use quorate_core::replica::refusals::leaving;
-use quorate_core::store::StoreError;
-use quorate_core::types::{Index, StoreId};
-use quorate_core::wire::client::{Admin, ErrorCode, Failure, KeyRange, Op, Range};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{Index, StoreId};
+use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, KeyRange, Op, Range};
+use quorate_state::kv::StateMachine;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{BACKUPS, Client};

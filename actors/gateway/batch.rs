@@ -2,13 +2,13 @@
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::gateway::{ReadRoute, WriteRoute};
-use quorate_core::kv::copy::{Stage, takes_no_writes};
-use quorate_core::kv::{Command, ReadOp, WriteOp};
 use quorate_core::order::Place;
 use quorate_core::replica::Operation;
-use quorate_core::types::Moment;
-use quorate_core::wire::client::{Admin, Failure, LeaseOp, Op};
 use quorate_core::wire::forward::Request;
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{Admin, Failure, LeaseOp, Op};
+use quorate_state::kv::copy::{Stage, takes_no_writes};
+use quorate_state::kv::{Command, ReadOp, WriteOp};
 
 use super::client::{Client, WriteId};
 use crate::access::audit;

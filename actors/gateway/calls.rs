@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use quorate_core::gateway::{RenewalCheck, Way, WriteRoute, is_lack_of_space_or_level};
-use quorate_core::kv::{Command, ReadOp, WriteOp};
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     Admin, ErrorCode, Failure, LeaseOp, Op, OpResult, Status, Success,
 };
+use quorate_state::kv::{Command, ReadOp, WriteOp};
 use tokio::time::timeout;
 
 use super::client::{Client, WriteId};

@@ -8,10 +8,10 @@ use std::sync::atomic::Ordering;
 use crate::census::is_unprintable;
 use bytes::Bytes;
 use quorate_core::gateway::{Admission, Way, WriteRoute};
-use quorate_core::types::Index;
-use quorate_core::wire::client::KeyRange;
-use quorate_core::wire::client::rights::Need;
-use quorate_core::wire::client::{Admin, Failure, Op};
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::KeyRange;
+use quorate_protocol::wire::client::rights::Need;
+use quorate_protocol::wire::client::{Admin, Failure, Op};
 
 use super::Gateway;
 use super::metering::Metering;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Instant;
 
-use quorate_core::types::Moment;
-use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Op};
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Op};
 
 use super::{Client, Gateway};
 use crate::census::{Activity, Meter, Question, Scope, Top};

@@ -21,11 +21,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use actix::{Addr, AsyncContext, Context};
 use actix_ws::{AggregatedMessageStream, Session};
 use quorate_core::gateway::{ReadRoute, Way};
-use quorate_core::kv::{
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{ErrorCode, Failure, Limits, Status, Success};
+use quorate_state::kv::{
     Command, DEFAULT_CLOCK_INTERVAL, ReadOp, StateMachine, session_lifetime_ms,
 };
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{ErrorCode, Failure, Limits, Status, Success};
 use tokio::sync::Semaphore;
 
 use crate::access::strangers::Strangers;
@@ -196,7 +196,7 @@ impl Gateway {
     }
 
     /// How far back the history reaches, and its limits.
-    pub fn history(&self) -> quorate_core::kv::Reach {
+    pub fn history(&self) -> quorate_state::kv::Reach {
         self.view.shared.mark().history
     }
 

@@ -5,8 +5,8 @@
 use std::sync::atomic::Ordering;
 
 use quorate_core::gateway::is_lack_of_space_or_level;
-use quorate_core::kv::{Command, WriteOp};
-use quorate_core::wire::client::{Failure, OpResult};
+use quorate_protocol::wire::client::{Failure, OpResult};
+use quorate_state::kv::{Command, WriteOp};
 
 use super::client::{Client, WriteId};
 use crate::messages::reply::Outcome;

@@ -1,8 +1,8 @@
 //! Reads complete ranges. A small one is read at once, by the client's own task. A large one is read
 //! from a copy of the state on another thread, so that it holds up no other read or write.
 
-use quorate_core::kv::{Found, Lost, ReadOp, Selection, Value};
-use quorate_core::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
+use quorate_state::kv::{Found, Lost, ReadOp, Selection, Value};
 
 use super::Client;
 use crate::census::Activity;

@@ -1,9 +1,9 @@
 //! Answers the questions that visit many keys or changes, such as what takes the space. They read a
 //! copy of the state on another thread, so that they hold up no other read or write.
 
-use quorate_core::kv::StateMachine;
-use quorate_core::wire::client::Failure;
-use quorate_core::wire::client::rights::Rights;
+use quorate_protocol::wire::client::Failure;
+use quorate_protocol::wire::client::rights::Rights;
+use quorate_state::kv::StateMachine;
 
 use super::Client;
 use crate::runtime::tasks;

@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use quorate_core::gateway::Way;
-use quorate_core::kv::WriteOp;
-use quorate_core::wire::client::Failure;
+use quorate_protocol::wire::client::Failure;
+use quorate_state::kv::WriteOp;
 use tokio::sync::Notify;
 
 use super::Client;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_core::watch::StreamOp;
-use quorate_core::wire::client::{Failure, Op, Watch, WatchOp};
+use quorate_protocol::wire::client::{Failure, Op, Watch, WatchOp};
+use quorate_state::watch::StreamOp;
 
 use super::{Client, Gateway};
 use crate::census::Activity;
@@ -90,7 +90,7 @@ impl Watches {
         }
     }
 
-    /// Reports the sent events at once, as [`Notice::Report`](quorate_core::watch::Notice) asks.
+    /// Reports the sent events at once, as [`Notice::Report`](quorate_state::watch::Notice) asks.
     pub fn report(&mut self) {
         if self.events > 0 {
             let events = std::mem::take(&mut self.events);

@@ -20,10 +20,11 @@ use std::time::Duration;
 use actix::{Addr, Recipient};
 use futures_util::future::join_all;
 use quorate_core::floor::FloorStore;
-use quorate_core::kv::{CheckpointStore, StateMachine, ValueStore};
-use quorate_core::store::{FreeSpace, Incarnations, LogStore};
-use quorate_core::wire::client::{Admin, Failure, MemberInfo};
-use quorate_core::{forward, raft};
+use quorate_core::forward;
+use quorate_protocol::store::{FreeSpace, Incarnations, LogStore};
+use quorate_protocol::wire::client::{Admin, Failure, MemberInfo};
+use quorate_raft as raft;
+use quorate_state::kv::{CheckpointStore, StateMachine, ValueStore};
 use tokio::time::{sleep, timeout};
 
 use crate::checkup::Inspector;

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 
 use actix::prelude::*;
 use quorate_core::floor::Floor;
-use quorate_core::kv::{CheckpointStore, StateMachine, newest_access};
 use quorate_core::levels::Levels;
-use quorate_core::raft;
-use quorate_core::store::{Incarnations, LogStore};
-use quorate_core::types::{Index, NodeId};
+use quorate_protocol::store::{Incarnations, LogStore};
+use quorate_protocol::types::{Index, NodeId};
+use quorate_raft as raft;
+use quorate_state::kv::{CheckpointStore, StateMachine, newest_access};
 
 use super::{Actors, Start};
 use crate::checkpoint::{self, CheckpointActor};
@@ -150,10 +150,10 @@ impl Incarnations for GatedIncarnations {
     fn level(&self) -> u64 {
         self.0.level()
     }
-    fn require_level(&mut self, level: u64) -> quorate_core::store::DeferredWrite {
+    fn require_level(&mut self, level: u64) -> quorate_protocol::store::DeferredWrite {
         self.0.require_level(level)
     }
-    fn remember_level(&mut self, level: u64) -> quorate_core::store::DeferredWrite {
+    fn remember_level(&mut self, level: u64) -> quorate_protocol::store::DeferredWrite {
         self.0.remember_level(level)
     }
 }

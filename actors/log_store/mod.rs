@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use actix::prelude::*;
 use bytes::{Bytes, BytesMut};
 use quorate_core::excerpt::{self, Found};
-use quorate_core::raft;
-use quorate_core::store::{LogStore, StoreError};
-use quorate_core::types::{Index, NodeId};
 use quorate_core::wire::peer::encode_message;
+use quorate_protocol::store::{LogStore, StoreError};
+use quorate_protocol::types::{Index, NodeId};
+use quorate_raft as raft;
 
 use crate::messages::{
     Drain, Fetch, Fetched, Flush, Peers, Persist, Persisted, ReadLog, Transmit, Vouch,

@@ -5,11 +5,11 @@ use std::time::Duration;
 use actix::{Message, Recipient};
 use bytes::Bytes;
 use quorate_core::excerpt::Found;
-use quorate_core::kv::{Changes, LargeValues, StateMachine, Timed};
-use quorate_core::raft;
-use quorate_core::store::StoreError;
-use quorate_core::types::{Index, Membership, NodeId, Position};
 use quorate_core::wire::peer::SnapshotMessage;
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{Index, Membership, NodeId, Position};
+use quorate_raft as raft;
+use quorate_state::kv::{Changes, LargeValues, StateMachine, Timed};
 use tokio::sync::oneshot;
 
 /// Discard the log's entries up to this index.
@@ -105,7 +105,7 @@ pub struct Fetched {
     /// The index just before the requested entries.
     pub after: Index,
     /// The entries; `None` if the log no longer has them.
-    pub found: Option<quorate_core::store::Fetched>,
+    pub found: Option<quorate_protocol::store::Fetched>,
 }
 
 /// The received snapshot is durable.

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use actix::{Message, Recipient};
 use quorate_core::forward::Call;
-use quorate_core::types::{Position, Term};
-use quorate_core::wire::client::Relay;
 use quorate_core::wire::forward::{Answer, Request};
+use quorate_protocol::types::{Position, Term};
+use quorate_protocol::wire::client::Relay;
 
 use super::reply::Reply;
 

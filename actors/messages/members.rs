@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use actix::{Message, Recipient};
 use quorate_core::replica::Operation;
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 use super::Transmit;
 use super::reply::Reply;

@@ -57,9 +57,10 @@
 use actix::{Message, Recipient};
 use bytes::Bytes;
 use quorate_core::gateway::ReadRoute;
-use quorate_core::types::{Entry, Index, NodeId};
+use quorate_core::replica;
 use quorate_core::wire::forward::Request;
-use quorate_core::{raft, replica};
+use quorate_protocol::types::{Entry, Index, NodeId};
+use quorate_raft as raft;
 use tokio::sync::mpsc;
 
 mod compaction;

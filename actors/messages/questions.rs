@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use actix::Message;
 use bytes::Bytes;
-use quorate_core::kv::{Holder, ReadOp, StateMachine};
 use quorate_core::replica::Asked;
-use quorate_core::types::Moment;
-use quorate_core::wire::client::{Failure, Lease};
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{Failure, Lease};
+use quorate_state::kv::{Holder, ReadOp, StateMachine};
 
 use super::reply::Reply;
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use actix::Recipient;
 use futures_util::TryFutureExt;
 pub use quorate_core::replica::Outcome;
-use quorate_core::types::Index;
-use quorate_core::wire::client::{ErrorCode, Failure, Success};
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
 use tokio::sync::oneshot;
 
 use super::{Answered, Deliver, Notify};

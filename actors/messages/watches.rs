@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use actix::{Message, Recipient};
-use quorate_core::kv::Loan;
-use quorate_core::watch::{Notice, StreamOp};
-use quorate_core::wire::client::WatchOp;
+use quorate_protocol::wire::client::WatchOp;
+use quorate_state::kv::Loan;
+use quorate_state::watch::{Notice, StreamOp};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::reply::ClientThread;

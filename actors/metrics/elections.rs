@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
-use quorate_core::raft::{NoVote, Note};
-use quorate_core::types::Term;
+use quorate_protocol::types::Term;
+use quorate_raft::{NoVote, Note};
 
 use super::{Labels, registered};
 

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::raft::Status;
-use quorate_core::types::{Index, Moment};
+use quorate_protocol::types::{Index, Moment};
+use quorate_raft::Status;
 
 const RESOLUTION: Duration = Duration::from_millis(500);
 /// The most marks that are kept. At this number, every second one is dropped.

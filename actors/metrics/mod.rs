@@ -17,9 +17,9 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry, Unit};
 use quorate_core::health::assess;
-use quorate_core::kv::Summary;
-use quorate_core::types::Index;
-use quorate_core::wire::client::{Failure, Status};
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::{Failure, Status};
+use quorate_state::kv::Summary;
 
 use crate::settings::ProcessUse;
 use crate::sockets::tls::Ends;

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_core::types::Moment;
+use quorate_protocol::types::Moment;
 
 const SAMPLE_EVERY: Duration = Duration::from_secs(15);
 /// The window for requests and syncs.

@@ -8,8 +8,8 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
-use quorate_core::types::Moment;
-use quorate_core::wire::client::{ErrorCode, Op};
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{ErrorCode, Op};
 
 use super::recent::Totals;
 use super::{Labels, latencies};

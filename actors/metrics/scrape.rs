@@ -14,9 +14,9 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 use quorate_core::health::{Condition, Health};
-use quorate_core::kv::Quota;
-use quorate_core::types::Index;
-use quorate_core::wire::client::{ALARMS, Status};
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::{ALARMS, Status};
+use quorate_state::kv::Quota;
 
 use super::recent::Sample;
 use super::{History, registered};

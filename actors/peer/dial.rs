@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_core::founding::{Answer, FIRST_TERM};
-use quorate_core::store::Incarnations;
-use quorate_core::types::NodeId;
 use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 use quorate_net::Stream;
+use quorate_protocol::store::Incarnations;
+use quorate_protocol::types::NodeId;
 use tokio::io::BufWriter;
 use tokio_tungstenite::WebSocketStream;
 

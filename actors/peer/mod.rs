@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use actix::prelude::*;
 use bytes::Bytes;
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use bytes::Bytes;
 use quorate_core::capacity::Capacity;
 use quorate_core::health::{Offset, Offsets, too_far};
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::view::View;

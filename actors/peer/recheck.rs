@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use quorate_core::levels::V0_3;
-use quorate_core::types::{Member, NodeId};
+use quorate_protocol::types::{Member, NodeId};
 use tokio::time::{sleep, timeout};
 
 use super::dial::Dialler;

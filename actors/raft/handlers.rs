@@ -1,7 +1,7 @@
 //! RaftActor's handlers. Each turns its message into an input for the replica.
 
 use actix::prelude::*;
-use quorate_core::raft;
+use quorate_raft as raft;
 
 use super::{Input, RaftActor};
 use crate::messages::{

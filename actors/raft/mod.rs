@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use actix::prelude::*;
-use quorate_core::kv::DEFAULT_CLOCK_INTERVAL;
-use quorate_core::raft::{self, Note};
 use quorate_core::replica::{self, Replica};
-use quorate_core::types::{Index, Moment};
+use quorate_protocol::types::{Index, Moment};
+use quorate_raft::{self as raft, Note};
+use quorate_state::kv::DEFAULT_CLOCK_INTERVAL;
 
 use crate::log_store::LogStoreActor;
 use crate::messages::reply::Answers;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use actix::prelude::*;
 use bytes::{Bytes, BytesMut};
-use quorate_core::raft;
-use quorate_core::types::{Membership, NodeId};
 use quorate_core::wire::peer::encode_message;
+use quorate_protocol::types::{Membership, NodeId};
+use quorate_raft as raft;
 
 use crate::log_store::LogStoreActor;
 use crate::messages::{self, DropBacklog, Retire, Transmit};

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use quorate_core::types::Moment;
+use quorate_protocol::types::Moment;
 use rustix::time::{ClockId, clock_gettime};
 
 /// The kernel's monotonic clock that includes suspended time.

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use actix_rt::{Arbiter, ArbiterHandle};
 use actix_web::dev::ServerHandle;
-use quorate_core::store::StoreError;
+use quorate_protocol::store::StoreError;
 
 use super::threads::{Threads, name_thread};
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use quorate_core::kv::Command;
-use quorate_core::types::{Entry, Payload};
+use quorate_protocol::types::{Entry, Payload};
+use quorate_state::kv::Command;
 
 /// The same line is logged again only after this time.
 const EVERY: Duration = Duration::from_secs(60);

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_core::kv::{LargeValues, Loan};
+use quorate_state::kv::{LargeValues, Loan};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::tasks;

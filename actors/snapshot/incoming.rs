@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate_core::kv::{Builder, StateMachine};
-use quorate_core::types::{NodeId, Position};
 use quorate_core::wire::peer::SnapshotMessage;
+use quorate_protocol::types::{NodeId, Position};
+use quorate_state::kv::{Builder, StateMachine};
 use tokio::sync::oneshot;
 
 use super::SnapshotActor;

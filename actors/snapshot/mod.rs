@@ -6,9 +6,9 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use actix::prelude::*;
-use quorate_core::raft;
-use quorate_core::types::NodeId;
 use quorate_core::wire::peer::SnapshotMessage;
+use quorate_protocol::types::NodeId;
+use quorate_raft as raft;
 use tokio::task::JoinHandle;
 
 use crate::checkpoint::CheckpointActor;

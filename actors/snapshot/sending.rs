@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use actix::Recipient;
 use futures_util::{SinkExt, StreamExt};
-use quorate_core::kv::StateMachine;
-use quorate_core::types::NodeId;
 use quorate_core::wire::peer::{SnapshotMessage, decode_snapshot, encode_snapshot};
+use quorate_protocol::types::NodeId;
+use quorate_state::kv::StateMachine;
 use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite;
 

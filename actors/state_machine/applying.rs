@@ -2,10 +2,10 @@
 //! published yet.
 
 use quorate_core::health::member_rows;
-use quorate_core::kv::{Replaced, StateMachine};
-use quorate_core::store::StoreError;
-use quorate_core::types::{Entry, Index, Payload};
-use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{Entry, Index, Payload};
+use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Success};
+use quorate_state::kv::{Replaced, StateMachine};
 
 use super::StateMachineActor;
 use crate::messages::reply::{Answers, Outcome, Reply};

@@ -8,8 +8,8 @@ use actix::prelude::*;
 use quorate_core::floor::{
     Applied, Floor, FloorStore, PATIENCE, SYNC_INTERVAL, Source, below_floor,
 };
-use quorate_core::types::{Moment, Position};
-use quorate_core::watch::Notice;
+use quorate_protocol::types::{Moment, Position};
+use quorate_state::watch::Notice;
 
 use super::StateMachineActor;
 use crate::log_store::fail;

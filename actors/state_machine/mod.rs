@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use quorate_core::floor::Source;
-use quorate_core::kv::{Spill, StateMachine};
 use quorate_core::replica::{self, Mark, Reads};
+use quorate_state::kv::{Spill, StateMachine};
 
 use crate::checkpoint::CheckpointActor;
 use crate::messages::reply::Answers;

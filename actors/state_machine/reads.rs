@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use quorate_core::kv::{Found, Lost, ReadOp, StateMachine};
 use quorate_core::replica::Mark;
-use quorate_core::types::Index;
-use quorate_core::wire::client::{Consistency, ErrorCode, Failure, Success};
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::{Consistency, ErrorCode, Failure, Success};
+use quorate_state::kv::{Found, Lost, ReadOp, StateMachine};
 
 use crate::messages::Question;
 use crate::messages::reply::{Answers, Outcome, Reply};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
-use quorate_core::kv::StateMachine;
-use quorate_core::watch::{Notice, Notices, Publisher, StreamOp};
-use quorate_core::wire::client::WatchOp;
+use quorate_protocol::wire::client::WatchOp;
+use quorate_state::kv::StateMachine;
+use quorate_state::watch::{Notice, Notices, Publisher, StreamOp};
 
 use super::StateMachineActor;
 use crate::census::Meter;

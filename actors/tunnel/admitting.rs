@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use actix::prelude::*;
-use quorate_core::raft::Status;
 use quorate_core::tunnel::{Admission, Situation};
-use quorate_core::types::{Index, Moment};
 use quorate_core::wire::forward::Request;
+use quorate_protocol::types::{Index, Moment};
+use quorate_raft::Status;
 
 use super::{Bound, TunnelActor, UNTAGGED, distance};
 use crate::messages::{Bind, Unbind, Unbound};

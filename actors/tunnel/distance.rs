@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use quorate_core::levels::V0_3;
-use quorate_core::types::{Membership, NodeId};
+use quorate_protocol::types::{Membership, NodeId};
 
 use crate::view::View;
 

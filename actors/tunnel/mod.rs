@@ -9,8 +9,8 @@ use std::time::Duration;
 use actix::prelude::*;
 use quorate_core::forward::{Finished, TIMEOUT};
 use quorate_core::tunnel::Tunnels;
-use quorate_core::types::Moment;
 use quorate_core::wire::forward::{Answer, Request};
+use quorate_protocol::types::Moment;
 
 use crate::forward::link::{LOCAL, Links};
 use crate::forward::local::Local;

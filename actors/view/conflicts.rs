@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::Conflict;
 use quorate_core::wire::peer::RefusedWhy;
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::Conflict;
 
 /// How long a conflict is remembered. Nodes dial each other more than once a second.
 const KEPT: Duration = Duration::from_secs(2);

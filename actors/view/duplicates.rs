@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_core::types::{Moment, NodeId};
+use quorate_protocol::types::{Moment, NodeId};
 
 /// A connection that was given up can still deliver a late ping or two.
 const PINGS: u32 = 3;

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_core::raft::{NoVote, Note, TransferCause};
-use quorate_core::types::{Moment, NodeId, Term};
+use quorate_protocol::types::{Moment, NodeId, Term};
+use quorate_raft::{NoVote, Note, TransferCause};
 use serde::{Deserialize, Serialize};
 
 /// The most events that are kept.

@@ -7,8 +7,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_core::founding::{Answer, Founding, Obstacle, Record, Verdict};
-use quorate_core::raft::Message;
-use quorate_core::types::{Moment, NodeId};
+use quorate_protocol::types::{Moment, NodeId};
+use quorate_raft::Message;
 
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::logging::Repeated;

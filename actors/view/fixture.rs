@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use quorate_core::kv::MemoryFiles;
-use quorate_core::raft;
-use quorate_core::store::FreeSpace;
-use quorate_core::types::Moment;
+use quorate_protocol::store::FreeSpace;
+use quorate_protocol::types::Moment;
+use quorate_raft as raft;
+use quorate_state::kv::MemoryFiles;
 
 use super::View;
 use super::space::Space;

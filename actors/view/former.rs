@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_core::types::{Membership, Moment};
+use quorate_protocol::types::{Membership, Moment};
 
 /// How long an address is remembered. It cannot be trusted forever, because another server may get
 /// it.
@@ -35,7 +35,7 @@ impl FormerAddresses {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::types::{Member, NodeId};
+    use quorate_protocol::types::{Member, NodeId};
 
     use super::*;
 

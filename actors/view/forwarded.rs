@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use quorate_core::forward;
-use quorate_core::types::{Entry, Moment};
-use quorate_core::wire::client::OpResult;
+use quorate_protocol::types::{Entry, Moment};
+use quorate_protocol::wire::client::OpResult;
 
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 

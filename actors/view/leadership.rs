@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_core::raft::{RoleKind, Status};
-use quorate_core::types::{Moment, NodeId, Term};
+use quorate_protocol::types::{Moment, NodeId, Term};
+use quorate_raft::{RoleKind, Status};
 use tokio::sync::watch;
 
 use super::former::FormerAddresses;

@@ -6,12 +6,12 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_core::kv::drawn;
 pub use quorate_core::levels::LEVEL;
 use quorate_core::levels::V0_1;
-use quorate_core::store::{DeferredWrite, Incarnations};
-use quorate_core::types::{Membership, NodeId};
-use quorate_core::wire::client::MemberLevel;
+use quorate_protocol::store::{DeferredWrite, Incarnations};
+use quorate_protocol::types::{Membership, NodeId};
+use quorate_protocol::wire::client::MemberLevel;
+use quorate_state::kv::drawn;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 

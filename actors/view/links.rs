@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use actix_ws::Session;
 use bytes::{Bytes, BytesMut};
-use quorate_core::raft::Message;
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::RoundTrip;
 use quorate_core::wire::peer::encode_message;
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::RoundTrip;
+use quorate_raft::Message;
 use tokio::sync::watch;
 
 /// If a round trip takes at least this long, extra messages are sent to avoid a round trip.

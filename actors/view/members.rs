@@ -1,9 +1,9 @@
 //! What a node knows about the cluster's members.
 
 use quorate_core::health::member_rows;
-use quorate_core::raft::RoleKind;
-use quorate_core::types::{Index, Membership};
-use quorate_core::wire::client::MemberInfo;
+use quorate_protocol::types::{Index, Membership};
+use quorate_protocol::wire::client::MemberInfo;
+use quorate_raft::RoleKind;
 
 use super::View;
 

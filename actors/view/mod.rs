@@ -21,10 +21,10 @@ use std::time::Duration;
 
 use quorate_core::capacity::Capacities;
 use quorate_core::levels::Levels;
-use quorate_core::raft::Status;
 use quorate_core::replica::Shared;
-use quorate_core::types::{ClusterId, NodeId, StoreId};
-use quorate_core::wire::client::{Failure, Leader};
+use quorate_protocol::types::{ClusterId, NodeId, StoreId};
+use quorate_protocol::wire::client::{Failure, Leader};
+use quorate_raft::Status;
 
 use crate::runtime::clock::Clock;
 use crate::settings::Settings;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 /// The header in which a dialler sends its name. Older versions ignore it.
 pub const HEADER: &str = "x-quorate-name";

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use quorate_core::types::Moment;
+use quorate_protocol::types::Moment;
 
 /// The most samples that are kept.
 const KEPT: usize = 512;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use quorate_core::raft::{Inability, RoleKind};
+use quorate_raft::{Inability, RoleKind};
 
 use super::View;
 

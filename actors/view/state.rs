@@ -8,8 +8,8 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use quorate_core::kv::{Counts, StateMachine};
-use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_state::kv::{Counts, StateMachine};
 
 use crate::runtime::logging::Repeated;
 

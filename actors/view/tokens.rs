@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorate_core::kv::Access;
-use quorate_core::types::Position;
+use quorate_protocol::types::Position;
+use quorate_state::kv::Access;
 
 /// The newest tokens, and how many times they have changed.
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 /// The counters of all peers.
 #[derive(Debug, Default)]

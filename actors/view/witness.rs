@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::capacity::in_words;
-use quorate_core::raft::{Message, Note, RoleKind, Status, StepDownReason};
 use quorate_core::space::way_out;
-use quorate_core::types::{Moment, NodeId};
-use quorate_core::wire::client::DISK_HANGS;
+use quorate_protocol::types::{Moment, NodeId};
+use quorate_protocol::wire::client::DISK_HANGS;
+use quorate_raft::{Message, Note, RoleKind, Status, StepDownReason};
 
 use super::events::{Event, EventKind};
 use super::sentences::sentence;

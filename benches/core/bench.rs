@@ -10,12 +10,12 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use quorate_core::fs::memory::MemoryFs;
-use quorate_core::kv::{Command, StateMachine, WriteOp};
-use quorate_core::raft::Message;
-use quorate_core::store::LogStore;
-use quorate_core::types::{ClusterId, Entry, Index, NodeId, Payload, Position, Term};
 use quorate_core::wal::{Identity, Options, Wal};
 use quorate_core::wire::peer::{decode_messages, encode_message};
+use quorate_protocol::store::LogStore;
+use quorate_protocol::types::{ClusterId, Entry, Index, NodeId, Payload, Position, Term};
+use quorate_raft::Message;
+use quorate_state::kv::{Command, StateMachine, WriteOp};
 
 use group::Group;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::raft::{Boot, Config, Effects, Input, Node, RoleKind};
-use quorate_core::types::{Index, Member, Membership, Moment, NodeId, Ticket};
+use quorate_protocol::types::{Index, Member, Membership, Moment, NodeId, Ticket};
+use quorate_raft::{Boot, Config, Effects, Input, Node, RoleKind};
 
 /// The nodes, and the time.
 pub(crate) struct Group {

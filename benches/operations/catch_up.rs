@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{Admin, Op};
 use quorate_harness::Cluster;
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{Admin, Op};
 
 use crate::load::{Shape, Writers, client, fill};
 use crate::quorate;

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate::store::checkpoint::SledCheckpoints;
-use quorate_core::kv::{CheckpointStore, Command, StateMachine, WriteOp};
-use quorate_core::types::{Entry, Payload, Term};
 use quorate_harness::bare::resident_kib;
+use quorate_protocol::types::{Entry, Payload, Term};
+use quorate_state::kv::{CheckpointStore, Command, StateMachine, WriteOp};
 use tempfile::TempDir;
 
 use crate::load::as_float;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_client::Client;
-use quorate_core::wire::client::{Op, Put};
+use quorate_protocol::wire::client::{Op, Put};
 use tokio::task::JoinHandle;
 
 /// The shape of a load: clients, outstanding writes, and working set.

@@ -8,13 +8,13 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use prost::Message as _;
-use quorate_core::raft::Random;
 use quorate_etcd::messages::{
     CompactionRequest, CompactionResponse, Compare, CompareTarget, PutRequest, RangeRequest,
     RangeResponse, RequestOp, TxnRequest, TxnResponse, WatchCreateRequest, WatchRequest,
     WatchResponse,
 };
 use quorate_harness::grpc::{Grpc, RANGE, WATCH, framed};
+use quorate_raft::Random;
 
 use crate::wire::incompressible;
 

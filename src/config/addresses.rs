@@ -1,7 +1,7 @@
 //! Checks the addresses outside `[[node]]`, and the rules that depend on certificates.
 
-use quorate_core::types::NodeId;
 use quorate_net::address_of;
+use quorate_protocol::types::NodeId;
 
 use super::check::Check;
 use super::{Cluster, Listen, Node, Tls, Values};

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::Limits;
 use quorate_net::address_of;
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::Limits;
 
 use super::hosts::{host_fault, origin_fault};
 use super::read::{RawConfig, RawNode, Value};

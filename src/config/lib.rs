@@ -17,8 +17,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use quorate_core::types::NodeId;
 use quorate_core::wal;
+use quorate_protocol::types::NodeId;
 
 mod addresses;
 mod check;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 

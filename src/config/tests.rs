@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 use super::keys::KEYS;
 use super::*;

@@ -11,9 +11,9 @@
 
 use std::collections::BTreeMap;
 
-pub use crate::kv::in_words;
-use crate::kv::{Reach, Retention};
-use crate::types::{Membership, NodeId};
+use quorate_protocol::types::{Membership, NodeId};
+pub use quorate_state::kv::in_words;
+use quorate_state::kv::{Reach, Retention};
 
 /// A store whose data and history together are smaller than this needs no retention, unless its
 /// history is filling up. Without a retention, its nodes can go back to version 0.3.0.
@@ -241,7 +241,7 @@ pub fn is_due(wanted: &Retention, size: u64, history: &Reach) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::Member;
+    use quorate_protocol::types::Member;
 
     const GIB: u64 = 1 << 30;
     const DEFAULTS: Policy = Policy {

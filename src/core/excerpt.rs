@@ -11,9 +11,9 @@ use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::store::{LogStore, StoreError};
-use crate::types::{Entry, Index, Position, StoreId};
 use crate::wal::{decode_entry, encode_entry};
+use quorate_protocol::store::{LogStore, StoreError};
+use quorate_protocol::types::{Entry, Index, Position, StoreId};
 
 const MAGIC: &[u8; 8] = b"QRTE-LOG";
 /// The format that this version writes, and the only one that it reads.

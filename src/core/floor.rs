@@ -10,10 +10,10 @@
 
 use std::time::Duration;
 
-use crate::raft::{Boot, Input};
-use crate::store::StoreError;
-use crate::types::{NodeId, Position, Term};
-use crate::wire::client::{ErrorCode, Failure};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{NodeId, Position, Term};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_raft::{Boot, Input};
 
 /// How often the record is synced.
 pub const SYNC_INTERVAL: Duration = Duration::from_millis(500);
@@ -106,7 +106,7 @@ pub fn below_floor(node: NodeId) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{Entry, Index, Membership, Payload};
+    use quorate_protocol::types::{Entry, Index, Membership, Payload};
 
     fn at(term: u64, index: u64) -> Position {
         Position { term: Term(term), index: Index(index) }

@@ -3,8 +3,8 @@
 //! A store is full when it has reached its quota, or when a member has nearly used up its memory. It
 //! always takes a write that cannot add anything. Beyond that it has a small [`Reserve`].
 
-use crate::kv::{Account, Growth, in_words, reserve_bytes};
-use crate::types::NodeId;
+use quorate_protocol::types::NodeId;
+use quorate_state::kv::{Account, Growth, in_words, reserve_bytes};
 
 /// Extra bytes beyond the reserve for changes to tokens and users, so that no client can lock an
 /// operator out.

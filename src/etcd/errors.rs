@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use quorate_core::kv::copy::is_copying;
-use quorate_core::kv::is_reused_id;
-use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_state::kv::copy::is_copying;
+use quorate_state::kv::is_reused_id;
 
 /// How much larger than its request limit a message may be before etcd's transport refuses it.
 const TRANSPORT_MARGIN_BYTES: u64 = 512 << 10;

@@ -1,7 +1,7 @@
 //! Converts key ranges and entries.
 
 use bytes::Bytes;
-use quorate_core::wire::client::{self, KeyRange};
+use quorate_protocol::wire::client::{self, KeyRange};
 
 use crate::messages::KeyValue;
 

@@ -1,7 +1,7 @@
 //! The calls of etcd's Lease service.
 
-use quorate_core::kv::{ReadOp, WriteOp, drawn};
-use quorate_core::wire::client::{ErrorCode, Lease, OpResult, Success};
+use quorate_protocol::wire::client::{ErrorCode, Lease, OpResult, Success};
+use quorate_state::kv::{ReadOp, WriteOp, drawn};
 
 use crate::errors::{Code, Error};
 use crate::messages::{

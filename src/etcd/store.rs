@@ -1,7 +1,7 @@
 //! What the translation needs from a node.
 
-use quorate_core::kv::{ReadOp, StateMachine, WriteOp, is_reused_id};
-use quorate_core::wire::client::{Limits, OpResult};
+use quorate_protocol::wire::client::{Limits, OpResult};
+use quorate_state::kv::{ReadOp, StateMachine, WriteOp, is_reused_id};
 
 use crate::errors::{Code, Error};
 

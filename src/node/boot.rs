@@ -8,12 +8,12 @@ use std::time::Instant;
 use quorate_actors::lifecycle::Start;
 use quorate_actors::runtime::fatal::disk_failed;
 use quorate_config::{Config, Node};
-use quorate_core::kv::StateMachine;
-use quorate_core::raft::Boot;
-use quorate_core::store::{LogStore, StoreError};
-use quorate_core::types::{ClusterId, Index, Membership, NodeId};
 use quorate_core::verdict::{LogDamage, Verdict};
 use quorate_core::wal::{Keep, Recovered};
+use quorate_protocol::store::{LogStore, StoreError};
+use quorate_protocol::types::{ClusterId, Index, Membership, NodeId};
+use quorate_raft::Boot;
+use quorate_state::kv::StateMachine;
 use quorate_store::aside;
 use quorate_store::checkpoint::{CheckpointError, Loaded, SledCheckpoints};
 use quorate_store::data_dir::{DataDir, Wanted, refuse_unfinished};
@@ -355,7 +355,7 @@ fn damaged(node: &Node, error: &StoreError) -> Error {
 /// The other nodes' incarnations, stored in this node's data directory.
 struct StoredIncarnations(DataDir);
 
-impl quorate_core::store::Incarnations for StoredIncarnations {
+impl quorate_protocol::store::Incarnations for StoredIncarnations {
     fn known(&self, node: NodeId, added: Index) -> Option<u64> {
         self.0.known_incarnation(node, added)
     }
@@ -372,11 +372,11 @@ impl quorate_core::store::Incarnations for StoredIncarnations {
         self.0.level()
     }
 
-    fn require_level(&mut self, level: u64) -> quorate_core::store::DeferredWrite {
+    fn require_level(&mut self, level: u64) -> quorate_protocol::store::DeferredWrite {
         self.0.require_level(level)
     }
 
-    fn remember_level(&mut self, level: u64) -> quorate_core::store::DeferredWrite {
+    fn remember_level(&mut self, level: u64) -> quorate_protocol::store::DeferredWrite {
         self.0.remember_level(level)
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_config::{Warning, this_machine};
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 use quorate_server::run::Listeners;
 use tempfile::TempDir;
 

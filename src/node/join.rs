@@ -6,8 +6,8 @@ use futures_util::future::join_all;
 use quorate_client::{Builder, Status};
 use quorate_config::Config;
 use quorate_core::founding::FIRST_TERM;
-use quorate_core::types::{ClusterId, NodeId};
-use quorate_core::wire::client::ErrorCode;
+use quorate_protocol::types::{ClusterId, NodeId};
+use quorate_protocol::wire::client::ErrorCode;
 
 use crate::{Error, ErrorKind};
 

@@ -10,7 +10,7 @@ use quorate_actors::view::first_start::FirstStart;
 use quorate_actors::view::leadership::KnownLeader;
 use quorate_client::{Builder, Client, NodeId, Security};
 use quorate_config::this_machine;
-use quorate_core::types::ClusterId;
+use quorate_protocol::types::ClusterId;
 use quorate_server::run::{self, Listeners, Probe};
 use quorate_store::data_dir::DataDir;
 use quorate_store::locks;

@@ -5,11 +5,11 @@ use std::time::Duration;
 use quorate_actors::peer::secrets::Secrets;
 use quorate_actors::settings::{FurtherAddress, Queues, Settings, Web};
 use quorate_config::{Config, MOST_THREADS, Node, without_scheme};
-use quorate_core::kv::Page;
-use quorate_core::raft;
-use quorate_core::types::{ClusterId, Member, Membership, NodeId};
-use quorate_core::watch::Bounds;
-use quorate_core::wire::client::{Limits, MESSAGE_BYTES};
+use quorate_protocol::types::{ClusterId, Member, Membership, NodeId};
+use quorate_protocol::wire::client::{Limits, MESSAGE_BYTES};
+use quorate_raft as raft;
+use quorate_state::kv::Page;
+use quorate_state::watch::Bounds;
 use quorate_store::data_dir::DataDir;
 
 /// The largest value that fits in a message together with its key and metadata. The configuration

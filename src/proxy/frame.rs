@@ -4,8 +4,8 @@
 use std::fmt::Write;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_core::raft::Message;
 use quorate_core::wire::peer::{decode_messages, encode_message};
+use quorate_raft::Message;
 
 /// A whole frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -168,7 +168,7 @@ fn masked_with(payload: &[u8], mask: Option<[u8; 4]>) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::types::Term;
+    use quorate_protocol::types::Term;
 
     #[test]
     fn frames_of_every_length_come_back_also_when_they_arrive_byte_by_byte() {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_core::raft::Random;
+use quorate_raft::Random;
 
 /// A distribution of delays.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -2,9 +2,9 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use futures_util::{SinkExt, StreamExt};
-use quorate_core::raft::Message as Raft;
-use quorate_core::types::{Index, Position, Term};
 use quorate_core::wire::peer::{decode_messages, encode_message};
+use quorate_protocol::types::{Index, Position, Term};
+use quorate_raft::Message as Raft;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -227,7 +227,7 @@ async fn delayed_frames_stay_in_order_unless_they_may_overtake() {
         assert_eq!(heard.is_sorted(), !unordered, "{heard:?}");
     }
     assert!(pair.net.counts(THERE).overtook > 0);
-    let mut exponential = quorate_core::raft::Random::new(1);
+    let mut exponential = quorate_raft::Random::new(1);
     let mean = Duration::from_millis(10);
     let sum: Duration = (0..1_000).map(|_| Delay::Exponential(mean).draw(&mut exponential)).sum();
     assert!((8..12).contains(&sum.as_secs()), "{sum:?}");

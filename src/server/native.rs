@@ -19,7 +19,7 @@ use quorate_actors::runtime::logging::or_unknown;
 use quorate_actors::runtime::tasks;
 use quorate_actors::settings::Settings;
 use quorate_actors::sockets::guard::{Arriving, FrameLimit, guarded};
-use quorate_core::wire::client::{ErrorCode, Failure, Hello, Op, Relay, encode_request};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Hello, Op, Relay, encode_request};
 use tokio::sync::mpsc;
 
 use crate::http;

@@ -3,8 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use quorate_actors::view::leadership::KnownLeader;
-use quorate_core::types::{ClusterId, Index, Membership};
-use quorate_core::wire::client::{Failure, Status};
+use quorate_protocol::types::{ClusterId, Index, Membership};
+use quorate_protocol::wire::client::{Failure, Status};
 use tokio::sync::watch;
 
 use crate::etcd::Api;

@@ -11,8 +11,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{
     Compare, DeleteRange, Get, Increment, KeyRange, KeyValue, Op, Put, Range, Relation, Success,
     Target, Transaction,
 };

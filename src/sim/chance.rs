@@ -3,7 +3,7 @@
 //!
 //! Only integers are used, because floating-point results can differ between machines.
 
-use quorate_core::raft::Random;
+use quorate_raft::Random;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// A stream of random numbers.

@@ -7,13 +7,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::raft::{Message, Persist, Refusal, Status};
-use quorate_core::types::{
+use quorate_protocol::client::Outcome;
+use quorate_protocol::types::{
     Entry, HardState, Index, Membership, Moment, NodeId, Position, Term, Ticket,
 };
-use quorate_core::watch::Notice;
-use quorate_core::wire::client::{Events, Failure, Op, OpResult, Watch};
+use quorate_protocol::wire::client::{Events, Failure, Op, OpResult, Watch};
+use quorate_raft::{Message, Persist, Refusal, Status};
+use quorate_state::watch::Notice;
 
 /// The timing of a read that may use the read lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{
     Append, CompareAndSwap, Delete, Expect, Get, Increment, KeyValue, Op, Put, Success,
 };
 
@@ -145,7 +145,7 @@ impl Habits {
 mod tests {
     use std::collections::BTreeSet;
 
-    use quorate_core::wire::client::{Lease, LeaseOp};
+    use quorate_protocol::wire::client::{Lease, LeaseOp};
 
     use super::*;
     use crate::bank;

@@ -5,11 +5,11 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 use quorate_core::capacity::{Capacities, Capacity, Policy};
-use quorate_core::kv::drawn;
-use quorate_core::raft::{Input, Persist, Refusal};
 use quorate_core::replica::{self, Conditions, Observation};
-use quorate_core::types::{Index, NodeId, Ticket};
-use quorate_core::wire::client::Failure;
+use quorate_protocol::types::{Index, NodeId, Ticket};
+use quorate_protocol::wire::client::Failure;
+use quorate_raft::{Input, Persist, Refusal};
+use quorate_state::kv::drawn;
 
 use crate::chance::Chance;
 

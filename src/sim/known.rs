@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::raft::{Persist, RoleKind};
-use quorate_core::types::{
+use quorate_protocol::types::{
     Entry, HardState, Index, Member, Membership, NodeId, Payload, Position, Term,
 };
+use quorate_raft::{Persist, RoleKind};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::facts::Fact;

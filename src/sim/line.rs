@@ -2,7 +2,7 @@
 //! calls imitate faulty clients and try every way of writing a place without a lease.
 
 use bytes::Bytes;
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     Append, CompareAndSwap, Expect, Increment, KeyRange, Op, Put, Range, Transaction,
 };
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::raft::{
+use quorate_protocol::types::{Index, MemberRole, Membership, NodeId, Term};
+use quorate_protocol::wire::client::{ErrorCode, OpResult};
+use quorate_raft::{
     AppendOutcome, Message, Note, Persist, Refusal, RoleKind, StepDownReason, TransferCause,
 };
-use quorate_core::types::{Index, MemberRole, Membership, NodeId, Term};
-use quorate_core::wire::client::{ErrorCode, OpResult};
 
 use crate::coverage::{Coverage, Sometimes};
 use crate::facts::Fact;

@@ -1,7 +1,7 @@
 //! Decides where a simulated node's work on watches is cut. It draws no random number.
 
-use quorate_core::kv::StateMachine;
-use quorate_core::watch::{Notices, Publisher};
+use quorate_state::kv::StateMachine;
+use quorate_state::watch::{Notices, Publisher};
 
 /// Replaces a node's check of its time budget. At every second index, the budget allows only one
 /// revision.

@@ -3,11 +3,11 @@
 
 use std::fmt::Write;
 
-use quorate_core::client::Outcome;
-use quorate_core::raft::{Message, Note, Persist, Status};
-use quorate_core::types::{Entry, Member, Membership, NodeId, Payload};
-use quorate_core::watch::Notice;
-use quorate_core::wire::client::Op;
+use quorate_protocol::client::Outcome;
+use quorate_protocol::types::{Entry, Member, Membership, NodeId, Payload};
+use quorate_protocol::wire::client::Op;
+use quorate_raft::{Message, Note, Persist, Status};
+use quorate_state::watch::Notice;
 
 use crate::facts::Fact;
 

@@ -5,8 +5,8 @@
 //! deletes them without a write.
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{
     Append, Delete, ErrorCode, Get, Increment, KeyRange, LeaseOp, Op, Put, Range, Success,
     Transaction,
 };

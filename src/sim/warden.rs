@@ -4,8 +4,8 @@
 //! creates it until the warden revokes it.
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{AccessOp, ErrorCode, Grant, Op, Role, Token, TokenHash};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{AccessOp, ErrorCode, Grant, Op, Role, Token, TokenHash};
 
 use crate::chance::Chance;
 

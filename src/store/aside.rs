@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use quorate_core::store::StoreError;
+use quorate_protocol::store::StoreError;
 use tempfile::Builder;
 
 use super::disk::make_dir;

@@ -19,9 +19,9 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use quorate_core::store::DeferredWrite;
-use quorate_core::types::{ClusterId, Index, NodeId};
 use quorate_core::wal;
+use quorate_protocol::store::DeferredWrite;
+use quorate_protocol::types::{ClusterId, Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 pub use super::dir_error::DataDirError;

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_core::floor::Applied;
-use quorate_core::kv::StateMachine;
-use quorate_core::store::StoreError;
 use quorate_core::verdict::{self, Evidence, Verdict};
 use quorate_core::wal::{Keep, Options, Salvaged};
+use quorate_protocol::store::StoreError;
+use quorate_state::kv::StateMachine;
 
 use crate::checkpoint::{CheckpointError, Loaded, Runs};
 use crate::data_dir::DataDir;

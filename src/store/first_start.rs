@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_core::founding::Record;
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 use super::data_dir::write;
 

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_core::floor::{Applied, FloorStore, Source};
-use quorate_core::store::StoreError;
-use quorate_core::types::{Index, Position, Term};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{Index, Position, Term};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::sled_db::io_error;

@@ -10,7 +10,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-use quorate_core::store::Inodes;
+use quorate_protocol::store::Inodes;
 
 /// The reserve's name in the data directory.
 const FOLDER: &str = "reserve-inodes";

@@ -7,11 +7,11 @@ use std::cmp::Reverse;
 use std::path::Path;
 
 use bytes::Bytes;
-use quorate_core::kv::{Command, StateMachine, WriteOp};
-use quorate_core::store::StoreError;
-use quorate_core::types::{Entry, Index, Payload, Position};
 use quorate_core::verdict::{LogDamage, Verdict};
 use quorate_core::wal::{self, Keep, Salvaged};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{Entry, Index, Payload, Position};
+use quorate_state::kv::{Command, StateMachine, WriteOp};
 
 use crate::checkpoint::{CheckpointError, Loaded, Runs};
 use crate::evidence::{Examined, Examiner};

@@ -22,7 +22,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use quorate_core::store::StoreError;
+use quorate_protocol::store::StoreError;
 
 use super::sled_files;
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_core::store::{FreeSpace, Inodes};
+use quorate_protocol::store::{FreeSpace, Inodes};
 use rustix::fs::FallocateFlags;
 
 use super::sled_db::SEGMENT_BYTES;

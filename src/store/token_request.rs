@@ -9,8 +9,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_core::store::TokenRequest;
-use quorate_core::wire::client::TokenHash;
+use quorate_protocol::store::TokenRequest;
+use quorate_protocol::wire::client::TokenHash;
 use serde::{Deserialize, Serialize};
 
 const REQUEST: &str = "token-request";

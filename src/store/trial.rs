@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use quorate_core::store::StoreError;
+use quorate_protocol::store::StoreError;
 
 use crate::locks::await_release;
 use crate::presence::inode;

@@ -4,9 +4,9 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_core::store::{Fetched, LogStore, StoreError};
-use quorate_core::store::{FreeSpace, Inodes};
-use quorate_core::types::{Entry, HardState, Index, Position};
+use quorate_protocol::store::{Fetched, LogStore, StoreError};
+use quorate_protocol::store::{FreeSpace, Inodes};
+use quorate_protocol::types::{Entry, HardState, Index, Position};
 
 /// The delay added to each sync of a slow disk.
 const SLOW: Duration = Duration::from_millis(200);

@@ -13,8 +13,8 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use quorate_core::store::StoreError;
-use quorate_core::types::{HardState, Index, NodeId, Term};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{HardState, Index, NodeId, Term};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::sled_db::io_error;

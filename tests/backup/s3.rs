@@ -5,8 +5,8 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use quorate_core::raft::Random;
 use quorate_harness::{Cluster, Running, Setup, free_addresses, run, wait_until};
+use quorate_raft::Random;
 
 use super::archive::Archive;
 use super::quorate;

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use bytes::Bytes;
-use quorate_core::kv::backup::Writer;
-use quorate_core::kv::{self, StateMachine, WriteOp};
-use quorate_core::types::{ClusterId, Entry, Payload, Term};
 use quorate_harness::{Setup, heap, run, run_with_input};
+use quorate_protocol::types::{ClusterId, Entry, Payload, Term};
+use quorate_state::kv::backup::Writer;
+use quorate_state::kv::{self, StateMachine, WriteOp};
 
 use super::{names, quorate};
 

@@ -106,7 +106,7 @@ async fn write(cluster: &Cluster, numbers: Range<usize>) {
 
 async fn checkpoint(cluster: &Cluster) {
     let status = wait_for("a status", PATIENCE, async || cluster.status(1).await).await;
-    cluster.ask(1, quorate_core::wire::client::Admin::Snapshot);
+    cluster.ask(1, quorate_protocol::wire::client::Admin::Snapshot);
     wait_for("a checkpoint", PATIENCE, async || {
         cluster.status(1).await.filter(|it| it.snapshot_index >= status.state_hash.index)
     })

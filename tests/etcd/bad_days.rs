@@ -3,10 +3,10 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_core::wire::client::Status;
 use quorate_harness::disk::Shim;
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
+use quorate_protocol::wire::client::Status;
 use serde_json::{Value, json};
 
 use crate::etcd::chunks::Chunks;

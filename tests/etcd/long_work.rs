@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use quorate_core::wire::client::{KeyRange, Op, Put, Range, Transaction};
 use quorate_etcd::messages::{
     Compare, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse,
     RequestOp, TxnRequest, TxnResponse,
@@ -13,6 +12,7 @@ use quorate_etcd::messages::{
 use quorate_harness::grpc::{RANGE, all_keys, entry};
 use quorate_harness::heavy::{self, Reader};
 use quorate_harness::{Cluster, PATIENCE, wait_for};
+use quorate_protocol::wire::client::{KeyRange, Op, Put, Range, Transaction};
 
 use crate::etcd::{Grpc, start};
 

@@ -4,12 +4,12 @@
 
 use std::fs;
 
-use quorate_core::wire::client::{Get, KeyRange, Op, Range, Success, Watch, Watched};
 use quorate_etcd::messages::{
     RangeRequest, RangeResponse, RangeStreamResponse, SortOrder, SortTarget, WatchCreateRequest,
     WatchRequest, WatchResponse,
 };
 use quorate_harness::{Cluster, wait_until};
+use quorate_protocol::wire::client::{Get, KeyRange, Op, Range, Success, Watch, Watched};
 use serde_json::json;
 
 use crate::etcd::grpc::client::{RANGE, WATCH, all_keys};

@@ -2,8 +2,8 @@
 //! whatever another client does between the read of that range and the transaction's entry in the
 //! log.
 
-use quorate_core::kv::WriteOp;
 use quorate_harness::json::b64;
+use quorate_state::kv::WriteOp;
 use serde_json::{Value, json};
 
 use crate::etcd::in_memory::InMemory;

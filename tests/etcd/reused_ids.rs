@@ -1,8 +1,8 @@
 //! A different request under a used id is refused by every protocol, and a true repeat is not.
 
-use quorate_core::wire::client::{ErrorCode, Op, Put};
 use quorate_harness::bare::Socket;
 use quorate_harness::json::{Gateway, b64};
+use quorate_protocol::wire::client::{ErrorCode, Op, Put};
 use serde_json::{Value, json};
 
 use crate::etcd::{start, steady};

@@ -2,12 +2,12 @@
 //! writes, and edge cases of JSON.
 
 use quorate_core::gateway::MAX_NESTING;
-use quorate_core::kv::WriteOp;
-use quorate_core::wire::client::Limits;
 use quorate_etcd::messages::{
     AuthenticateRequest, PutRequest, RangeRequest, TxnRequest, WatchRequest,
 };
 use quorate_etcd::{Code, Error, json};
+use quorate_protocol::wire::client::Limits;
+use quorate_state::kv::WriteOp;
 use serde_json::{Value, json};
 
 use crate::etcd::b64;

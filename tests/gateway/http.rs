@@ -1,7 +1,7 @@
 //! The HTTP API.
 
-use quorate_core::wire::client::{ErrorCode, Failure};
 use quorate_harness::json::Gateway;
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 use serde_json::Value;
 
 use crate::gateway::client::{Answer, MAX_AGE_MS, Own, Protocol, Request, Target};

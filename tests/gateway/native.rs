@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 
 use futures_util::{SinkExt, StreamExt};
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{
+use quorate_harness::bare::{Socket, encoded};
+use quorate_harness::{PATIENCE, wait_until};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{
     Admin, Consistency, Delete, DeleteRange, ErrorCode, Failure, Get, Hello, KeyRange, LeaseOp, Op,
     Put, RawReply, Relay, Replies, Success, Transaction, Watch, WatchOp, Watched, decode_success,
 };
-use quorate_harness::bare::{Socket, encoded};
-use quorate_harness::{PATIENCE, wait_until};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     ErrorCode, Failure, Hello, Op, RawReply, Replies, Success, decode_success, encode_request,
 };
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit};

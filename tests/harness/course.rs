@@ -9,8 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_client::{Client, Error, Pending};
-use quorate_core::raft::Random;
-use quorate_core::wire::client::{Get, Op, Put, Success};
+use quorate_protocol::wire::client::{Get, Op, Put, Success};
+use quorate_raft::Random;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, Setup};

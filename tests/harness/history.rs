@@ -26,8 +26,8 @@ use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{Expect, KeyValue, Op, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{Expect, KeyValue, Op, Success};
 use quorate_sim::history::Operation;
 use quorate_sim::tenant::is_leased;
 use serde_json::{Map, Value, json};
@@ -188,7 +188,7 @@ fn text(bytes: &Bytes) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::wire::client::{CompareAndSwap, ErrorCode, Failure, Get, Increment};
+    use quorate_protocol::wire::client::{CompareAndSwap, ErrorCode, Failure, Get, Increment};
 
     fn line_of(op: Op, ended: Option<u64>, outcome: Option<Outcome>) -> String {
         line(&Operation { client: 3, invoked: 5, ended, op, outcome }).unwrap().to_string()

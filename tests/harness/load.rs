@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_client::{Client, Error};
-use quorate_core::wire::client::{Append, Get, Op, Success};
+use quorate_protocol::wire::client::{Append, Get, Op, Success};
 use tokio::task::JoinHandle;
 
 use crate::PATIENCE;

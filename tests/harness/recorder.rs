@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_client::{Client, Error};
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{ErrorCode, Events, Failure, Get, Op};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{ErrorCode, Events, Failure, Get, Op};
 use quorate_sim::history::Operation;
 
 use crate::wait::wait_for;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use quorate_core::wire::client::{Op, Watch, WatchOp, Watched};
 use quorate_harness::bare::{Socket, http};
 use quorate_harness::disk::Shim;
 use quorate_harness::{
     Cluster, PATIENCE, Running, Setup, run, run_with_input, split, wait_for, wait_until,
 };
+use quorate_protocol::wire::client::{Op, Watch, WatchOp, Watched};
 use serde_json::Value;
 
 use super::quorate;

@@ -1,7 +1,7 @@
 //! A misplaced secret is never echoed, and no secret is sent or stored unprotected.
 
 use quorate_client::{Client, Security};
-use quorate_core::wire::client::Hello;
+use quorate_protocol::wire::client::Hello;
 
 use super::{Place, printed};
 

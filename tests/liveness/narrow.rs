@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use quorate_core::wire::client::{ErrorCode, Get, Op, Put, Status};
 use quorate_harness::bare::Socket;
 use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_protocol::wire::client::{ErrorCode, Get, Op, Put, Status};
 
 struct Narrow {
     cluster: Cluster,

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::{SinkExt, StreamExt};
 use quorate_client::{KeyRange, KeyValue};
-use quorate_core::wire::client::{Decoded, Limits, Replies, Requests};
+use quorate_protocol::wire::client::{Decoded, Limits, Replies, Requests};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, oneshot};
 use tokio_tungstenite::tungstenite::Message;

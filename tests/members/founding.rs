@@ -5,9 +5,9 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::Command;
 
-use quorate_core::raft::Random;
 use quorate_harness::bare::http;
 use quorate_harness::{PATIENCE, Running, free_addresses, unique_name, wait_for};
+use quorate_raft::Random;
 use tempfile::TempDir;
 
 use super::quorate;

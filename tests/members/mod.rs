@@ -5,10 +5,10 @@
 use std::path::Path;
 
 use quorate_client::Client;
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{Admin, Op, Success};
 use quorate_harness::load::Load;
 use quorate_harness::{Cluster, PATIENCE, Setup, split, wait_for};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{Admin, Op, Success};
 
 mod founding;
 mod health;

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use quorate_client::{Client, KeyRange};
-use quorate_core::wire::client::{Op, Watch, WatchOp, Watched};
 use quorate_etcd::messages::WatchResponse;
 use quorate_harness::bare::{Socket, http};
 use quorate_harness::grpc::Grpc;
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::{Cluster, PATIENCE, Running, split, wait_for, wait_until};
+use quorate_protocol::wire::client::{Op, Watch, WatchOp, Watched};
 use serde_json::{Value, json};
 
 use super::quorate;

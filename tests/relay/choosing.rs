@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_client::{Builder, Client, Watch, Watched};
-use quorate_core::wire::client::Relay;
 use quorate_harness::proxy::{Delay, Place, Rules, Way};
 use quorate_harness::{Cluster, run, wait_for};
+use quorate_protocol::wire::client::Relay;
 
 use super::{PATIENCE, Three};
 

@@ -7,15 +7,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{
-    AccessOp, Admin, Append, Consistency, ErrorCode, Failure, Get, Grant, Hello, LeaseOp, Mode, Op,
-    Put, Relay, Resolved, Role, Success, Token,
-};
 use quorate_harness::bare::{Deaf, Socket, encoded};
 use quorate_harness::json::Gateway;
 use quorate_harness::proxy::{Delay, Way};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{
+    AccessOp, Admin, Append, Consistency, ErrorCode, Failure, Get, Grant, Hello, LeaseOp, Mode, Op,
+    Put, Relay, Resolved, Role, Success, Token,
+};
 
 mod choosing;
 mod single_commands;

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_core::wire::client::{ErrorCode, Grant, Mode, Op};
 use quorate_harness::bare::Socket;
 use quorate_harness::proxy::{Delay, Place, Way};
 use quorate_harness::{Cluster, wait_for};
+use quorate_protocol::wire::client::{ErrorCode, Grant, Mode, Op};
 
 use super::{PATIENCE, Relay, Three, append};
 

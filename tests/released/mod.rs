@@ -6,12 +6,12 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_core::wire::client::{Append, LeaseOp, Op, Success};
 use quorate_etcd::messages::{RangeRequest, RangeResponse};
 use quorate_harness::bare::Socket;
 use quorate_harness::grpc::{Grpc, RANGE, all_keys};
 use quorate_harness::json::b64;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_protocol::wire::client::{Append, LeaseOp, Op, Success};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;

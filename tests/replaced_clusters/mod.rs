@@ -8,10 +8,10 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use quorate_client::{Client, Error, Watch, Watched};
-use quorate_core::wire::client::{ErrorCode, Op, Put};
 use quorate_harness::bare::Socket;
 use quorate_harness::json::Gateway;
 use quorate_harness::{Cluster, PATIENCE};
+use quorate_protocol::wire::client::{ErrorCode, Op, Put};
 
 mod revisions;
 mod strangers;

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_client::Client;
-use quorate_core::wire::client::Status;
 use quorate_harness::proxy::Way;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_protocol::wire::client::Status;
 
 mod memory;
 

@@ -4,11 +4,11 @@
 
 use quorate_actors::peer::handshake::{nonce, prove};
 use quorate_actors::view::levels::{HEADER, LEVEL};
-use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wire::peer::{
     Handshake, PROTOCOL_VERSION, PeerHello, Prover, RAFT_PATH, decode_handshake, encode_handshake,
 };
 use quorate_harness::free_addresses;
+use quorate_protocol::types::{ClusterId, NodeId};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;

@@ -7,10 +7,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
-use quorate_core::wire::client::{Append, Consistency, ErrorCode, Get, Op, Put, Success};
 use quorate_harness::bare::Socket;
 use quorate_harness::disk::Shim;
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for};
+use quorate_protocol::wire::client::{Append, Consistency, ErrorCode, Get, Op, Put, Success};
 use tokio_tungstenite::tungstenite::Message;
 
 mod guests;
@@ -125,7 +125,7 @@ async fn requests_before_a_malformed_one_are_answered() {
     let cluster = Cluster::start(quorate(), 1, "");
     let (mut socket, _) = at_leader(&cluster, &[1]).await;
     let mut frame = bytes::BytesMut::new();
-    quorate_core::wire::client::encode_request(&mut frame, 1, &append("key", "kept"), 0);
+    quorate_protocol::wire::client::encode_request(&mut frame, 1, &append("key", "kept"), 0);
     frame.extend_from_slice(&[0xc1]);
     socket.inner.send(Message::binary(frame.freeze())).await.unwrap();
     assert!(socket.reply(1).await.is_ok());

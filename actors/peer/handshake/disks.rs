@@ -1,8 +1,8 @@
 //! Checks that a member still has the disk that it had on first contact.
 
-use quorate_core::store::Incarnations;
-use quorate_core::types::{Index, Membership, NodeId};
 use quorate_core::wire::peer::{PeerHello, Refused, RefusedWhy};
+use quorate_protocol::store::Incarnations;
+use quorate_protocol::types::{Index, Membership, NodeId};
 
 use super::refused;
 use crate::runtime::fatal::{exit, fatal};

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use hmac::{Hmac, Mac};
-use quorate_core::types::{Index, NodeId};
 use quorate_core::wire::peer::{
     Challenge, PROTOCOL_VERSION, PeerHello, Prover, Refused, RefusedWhy, transcript,
 };
 use quorate_net::tls::CertificateDer;
 use quorate_net::tls::certificate::judge_peer;
+use quorate_protocol::types::{Index, NodeId};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::raft;
-use quorate_core::store::Incarnations;
-use quorate_core::types::{ClusterId, Membership};
+use quorate_protocol::store::Incarnations;
+use quorate_protocol::types::{ClusterId, Membership};
+use quorate_raft as raft;
 
 use super::*;
 use crate::view::Standing;
@@ -46,7 +46,7 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         secrets: crate::peer::secrets::Secrets::new(secret.map(<[u8]>::to_vec), None),
         step_aside: true,
         raft: raft::Config::new(NodeId(id), 1),
-        limits: quorate_core::wire::client::Limits::default(),
+        limits: quorate_protocol::wire::client::Limits::default(),
         queues: crate::settings::Queues::default(),
         web: crate::settings::Web::default(),
         metrics: true,
@@ -97,7 +97,7 @@ fn a_disk_is_known_from_the_first_meeting_on_and_another_is_refused() {
 #[test]
 fn a_removed_node_is_refused_and_an_unknown_node_is_accepted() {
     let mut memory = Memory::default();
-    let member = quorate_core::types::Member::voter(NodeId(2), "p", "c");
+    let member = quorate_protocol::types::Member::voter(NodeId(2), "p", "c");
     let membership = Membership { removed: vec![NodeId(3)], ..Membership::of(vec![member]) };
     let mut why = |committed, node| {
         let judged = judge_member(&mut memory, standing(committed), &membership, disk(node, 5, 0));
@@ -129,7 +129,7 @@ fn disk(node: u64, incarnation: u64, added: u64) -> Disk {
 fn the_disk_from_before_a_member_was_added_again_does_not_pass_for_its_new_one() {
     // This node has seen neither disk before.
     let mut memory = Memory::default();
-    let mut member = quorate_core::types::Member::voter(NodeId(2), "p", "c");
+    let mut member = quorate_protocol::types::Member::voter(NodeId(2), "p", "c");
     member.added = Index(57);
     let membership = Membership::of(vec![member]);
     let mut why = |disk| {
@@ -148,7 +148,7 @@ fn the_disk_from_before_a_member_was_added_again_does_not_pass_for_its_new_one()
 #[test]
 fn only_the_leader_refuses_a_disk_because_of_an_uncommitted_entry() {
     let mut memory = Memory::default();
-    let mut member = quorate_core::types::Member::voter(NodeId(2), "p", "c");
+    let mut member = quorate_protocol::types::Member::voter(NodeId(2), "p", "c");
     member.added = Index(57);
     let membership = Membership::of(vec![member]);
     let mut why = |committed, leads, disk| {
@@ -164,7 +164,7 @@ fn only_the_leader_refuses_a_disk_because_of_an_uncommitted_entry() {
 #[test]
 fn a_lagging_node_accepts_a_replaced_member_but_not_a_wiped_disk() {
     let mut memory = Memory::default();
-    let member = quorate_core::types::Member::voter(NodeId(2), "p", "c");
+    let member = quorate_protocol::types::Member::voter(NodeId(2), "p", "c");
     let membership = Membership::of(vec![member]);
     let mut why = |disk| {
         let judged = judge_member(&mut memory, standing(true), &membership, disk);

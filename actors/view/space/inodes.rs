@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use quorate_core::store::Inodes;
+use quorate_protocol::store::Inodes;
 
 /// A tenth of all inodes is kept free, within these bounds. A node needs a file for each log
 /// segment and for each 16 MiB of large values, so the upper bound is enough for gigabytes.

@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_core::capacity::Capacity;
-use quorate_core::kv::ValueStore;
-use quorate_core::store::FreeSpace;
+use quorate_protocol::store::FreeSpace;
+use quorate_state::kv::ValueStore;
 
 use super::View;
 use crate::runtime::tasks;
@@ -27,7 +27,7 @@ use inodes::InodeGauge;
 pub(crate) use memory::MemoryGauge;
 
 /// The alarm in `status` of a node that refuses writes for lack of space.
-pub use quorate_core::wire::client::LOW_SPACE;
+pub use quorate_protocol::wire::client::LOW_SPACE;
 
 /// The latest measurement of free space, and the alarm's state.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 use std::io;
 
-use quorate_core::store::Inodes;
+use quorate_protocol::store::Inodes;
 
 use super::*;
 
@@ -17,7 +17,7 @@ impl FreeSpace for Nowhere {
 }
 
 fn gauge(least: u64) -> Space {
-    Space::new(Box::new(Nowhere), Arc::new(quorate_core::kv::MemoryFiles::default()), least)
+    Space::new(Box::new(Nowhere), Arc::new(quorate_state::kv::MemoryFiles::default()), least)
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_core::health::explained;
-use quorate_core::wire::client::{QUOTA_REACHED, Status};
+use quorate_protocol::wire::client::{QUOTA_REACHED, Status};
 use serde::{Deserialize, Serialize};
 
 use super::View;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
-use quorate_core::wire::client::{Mode, Role};
+use quorate_protocol::wire::client::{Mode, Role};
 
 use super::Escapes;
 use crate::cli::args::values::milliseconds;

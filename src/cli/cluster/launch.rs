@@ -5,8 +5,8 @@ use std::io::Write;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::Status;
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::Status;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::{Child, Command};

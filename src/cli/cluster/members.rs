@@ -9,8 +9,8 @@ use comfy_table::{Table, presets::NOTHING};
 use quorate_client::{Addresses, Client, Error, Failure, Leader, Safety};
 use quorate_core::health::{Condition, Health, Verdict, quorum};
 use quorate_core::replica::refusals::is_change_refusal;
-use quorate_core::types::{ChangeRefusal, NodeId};
-use quorate_core::wire::client::{Admin, MemberInfo, Op};
+use quorate_protocol::types::{ChangeRefusal, NodeId};
+use quorate_protocol::wire::client::{Admin, MemberInfo, Op};
 use serde_json::json;
 use ureq::http::Method;
 

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate_client::{Client, Error, Limits, Pending};
-use quorate_core::kv::copy::CopyOp;
-use quorate_core::wire::client::{Get, Op, Put, Success};
 use quorate_etcd::Code;
+use quorate_protocol::wire::client::{Get, Op, Put, Success};
+use quorate_state::kv::copy::CopyOp;
 use serde_json::{Value, json};
 
 use crate::cli::args::{CellArgs, Common, ImportArgs, VerifyArgs};

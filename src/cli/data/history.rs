@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 
 use quorate_client::{Error, Event, Watch, Watched};
-use quorate_core::wire::client::{Get, Op, Resolved, Success};
+use quorate_protocol::wire::client::{Get, Op, Resolved, Success};
 use serde::Deserialize;
 use serde_json::json;
 

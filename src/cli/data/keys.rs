@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use quorate_client::Client;
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     Append, CompareAndSwap, Consistency, Delete, Expect, Get, Increment, KeyValue, Op, Put, Success,
 };
 use serde_json::{Value, json};

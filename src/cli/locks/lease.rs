@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::{Client, Error};
-use quorate_core::wire::client::{ErrorCode, Lease, LeaseOp, Op, Success};
+use quorate_protocol::wire::client::{ErrorCode, Lease, LeaseOp, Op, Success};
 use serde_json::{Value, json};
 
 use super::holders::{Holders, address, text};

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use quorate_client::Security;
-use quorate_core::types::NodeId;
 use quorate_net::tls::pem::{self, Content};
 use quorate_net::tls::{self, Files, Keyring, Pair, Role};
+use quorate_protocol::types::NodeId;
 use ureq::tls::{ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem};
 
 use crate::cli::args::{AuthCommand, Command, Common, Trust};

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, exit};

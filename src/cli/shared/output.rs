@@ -6,8 +6,8 @@ use std::io::{self, IsTerminal, Write};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use comfy_table::{Table, presets::NOTHING};
-use quorate_core::wire::client::{ErrorCode, KeyValue, Leader, Success};
 use quorate_net::secrets::redact;
+use quorate_protocol::wire::client::{ErrorCode, KeyValue, Leader, Success};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::{Map, Value, json};
 

@@ -2,10 +2,10 @@
 
 use super::call::Verdict;
 use super::{Call, Close, Finished, Forwarder, Opening, PAUSE};
-use crate::kv::Command;
-use crate::types::{Index, Moment, Position, Term};
-use crate::wire::client::{ErrorCode, Failure};
 use crate::wire::forward::Answer;
+use quorate_protocol::types::{Index, Moment, Position, Term};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_state::kv::Command;
 
 impl<W> Forwarder<W> {
     /// Handles the answer to one attempt. `remote` is the term of the node that answered, or `None`

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::kv::{Command, ReadOp, WriteOp};
-use crate::raft::Inability;
-use crate::types::Moment;
-use crate::wire::client::{Admin, ErrorCode, Failure};
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{Admin, ErrorCode, Failure};
+use quorate_raft::Inability;
+use quorate_state::kv::{Command, ReadOp, WriteOp};
 
 /// How long a call is tried, unless writes are slow.
 pub const TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::TIMEOUT;
-use crate::kv::Command;
-use crate::types::{Entry, Moment, Payload};
-use crate::wire::client::OpResult;
+use quorate_protocol::types::{Entry, Moment, Payload};
+use quorate_protocol::wire::client::OpResult;
+use quorate_state::kv::Command;
 
 /// The most bytes of commands that are remembered.
 const MOST_BYTES: usize = 16 << 20;
@@ -81,9 +81,9 @@ fn may_answer_early(command: &Command) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::WriteOp;
-    use crate::types::{Index, Term};
-    use crate::wire::client::{AccessOp, ErrorCode, Failure, Success};
+    use quorate_protocol::types::{Index, Term};
+    use quorate_protocol::wire::client::{AccessOp, ErrorCode, Failure, Success};
+    use quorate_state::kv::WriteOp;
 
     fn is_answered(session: u64, op: WriteOp, result: &OpResult, at: Moment) -> bool {
         let command = Command::Write { session, id: 1, acked: 0, value_bytes: 9, op }.encode();

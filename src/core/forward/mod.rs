@@ -26,11 +26,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::kv::{ReadOp, WriteOp};
-use crate::raft::{Inability, Status};
-use crate::types::{Index, Moment, NodeId, Position, Term};
-use crate::wire::client::{ErrorCode, Failure, OpResult};
 use crate::wire::forward::Request;
+use quorate_protocol::types::{Index, Moment, NodeId, Position, Term};
+use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult};
+use quorate_raft::{Inability, Status};
+use quorate_state::kv::{ReadOp, WriteOp};
 
 mod answers;
 mod call;
@@ -111,7 +111,7 @@ pub struct Effects<W> {
     pub requests: Vec<(u64, Request)>,
     /// Linearizable reads to make on this node.
     pub reads: Vec<(u64, ReadOp)>,
-    /// Pass this to Raft as [`Input::Committed`](crate::raft::Input::Committed), and call
+    /// Pass this to Raft as [`Input::Committed`](quorate_raft::Input::Committed), and call
     /// [`Forwarder::applied`] once its index is applied.
     pub committed: Option<Position>,
     /// Answers to hand to the clients.

@@ -5,9 +5,9 @@ use std::time::Duration;
 use bytes::BytesMut;
 
 use super::{Call, Close, Config, Forwarder, Opening};
-use crate::kv::Command;
-use crate::types::Moment;
 use crate::wire::forward::Request;
+use quorate_protocol::types::Moment;
+use quorate_state::kv::Command;
 
 impl<W> Forwarder<W> {
     /// Sends a call if that is possible now. Otherwise it stays due.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::types::Moment;
+use quorate_protocol::types::Moment;
 
 /// An unused session is closed after this time, which also frees its last cached replies.
 const IDLE: Duration = Duration::from_secs(5);

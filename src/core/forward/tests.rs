@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::kv::{Command, WriteOp};
-use crate::wire::client::{Admin, Success};
 use crate::wire::forward::{Answer, Decoder, Encoder};
+use quorate_protocol::wire::client::{Admin, Success};
+use quorate_state::kv::{Command, WriteOp};
 
 fn forwarder() -> Forwarder<u64> {
     Forwarder::new(Config {

@@ -17,8 +17,8 @@ use std::fmt::Debug;
 use std::io;
 use std::time::Duration;
 
-use crate::raft::{Boot, Message};
-use crate::types::{Entry, Index, Moment, NodeId, Payload, Term};
+use quorate_protocol::types::{Entry, Index, Moment, NodeId, Payload, Term};
+use quorate_raft::{Boot, Message};
 
 #[cfg(test)]
 mod tests;

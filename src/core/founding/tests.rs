@@ -1,8 +1,8 @@
 //! Tests of each founding rule, and a seeded model of machines with different member lists.
 
 use super::*;
-use crate::raft::Random;
-use crate::types::Position;
+use quorate_protocol::types::Position;
+use quorate_raft::Random;
 
 const WAIT_SECONDS: u64 = 60;
 const MACHINES: u64 = 5;

@@ -8,8 +8,8 @@
 //! 1. It holds the write, and proposes an advance of the cluster's clock.
 //! 2. Once that entry is applied, every attempt that reached any leader's log before the write
 //!    arrived has either been applied or never will be. The state machine then [looks the write
-//!    up](crate::kv::StateMachine::first_reply).
-//! 3. A write that its session does not know is checked again, by [its growth](crate::kv::Growth),
+//!    up](quorate_state::kv::StateMachine::first_reply).
+//! 3. A write that its session does not know is checked again, by [its growth](quorate_state::kv::Growth),
 //!    and is proposed or refused.
 //!
 //! Writes that arrive close together share a round, so refused writes cannot fill the log. Later
@@ -18,7 +18,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::types::{Moment, Ticket};
+use quorate_protocol::types::{Moment, Ticket};
 
 /// The shortest time between two clock advances for held writes. Each advance costs a sync on a
 /// disk that may be nearly full.

@@ -4,8 +4,8 @@
 //! such a key would block its line forever. The rule is not checked when an entry is applied: old
 //! entries must replay with their old result, and replicas of different versions must agree.
 
-use crate::kv::{Step, WriteOp};
-use crate::wire::client::{ErrorCode, Expect, Failure, is_line_key};
+use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, is_line_key};
+use quorate_state::kv::{Step, WriteOp};
 
 /// Refuses a write that could leave a key of a line without a lease, in any branch at any depth.
 pub(super) fn require_leases(op: &WriteOp) -> Result<(), Failure> {

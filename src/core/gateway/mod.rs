@@ -24,10 +24,10 @@ mod routes;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use crate::wire::client::is_line_key;
 pub use admission::{
     Admission, MAX_NESTING, Rule, Upgrade, VALUE_MARGIN_BYTES, check_forwarded, check_proposal,
     check_size, is_lack_of_space_or_level,
 };
 pub use doubts::Doubts;
+pub use quorate_protocol::wire::client::is_line_key;
 pub use routes::{Freshness, ReadRoute, RenewalCheck, Way, WriteRoute, may_gain_rights};

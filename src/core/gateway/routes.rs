@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use crate::levels::V0_3;
-use crate::raft::{RoleKind, Status};
-use crate::types::Moment;
-use crate::wire::client::rights::Rights;
-use crate::wire::client::{Admin, Consistency};
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::rights::Rights;
+use quorate_protocol::wire::client::{Admin, Consistency};
+use quorate_raft::{RoleKind, Status};
 
 /// How a request reaches a node. `tests/gateway` tests every rule with each of these ways.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

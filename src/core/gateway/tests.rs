@@ -3,11 +3,13 @@
 use bytes::{Bytes, BytesMut};
 
 use super::*;
-use crate::kv::{Command, Step, Transaction, WriteOp};
-use crate::raft::{Boot, Config, Node, Status};
-use crate::types::{Member, Membership, Moment, NodeId};
-use crate::wire::client::rights::Rights;
-use crate::wire::client::{AccessOp, Consistency, ErrorCode, Failure, Grant, Limits, Role};
+use quorate_protocol::types::{Member, Membership, Moment, NodeId};
+use quorate_protocol::wire::client::rights::Rights;
+use quorate_protocol::wire::client::{
+    AccessOp, Consistency, ErrorCode, Failure, Grant, Limits, Role,
+};
+use quorate_raft::{Boot, Config, Node, Status};
+use quorate_state::kv::{Command, Step, Transaction, WriteOp};
 
 const NOW: Moment = Moment(3_600_000_000);
 
@@ -98,7 +100,9 @@ fn a_leader_takes_neither_its_own_kinds_of_command_nor_unknown_ones_from_another
 
 #[test]
 fn the_deepest_write_that_passes_the_check_can_be_decoded() {
-    let scan = Step::WholeScan(crate::kv::Scan::from(&crate::wire::client::Range::of("a".into())));
+    let scan = Step::WholeScan(quorate_state::kv::Scan::from(
+        &quorate_protocol::wire::client::Range::of("a".into()),
+    ));
     let innermost = Transaction { success: vec![scan], ..Transaction::default() };
     let deepest =
         (1..MAX_NESTING).fold(WriteOp::Transaction(Box::new(innermost)), |op, _| nested(op));

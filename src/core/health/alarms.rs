@@ -7,14 +7,14 @@ use std::time::Duration;
 use super::findings::{Findings, SLOW_ALARM};
 use super::{differing_clocks, election_timeout, names, too_far};
 use crate::capacity::in_words;
-use crate::raft;
 use crate::space::way_out;
-use crate::types::{Moment, NodeId};
-use crate::wire::client::{
+use quorate_protocol::types::{Moment, NodeId};
+use quorate_protocol::wire::client::{
     ARCHIVE_LAGS, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER,
     DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE, LOW_MEMORY, LOW_SPACE, NOT_MEMBERS,
     QUOTA_REACHED, SLOW_DISK, Status, VALUES_DAMAGED,
 };
+use quorate_raft as raft;
 
 /// After this many seconds without a report, `quorate migrate` counts as silent. It reports every
 /// second, by its own clock.
@@ -316,7 +316,7 @@ fn slow_link(report: &Status) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::client::ALARMS;
+    use quorate_protocol::wire::client::ALARMS;
 
     #[test]
     fn the_table_has_the_alarms_of_the_protocol() {

@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::Index;
-use crate::wire::client::ArchiveStatus;
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::ArchiveStatus;
 
 /// The most archives that a node knows. Beyond that, it drops the least recently reported one.
 const MOST: usize = 8;

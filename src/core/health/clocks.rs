@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::names;
-use crate::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 /// Clocks may differ by this many milliseconds.
 pub const TOLERANCE_MS: i64 = 1_000;

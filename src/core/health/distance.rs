@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 /// A warning with advice, if the round trip to the voter `peer` is too long for the timeout.
 ///

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Archives, Offset};
-use crate::raft::Trouble;
-use crate::types::{Moment, NodeId};
+use quorate_protocol::types::{Moment, NodeId};
+use quorate_raft::Trouble;
 
 /// A disk is slow after this many slow syncs in a row, which took this long together.
 const SLOW_RUN: (u32, Duration) = (5, Duration::from_secs(2));

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::types::NodeId;
-use crate::wire::client::{
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{
     DIRECTORY_LOST, DISK_HANGS, LACKS_STATE, MemberInfo, PeerStatus, Status,
 };
 
@@ -27,12 +27,12 @@ mod stopping;
 mod tests;
 mod words;
 
-pub use crate::raft::longest_lag;
 pub use alarms::{Signs, alarms, disables_node, explained};
 pub use archives::{ArchiveReport, Archives};
 pub use clocks::{Offset, Offsets, TOLERANCE_MS, differing_clocks, widest_difference};
 pub use distance::too_far;
 pub use findings::Findings;
+pub use quorate_raft::longest_lag;
 pub use report::{member_rows, report};
 pub use words::names;
 

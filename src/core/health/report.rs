@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::raft::{self, Follower, RoleKind};
-use crate::types::{Membership, Moment};
-use crate::wire::client::{
+use quorate_protocol::types::{Membership, Moment};
+use quorate_protocol::wire::client::{
     DISK_HANGS, LACKS_STATE, Leader, MemberInfo, PeerStatus, Status, Successor,
 };
+use quorate_raft::{self as raft, Follower, RoleKind};
 
 /// The fields of `status` that Raft knows. The others have their defaults.
 #[must_use]

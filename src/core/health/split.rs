@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 
 use super::{Sides, known_leader, leads, names};
-use crate::types::NodeId;
-use crate::wire::client::{Conflict, Status};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{Conflict, Status};
 
 const KEEP_ALL: &str = "The two do not share their writes. Keep every data directory, and check \
     the addresses. Stop the nodes that do not belong; quorate recover reads their data, and \

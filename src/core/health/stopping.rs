@@ -2,8 +2,8 @@
 //! to start again.
 
 use super::{Condition, Health, MemberHealth, Sides, Verdict, best_informed};
-use crate::types::NodeId;
-use crate::wire::client::{CANNOT_RECONNECT, CANNOT_RESTART, LOW_SPACE, Status};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{CANNOT_RECONNECT, CANNOT_RESTART, LOW_SPACE, Status};
 
 impl Health {
     /// Why member `id` must not be stopped now, or `None` if that is safe. `reports` are those

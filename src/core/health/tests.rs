@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::types::{Member, MemberRole, Membership};
-use crate::wire::client::{Conflict, LOW_SPACE, Leader};
+use quorate_protocol::types::{Member, MemberRole, Membership};
+use quorate_protocol::wire::client::{Conflict, LOW_SPACE, Leader};
 
 fn voters(count: u64) -> Membership {
     Membership::of((1..=count).map(|id| Member::voter(NodeId(id), "", "")).collect())

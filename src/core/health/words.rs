@@ -1,7 +1,7 @@
 //! Describes health in text, for both the commands and the web UI.
 
 use super::{Condition, Health, Verdict};
-use crate::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 impl Health {
     /// A summary such as `2 of 3 voters up, may lose 0`.

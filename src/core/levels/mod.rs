@@ -22,10 +22,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::kv::Command;
-use crate::raft::Status;
-use crate::types::{Index, Membership, NodeId, StoreId};
-use crate::wire::client::{ErrorCode, Failure, MemberLevel};
+use quorate_protocol::types::{Index, Membership, NodeId, StoreId};
+use quorate_protocol::wire::client::{ErrorCode, Failure, MemberLevel};
+use quorate_raft::Status;
+use quorate_state::kv::Command;
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 use super::*;
-use crate::kv::WriteOp;
-use crate::types::{Member, StoreId};
-use crate::wire::client::{Op, Put, Transaction};
+use quorate_protocol::types::{Member, StoreId};
+use quorate_protocol::wire::client::{Op, Put, Transaction};
+use quorate_state::kv::WriteOp;
 
 fn members() -> Membership {
     let member = |id| Member::voter(NodeId(id), String::new(), String::new());

@@ -22,8 +22,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::raft::Refusal;
-use crate::types::Moment;
+use quorate_protocol::types::Moment;
+use quorate_raft::Refusal;
 
 /// How long a write that is not resent blocks later ones. This exceeds both a client's pause
 /// between retries and the time that it waits for a silent node.

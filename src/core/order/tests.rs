@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 const FULL: Refusal = Refusal::Overloaded;
 

@@ -8,8 +8,8 @@ use super::entries::OwnEntries;
 use super::tickets::Waiting;
 use super::{Applied, Host, Proposal};
 use crate::gateway::Doubts;
-use crate::kv::{Command, Pacemaker, Timed};
-use crate::types::Moment;
+use quorate_protocol::types::Moment;
+use quorate_state::kv::{Command, Pacemaker, Timed};
 
 /// The most leases that one advance renews. Others wait for the next one.
 const MOST_RENEWED: usize = 20_000;

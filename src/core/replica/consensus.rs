@@ -9,10 +9,10 @@ use bytes::Bytes;
 
 use super::tickets::{Tickets, Waiting};
 use super::{Apply, Effects, Host, Observation, Outcome, Proposal, Shared};
-use crate::kv::Command;
-use crate::raft::{self, Input, Node, Persist, Refusal};
-use crate::types::{Moment, Ticket};
-use crate::wire::client::Failure;
+use quorate_protocol::types::{Moment, Ticket};
+use quorate_protocol::wire::client::Failure;
+use quorate_raft::{self as raft, Input, Node, Persist, Refusal};
+use quorate_state::kv::Command;
 
 /// Raft, and what the other parts of a replica need to feed it.
 pub(super) struct Consensus<H: Host> {

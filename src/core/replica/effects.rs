@@ -5,11 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Host;
-use crate::kv::{Growth, StateMachine, Timed};
 use crate::order::Place;
-use crate::raft::{self, Fetch, Install, Message, Note, Persist};
-use crate::types::{Change, Entry, Index, Member, MemberRole, Membership, NodeId, Position};
-use crate::wire::client::{Admin, Failure, OpResult, Success};
+use quorate_protocol::types::{
+    Change, Entry, Index, Member, MemberRole, Membership, NodeId, Position,
+};
+use quorate_protocol::wire::client::{Admin, Failure, OpResult, Success};
+use quorate_raft::{self as raft, Fetch, Install, Message, Note, Persist};
+use quorate_state::kv::{Growth, StateMachine, Timed};
 
 /// A command, with the handle that receives its result.
 pub struct Proposal<R> {

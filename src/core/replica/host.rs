@@ -1,8 +1,8 @@
 //! What a replica needs to know of the process that runs it.
 
 use super::{Conditions, Proposal};
-use crate::raft::{self, Persist, Status};
-use crate::wire::client::Failure;
+use quorate_protocol::wire::client::Failure;
+use quorate_raft::{self as raft, Persist, Status};
 
 /// The handles of a process's requests, and its measurements. A host makes no decision.
 pub trait Host: Sized {
@@ -25,7 +25,7 @@ pub trait Host: Sized {
     /// Microseconds since 1970 by this machine's clock.
     fn unix_us(&self) -> u64;
 
-    /// A random number for the store; see [`drawn`](crate::kv::drawn).
+    /// A random number for the store; see [`drawn`](quorate_state::kv::drawn).
     fn draw(&mut self) -> u64;
 
     /// Why writes that add data are refused, if the disk is low on space.

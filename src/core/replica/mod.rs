@@ -17,10 +17,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::kv::Growth;
-use crate::raft::{self, Node};
-use crate::types::{Index, Moment};
-use crate::wire::client::{ErrorCode, Failure, Success};
+use quorate_protocol::types::{Index, Moment};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
+use quorate_raft::{self as raft, Node};
+use quorate_state::kv::Growth;
 
 mod admission;
 mod advances;

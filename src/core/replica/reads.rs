@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use super::{Lookup, Outcome, Proposal, Shared};
 use crate::floor::PATIENCE;
-use crate::kv::{ReadOp, StateMachine};
-use crate::types::{Index, Moment};
+use quorate_protocol::types::{Index, Moment};
+use quorate_state::kv::{ReadOp, StateMachine};
 
 /// What decides when a question may be answered.
 pub trait Asked {

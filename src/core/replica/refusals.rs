@@ -1,8 +1,8 @@
 //! The error messages for refused requests.
 
-use crate::raft::Refusal;
-use crate::types::{ChangeRefusal, NodeId};
-use crate::wire::client::{ErrorCode, Failure};
+use quorate_protocol::types::{ChangeRefusal, NodeId};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_raft::Refusal;
 
 /// Converts a refusal of Raft on node `own` into an error for the client.
 pub(super) fn of_raft(refusal: Refusal, own: NodeId) -> Failure {

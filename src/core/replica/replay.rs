@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::Applied;
-use crate::types::{Index, Moment};
+use quorate_protocol::types::{Index, Moment};
 
 /// The assumed time to apply one entry. It converts the entry limit to a time limit.
 const ENTRY_TIME: Duration = Duration::from_micros(20);

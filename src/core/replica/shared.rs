@@ -11,13 +11,13 @@ use super::refusals;
 use crate::capacity::Capacities;
 use crate::floor::Floor;
 use crate::gateway::{Freshness, Upgrade};
-use crate::kv::copy::CopyState;
-use crate::kv::{Reach, ReadOp, Retention, StateMachine, Summary, WriteOp};
 use crate::levels::{Levels, V0_4};
-use crate::raft::{Refusal, RoleKind, Status};
 use crate::space::Full;
-use crate::types::{Index, Moment, NodeId, StoreId};
-use crate::wire::client::{ErrorCode, Failure, Leader};
+use quorate_protocol::types::{Index, Moment, NodeId, StoreId};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Leader};
+use quorate_raft::{Refusal, RoleKind, Status};
+use quorate_state::kv::copy::CopyState;
+use quorate_state::kv::{Reach, ReadOp, Retention, StateMachine, Summary, WriteOp};
 
 /// How far the state has got. It changes before any reader sees the new state.
 #[derive(Clone, Copy, Debug)]

@@ -3,10 +3,10 @@
 use super::*;
 use crate::capacity::{Capacities, Capacity, Policy};
 use crate::floor::{Floor, PATIENCE};
-use crate::kv::{Command, DEFAULT_CLOCK_INTERVAL, ReadOp, StateMachine, WriteOp};
 use crate::levels::Levels;
-use crate::raft::Boot;
-use crate::types::{Entry, Member, Membership, NodeId, Payload, Position, Term};
+use quorate_protocol::types::{Entry, Member, Membership, NodeId, Payload, Position, Term};
+use quorate_raft::Boot;
+use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, ReadOp, StateMachine, WriteOp};
 
 struct Plain;
 
@@ -28,7 +28,7 @@ impl Host for Plain {
         1 << 50
     }
     fn draw(&mut self) -> u64 {
-        crate::kv::drawn(7)
+        quorate_state::kv::drawn(7)
     }
     fn disk_shortage(&self) -> Option<String> {
         None

@@ -9,9 +9,9 @@ use hashbrown::HashTable;
 
 use super::{Host, Proposal, refusals};
 use crate::order::{Order, Place};
-use crate::raft::Refusal;
-use crate::types::{Moment, Ticket, WriteId};
-use crate::wire::client::{ErrorCode, Failure};
+use quorate_protocol::types::{Moment, Ticket, WriteId};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_raft::Refusal;
 
 /// What waits under a ticket.
 pub(super) enum Waiting<H: Host> {

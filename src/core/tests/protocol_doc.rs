@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{
     Append, Compare, CompareAndSwap, Consistency, Decoded, Delete, DeleteRange, ErrorCode, Event,
     EventKind, Events, Expect, Failure, Get, Hello, Increment, KeyRange, KeyValue, Leader, Limits,
     Op, Put, Range, Relation, Replies, Request, Requests, Status, Success, Target, Transaction,

@@ -8,8 +8,8 @@ use std::fmt::Write;
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::types::{NodeId, StoreId};
-use quorate_core::wire::client::{
+use quorate_protocol::types::{NodeId, StoreId};
+use quorate_protocol::wire::client::{
     Append, Compare, CompareAndSwap, Consistency, Delete, DeleteRange, ErrorCode, Event, EventKind,
     Events, Expect, Failure, Get, Hello, Increment, KeyRange, KeyValue, Leader, LeaseOp, Limits,
     Op, Put, Range, Relation, Success, Target, Transaction, Watch, WatchOp, Watched, Welcome,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::types::NodeId;
-use crate::wire::client::Relay;
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::Relay;
 
 /// How long a `hello` may wait for an election or for the connection to the leader.
 const LONGEST_WAIT: Duration = Duration::from_millis(1_500);

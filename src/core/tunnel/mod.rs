@@ -16,9 +16,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::forward::{Finished, Route, TIMEOUT};
-use crate::types::{Index, Moment, Position, Term};
-use crate::wire::client::{ErrorCode, Failure};
 use crate::wire::forward::{Answer, Request};
+use quorate_protocol::types::{Index, Moment, Position, Term};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 mod admission;
 mod signs;
@@ -156,7 +156,7 @@ impl<W> Tunnels<W> {
     }
 
     /// Whether the tunnel should be given up, because nothing finishes or this node lags. A [write
-    /// delay](crate::raft::Status::write_delay) extends the limits, because writes would be just as
+    /// delay](quorate_raft::Status::write_delay) extends the limits, because writes would be just as
     /// slow at another node.
     #[must_use]
     pub fn is_stuck(&self, now: Moment, write_delay: Duration) -> bool {

@@ -2,8 +2,8 @@ use bytes::Bytes;
 
 use super::*;
 use crate::order::Place;
-use crate::types::NodeId;
-use crate::wire::client::{Relay, Success};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{Relay, Success};
 
 const NOW: Moment = Moment(0);
 const ROUTE: Route = Route { leader: NodeId(1), term: Term(2), connection: 1 };

@@ -10,10 +10,10 @@
 use std::fmt;
 
 use crate::floor::{Applied, Source};
-use crate::kv::StateMachine;
-use crate::store::StoreError;
-use crate::types::{Index, NodeId, Position};
 use crate::wal::Recovered;
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{Index, NodeId, Position};
+use quorate_state::kv::StateMachine;
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! One test for each way in which the files can agree or disagree.
 
 use super::*;
-use crate::types::{Entry, Payload, Term};
+use quorate_protocol::types::{Entry, Payload, Term};
 
 fn at(index: u64, term: u64) -> Position {
     Position { index: Index(index), term: Term(term) }

@@ -4,8 +4,10 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::Identity;
-use crate::store::StoreError;
-use crate::types::{ClusterId, Entry, HardState, Index, NodeId, Payload, Position, Term};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{
+    ClusterId, Entry, HardState, Index, NodeId, Payload, Position, Term,
+};
 
 /// The directory of the segments.
 pub(super) const DIR: &str = "log";

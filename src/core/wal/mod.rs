@@ -68,7 +68,9 @@ mod terms;
 mod tests;
 mod write;
 
-use crate::types::{ClusterId, Entry, HardState, Index, NodeId, Position, Settled, Term, Unloaded};
+use quorate_protocol::types::{
+    ClusterId, Entry, HardState, Index, NodeId, Position, Settled, Term, Unloaded,
+};
 
 pub use format::{decode_entry, encode_entry};
 pub use recover::{Scan, recover as scan};
@@ -159,7 +161,7 @@ impl Recovered {
 pub fn inspect(
     fs: &dyn crate::fs::Fs,
     options: &Options,
-) -> Result<Recovered, crate::store::StoreError> {
+) -> Result<Recovered, quorate_protocol::store::StoreError> {
     recover::recover(fs, options, Keep::ALL).map(|found| found.recovered)
 }
 

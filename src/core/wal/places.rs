@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::format::HEADER;
-use crate::types::Index;
+use quorate_protocol::types::Index;
 
 /// The approximate number of offsets per segment at which reading can start.
 const PLACES: u64 = 256;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::format::{self, LogRecord, RECORD, io};
 use crate::fs::{File, Fs};
-use crate::store::StoreError;
+use quorate_protocol::store::StoreError;
 
 /// An open file, and the part of it that was read last.
 pub(super) struct Reader {

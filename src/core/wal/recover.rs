@@ -9,8 +9,8 @@ use super::places::Places;
 use super::reader::Reader;
 use super::{Keep, Options, Recovered, Replay, Replayed, Terms, TornTail};
 use crate::fs::Fs;
-use crate::store::StoreError;
-use crate::types::{HardState, Index, Position};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{HardState, Index, Position};
 
 /// The contents of the segments, and the position at which writing resumes.
 pub struct Scan {

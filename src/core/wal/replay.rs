@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use super::Terms;
-use crate::kv::newest_access;
-use crate::types::{Entry, Index, Position, Settled, Unloaded};
+use quorate_protocol::types::{Entry, Index, Position, Settled, Unloaded};
+use quorate_state::kv::newest_access;
 
 /// Which entries a start keeps in memory. The others are checked, too, and stay on disk.
 #[derive(Clone, Copy, Debug, Default)]

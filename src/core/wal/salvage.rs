@@ -7,8 +7,8 @@ use super::Identity;
 use super::format::{self, HEADER, Header, Kind, LogRecord, RECORD, io};
 use super::reader::Reader;
 use crate::fs::Fs;
-use crate::store::StoreError;
-use crate::types::{Entry, Index, Position};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{Entry, Index, Position};
 
 /// Entries that may have gaps between them. Add the records in the order in which they were written.
 #[derive(Clone, Debug, Default)]

@@ -6,8 +6,8 @@ use super::Options;
 use super::format::{self, HEADER, Header, Kind, RECORD, encode_record, io, record_size};
 use super::recover::{Extent, Tail, checksum_of_header};
 use crate::fs::{File, Fs};
-use crate::store::StoreError;
-use crate::types::{Index, Position};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{Index, Position};
 
 /// The active segment.
 pub(super) struct Segment {

@@ -1,6 +1,6 @@
 //! The bounds of a log and the terms of its entries, without the entries themselves.
 
-use crate::types::{Index, Position};
+use quorate_protocol::types::{Index, Position};
 
 /// The positions of a log's entries. Terms rarely change, so only the changes are stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,10 +7,10 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::pack;
-use super::scan::{Reader, Token};
-use crate::raft::Message;
-use crate::types::{Entry, Index, Payload, Position, Term};
+use quorate_protocol::types::{Entry, Index, Payload, Position, Term};
+use quorate_protocol::wire::pack;
+use quorate_protocol::wire::scan::{Reader, Token};
+use quorate_raft::Message;
 
 /// Encodes an AppendEntries without membership entries. Returns false for any other message.
 pub(super) fn write(out: &mut BytesMut, message: &Message) -> bool {

@@ -8,12 +8,14 @@ use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::client::{Admin, ErrorCode, Failure, MemberInfo, OpResult, Resolved, Success};
 use super::peer::{only, seal_value};
-use super::whole::whole;
-use crate::kv::{decode_reply, encode_reply};
 use crate::order::Place;
-use crate::types::{Index, NodeId, Term};
+use quorate_protocol::types::{Index, NodeId, Term};
+use quorate_protocol::wire::client::{
+    Admin, ErrorCode, Failure, MemberInfo, OpResult, Resolved, Success,
+};
+use quorate_protocol::wire::whole::whole;
+use quorate_state::kv::{decode_reply, encode_reply};
 
 /// The path for forwarded calls, on a node's peer address.
 pub const FORWARD_PATH: &str = "/v1/forward";

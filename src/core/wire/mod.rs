@@ -1,7 +1,4 @@
-//! The MessagePack protocols: between clients and nodes ([`client`]), and among nodes ([`peer`]).
-
-use quorate_protocol::wire::whole;
-pub use quorate_protocol::wire::{client, pack, scan};
+//! The MessagePack protocol among nodes. That of clients is in [`quorate_protocol::wire`].
 
 mod append;
 pub mod forward;

@@ -28,9 +28,9 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::append;
-use super::whole::whole;
-use crate::raft::Message;
-use crate::types::{ClusterId, Index, NodeId, Position};
+use quorate_protocol::types::{ClusterId, Index, NodeId, Position};
+use quorate_protocol::wire::whole::whole;
+use quorate_raft::Message;
 
 /// The path for Raft connections, on a node's peer address.
 pub const RAFT_PATH: &str = "/v1/raft";
@@ -357,8 +357,8 @@ pub fn decode_messages(frame: &[u8]) -> Result<Vec<Message>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::AppendOutcome;
-    use crate::types::{Entry, Index, Member, Membership, Payload, Position, Term};
+    use quorate_protocol::types::{Entry, Index, Member, Membership, Payload, Position, Term};
+    use quorate_raft::AppendOutcome;
 
     fn messages() -> Vec<Message> {
         let last = Position { term: Term(3), index: Index(9) };

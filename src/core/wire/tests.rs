@@ -4,12 +4,14 @@
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 
-use crate::raft::{AppendOutcome, Bid, Message, Offer, PriorityStep, Shortcut, Trouble};
-use crate::types::{ClusterId, Entry, Index, Member, Membership, NodeId, Payload, Position, Term};
 use crate::wire::peer::{
     Challenge, Handshake, PeerHello, Refused, RefusedWhy, SEAL_BYTES, decode_handshake,
     decode_messages, encode_handshake, encode_message, seal_of,
 };
+use quorate_protocol::types::{
+    ClusterId, Entry, Index, Member, Membership, NodeId, Payload, Position, Term,
+};
+use quorate_raft::{AppendOutcome, Bid, Message, Offer, PriorityStep, Shortcut, Trouble};
 
 fn blob() -> impl Strategy<Value = Bytes> {
     prop::collection::vec(any::<u8>(), 0..300).prop_map(Bytes::from)

@@ -1,6 +1,6 @@
 //! Reads the members of the cluster that one of etcd's files comes from.
 
-use quorate_core::types::{Member, Membership, NodeId};
+use quorate_protocol::types::{Member, Membership, NodeId};
 use serde_json::Value;
 
 use super::{EtcdFile, ReadAt};

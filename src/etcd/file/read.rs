@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
-use quorate_core::kv::Access;
-use quorate_core::kv::users::Users;
+use quorate_state::kv::Access;
+use quorate_state::kv::users::Users;
 use sha2::{Digest, Sha256};
 
 use super::bolt::{Bolt, ReadAt};

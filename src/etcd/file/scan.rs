@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::kv::copy::Version;
-use quorate_core::kv::{Assembler, Outline};
+use quorate_state::kv::copy::Version;
+use quorate_state::kv::{Assembler, Outline};
 
 use super::bolt::{Place, ReadAt, Row};
 use super::read::EtcdFile;

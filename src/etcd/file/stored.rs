@@ -2,10 +2,10 @@
 
 use bytes::{BufMut, Bytes};
 use prost::Message;
-use quorate_core::kv::Access;
-use quorate_core::kv::backup::Head;
-use quorate_core::kv::copy::{HIGHEST_REVISION, Version};
-use quorate_core::types::Membership;
+use quorate_protocol::types::Membership;
+use quorate_state::kv::Access;
+use quorate_state::kv::backup::Head;
+use quorate_state::kv::copy::{HIGHEST_REVISION, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::messages::KeyValue;

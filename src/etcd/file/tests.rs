@@ -3,11 +3,11 @@
 #![expect(clippy::indexing_slicing, reason = "tests")]
 
 use bytes::Bytes;
-use quorate_core::kv::backup::Head;
-use quorate_core::kv::copy::Version;
-use quorate_core::kv::{Command, StateMachine, WriteOp};
-use quorate_core::raft::Random;
-use quorate_core::types::{ClusterId, Entry, Payload, Term};
+use quorate_protocol::types::{ClusterId, Entry, Payload, Term};
+use quorate_raft::Random;
+use quorate_state::kv::backup::Head;
+use quorate_state::kv::copy::Version;
+use quorate_state::kv::{Command, StateMachine, WriteOp};
 
 use super::bolt::{self, Bolt, Rows};
 use super::{EtcdFile, snapshot};

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::kv::Access;
-use quorate_core::kv::users::{Keys, Password, Permission, Permissions, ROOT, User, Users};
+use quorate_state::kv::Access;
+use quorate_state::kv::users::{Keys, Password, Permission, Permissions, ROOT, User, Users};
 use sha2::{Digest, Sha256};
 
 use super::bolt::{Bolt, ReadAt, Row};

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::kv::backup::Head;
-use quorate_core::kv::copy::Version;
-use quorate_core::kv::{Access, Lost, StateMachine, Value, Versions};
+use quorate_state::kv::backup::Head;
+use quorate_state::kv::copy::Version;
+use quorate_state::kv::{Access, Lost, StateMachine, Value, Versions};
 use sha2::{Digest, Sha256};
 
 use super::bolt::{self, Rows};

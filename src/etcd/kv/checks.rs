@@ -2,7 +2,7 @@
 
 use prost::Message;
 use quorate_core::gateway::MAX_NESTING;
-use quorate_core::wire::client::Limits;
+use quorate_protocol::wire::client::Limits;
 
 use super::steps::Part;
 use crate::errors::{Code, Error};

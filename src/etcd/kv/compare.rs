@@ -1,6 +1,6 @@
 //! The comparisons of a transaction.
 
-use quorate_core::wire::client::{Relation, Target};
+use quorate_protocol::wire::client::{Relation, Target};
 
 use crate::messages::{Compare, CompareResult, CompareTarget, KeyValue};
 

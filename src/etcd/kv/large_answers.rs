@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 use super::ranges::{self, ReadBudget};
 use super::steps::{self, Keys};

@@ -4,8 +4,8 @@
 //! under the limit could never be deleted (kubernetes/kubernetes issue 128238).
 
 use quorate_core::gateway::VALUE_MARGIN_BYTES;
-use quorate_core::kv::{SMALL_GROWTH_BYTES, WriteOp};
-use quorate_core::wire::client::Limits;
+use quorate_protocol::wire::client::Limits;
+use quorate_state::kv::{SMALL_GROWTH_BYTES, WriteOp};
 
 use super::steps::Part;
 use crate::errors::Error;

@@ -27,8 +27,8 @@ mod writes;
 
 pub use ranges::keeps_order;
 
-use quorate_core::kv::{History, WriteOp};
-use quorate_core::wire::client::Success;
+use quorate_protocol::wire::client::Success;
+use quorate_state::kv::{History, WriteOp};
 
 use crate::errors::Error;
 use crate::messages::{

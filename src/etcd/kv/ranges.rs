@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_core::kv::{Order, ReadOp, Scan, Selection, Step};
-use quorate_core::wire::client::{self, Consistency, ErrorCode, Get, KeyRange, Range, Success};
+use quorate_protocol::wire::client::{self, Consistency, ErrorCode, Get, KeyRange, Range, Success};
+use quorate_state::kv::{Order, ReadOp, Scan, Selection, Step};
 
 use crate::errors::{Code, Error};
 use crate::keys::key_range;

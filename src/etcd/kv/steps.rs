@@ -1,8 +1,8 @@
 //! Converts a transaction to its form in the log.
 
 use bytes::Bytes;
-use quorate_core::kv::{RangeCompare, Step, Transaction, WriteOp};
-use quorate_core::wire::client;
+use quorate_protocol::wire::client;
+use quorate_state::kv::{RangeCompare, Step, Transaction, WriteOp};
 
 use super::{compare, ranges, writes};
 use crate::errors::{Code, Error};

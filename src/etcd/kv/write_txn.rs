@@ -4,9 +4,9 @@
 //! that revision can be read does change, so that is checked in the log: a [`Step::Require`] takes
 //! the range's place. As in etcd, the transaction fails only if it takes that branch.
 
-use quorate_core::kv::{COMPACTED_REVISION, FUTURE_REVISION, Step};
 use quorate_core::levels::V0_4;
-use quorate_core::wire::client::{ErrorCode, Failure, Success};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
+use quorate_state::kv::{COMPACTED_REVISION, FUTURE_REVISION, Step};
 
 use super::ranges::{self, ReadBudget};
 use super::steps::{self, Part};

@@ -1,8 +1,8 @@
 //! Puts and deletes, alone or within a transaction.
 
-use quorate_core::kv::{Step, Transaction, WriteOp};
 use quorate_core::levels::V0_4;
-use quorate_core::wire::client::{ErrorCode, OpResult, Success};
+use quorate_protocol::wire::client::{ErrorCode, OpResult, Success};
+use quorate_state::kv::{Step, Transaction, WriteOp};
 
 use crate::errors::Error;
 use crate::keys::key_range;

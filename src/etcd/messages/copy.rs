@@ -12,7 +12,7 @@ pub const COPY_REPORT: &str = "/quorate.Copy/Report";
 /// One write of a copy.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 pub struct CopyRequest {
-    /// A [`CopyOp`](quorate_core::kv::copy::CopyOp) in MessagePack.
+    /// A [`CopyOp`](quorate_state::kv::copy::CopyOp) in MessagePack.
     #[prost(bytes = "bytes", tag = "1")]
     pub op: Bytes,
 }
@@ -24,7 +24,7 @@ pub struct Empty {}
 /// What the sender of a copy must know of the cluster.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 pub struct CopyReport {
-    /// An optional [`CopyState`](quorate_core::kv::copy::CopyState) in MessagePack.
+    /// An optional [`CopyState`](quorate_state::kv::copy::CopyState) in MessagePack.
     #[prost(bytes = "bytes", tag = "1")]
     pub copy: Bytes,
     #[prost(string, tag = "2")]

@@ -11,9 +11,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::kv::LargeValues;
-use quorate_core::watch::{Notice, StreamNotice, StreamOp};
-use quorate_core::wire::client::{ErrorCode, Failure, Limits, Watch};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Limits, Watch};
+use quorate_state::kv::LargeValues;
+use quorate_state::watch::{Notice, StreamNotice, StreamOp};
 
 use crate::Error;
 use crate::messages::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use quorate_core::kv::{LargeValues, Lost};
-use quorate_core::watch::SharedEvents;
+use quorate_state::kv::{LargeValues, Lost};
+use quorate_state::watch::SharedEvents;
 
 use super::{event, response};
 use crate::messages::WatchResponse;

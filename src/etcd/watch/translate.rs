@@ -1,7 +1,7 @@
 //! Converts etcd's watch requests to native ones, and native events to etcd's.
 
 use bytes::Bytes;
-use quorate_core::wire::client::{self as native, EventKind, Limits, Watch, Watched};
+use quorate_protocol::wire::client::{self as native, EventKind, Limits, Watch, Watched};
 
 use crate::Error;
 use crate::messages::{Event, EventType, FilterType, KeyValue, WatchCreateRequest};

@@ -8,10 +8,10 @@
 use std::collections::BTreeSet;
 use std::sync::{MutexGuard, PoisonError};
 
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{ErrorCode, Failure, Status};
 use quorate_etcd::messages::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
 use quorate_etcd::{Code, Error};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{ErrorCode, Failure, Status};
 
 use super::{Api, Call};
 

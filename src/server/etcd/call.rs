@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use quorate_actors::gateway::{Client, Gateway, WriteId};
-use quorate_core::kv::{Value, WriteOp};
-use quorate_core::wire::client::{ErrorCode, Failure, OpResult};
 use quorate_etcd::{Code, Error};
+use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult};
+use quorate_state::kv::{Value, WriteOp};
 
 use super::{Api, Credentials};
 

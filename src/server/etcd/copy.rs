@@ -1,10 +1,10 @@
-//! The calls of `quorate migrate`; see [`quorate_core::kv::copy`].
+//! The calls of `quorate migrate`; see [`quorate_state::kv::copy`].
 
-use quorate_core::kv::WriteOp;
-use quorate_core::kv::copy::{CopyOp, Stage};
-use quorate_core::wire::client::{ErrorCode, Mode};
 use quorate_etcd::messages::{CopyReport, CopyRequest, Empty};
 use quorate_etcd::{Code, Error};
+use quorate_protocol::wire::client::{ErrorCode, Mode};
+use quorate_state::kv::WriteOp;
+use quorate_state::kv::copy::{CopyOp, Stage};
 
 use super::Call;
 

@@ -1,7 +1,7 @@
 //! The header of every response, and the ids in it.
 
-use quorate_core::types::NodeId;
 use quorate_etcd::messages::{Response, ResponseHeader};
+use quorate_protocol::types::NodeId;
 
 use super::{Api, Call};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_core::health::disables_node;
 use quorate_core::health::{Verdict, assess};
-use quorate_core::wire::client::{Failure, Status};
+use quorate_protocol::wire::client::{Failure, Status};
 use tokio::time::timeout;
 
 use super::Api;

@@ -1,13 +1,13 @@
 //! The calls on keys, and the store that [`quorate_etcd`] runs them against.
 
 use quorate_actors::view::levels::draw;
-use quorate_core::kv::{Found, ReadOp, StateMachine, WriteOp};
-use quorate_core::wire::client::{Limits, Op, OpResult};
 use quorate_etcd::messages::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };
 use quorate_etcd::{Error, Store, kv};
+use quorate_protocol::wire::client::{Limits, Op, OpResult};
+use quorate_state::kv::{Found, ReadOp, StateMachine, WriteOp};
 
 use super::Call;
 use super::outgoing::{Listed, PIECE_BYTES};

@@ -2,13 +2,13 @@
 
 use futures_util::{FutureExt, StreamExt};
 use quorate_actors::runtime::tasks;
-use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::messages::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use quorate_etcd::{Error, lease};
+use quorate_protocol::wire::client::ErrorCode;
 
 use super::Call;
 use super::encoding::{Encoding, Messages};

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use quorate_actors::runtime::tasks;
 use quorate_core::health::disables_node;
-use quorate_core::kv::StateMachine;
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{ErrorCode, Status};
 use quorate_etcd::messages::{
     DefragmentRequest, DefragmentResponse, DowngradeInfo, DowngradeRequest, HashKvRequest,
     HashKvResponse, HashRequest, HashResponse, StatusRequest, StatusResponse,
 };
 use quorate_etcd::{Code, Error};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{ErrorCode, Status};
+use quorate_state::kv::StateMachine;
 
 use super::members::is_learner;
 use super::{Api, Call};
@@ -121,8 +121,8 @@ pub(super) async fn defragment(
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::kv::{Command, WriteOp};
-    use quorate_core::types::{Entry, Payload, Term};
+    use quorate_protocol::types::{Entry, Payload, Term};
+    use quorate_state::kv::{Command, WriteOp};
 
     use super::*;
 

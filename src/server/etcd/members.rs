@@ -3,14 +3,14 @@
 use quorate_actors::gateway::unexpected;
 use quorate_actors::lifecycle::is_announced;
 use quorate_core::replica::refusals::is_change_refusal;
-use quorate_core::types::{ChangeRefusal, MemberRole, NodeId};
-use quorate_core::wire::client::{Admin, ErrorCode, Failure, MemberInfo, Success};
 use quorate_etcd::messages::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse, MoveLeaderRequest, MoveLeaderResponse,
 };
 use quorate_etcd::{Code, Error};
+use quorate_protocol::types::{ChangeRefusal, MemberRole, NodeId};
+use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, MemberInfo, Success};
 
 use super::{Api, Call};
 use crate::http::members::ADDRESS_BYTES;

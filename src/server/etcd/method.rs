@@ -6,9 +6,9 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use quorate_actors::metrics::Timer;
 use quorate_actors::runtime::logging::or_unknown;
-use quorate_core::raft::Inability;
-use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::{Code, Error};
+use quorate_protocol::wire::client::ErrorCode;
+use quorate_raft::Inability;
 
 use super::call::nearest_code;
 use super::encoding::Messages;

@@ -14,9 +14,9 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use quorate_actors::view::traffic::PeerTraffic;
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{ErrorCode, Failure, Status};
 use quorate_etcd::{Code, Error};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{ErrorCode, Failure, Status};
 
 use super::Api;
 use super::method::{Handler, Method};

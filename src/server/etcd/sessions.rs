@@ -4,9 +4,9 @@
 //! gRPC proxy would drop the key and execute a write without recording it, but they refuse these
 //! paths. So an attempt that is sent there is never executed without its key.
 
-use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::messages::{Empty, Session, SessionRequest};
 use quorate_etcd::{Code, Error};
+use quorate_protocol::wire::client::ErrorCode;
 
 use super::Call;
 use crate::http::sessions::most_without_connection;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_actors::runtime::tasks;
-use quorate_core::kv::backup::Head;
 use quorate_etcd::messages::SnapshotResponse;
 use quorate_etcd::{Error, file};
+use quorate_state::kv::backup::Head;
 
 use super::encoding::Messages;
 use super::outgoing::Responses;

@@ -8,9 +8,9 @@ use actix_web::{HttpRequest, HttpResponse, Resource, web};
 use futures_util::stream;
 use quorate_actors::runtime::tasks;
 use quorate_core::health::ArchiveReport;
-use quorate_core::kv::backup::Writer;
-use quorate_core::types::{Index, StoreId};
-use quorate_core::wire::client::{Consistency, Failure};
+use quorate_protocol::types::{Index, StoreId};
+use quorate_protocol::wire::client::{Consistency, Failure};
+use quorate_state::kv::backup::Writer;
 use serde_json::json;
 
 use super::body::{no_body, nothing};

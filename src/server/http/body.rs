@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use quorate_actors::budget::SMALL_REQUEST_BYTES;
 use quorate_actors::gateway::Client;
-use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 use tokio::time::timeout;
 
 use super::Web;

@@ -9,7 +9,7 @@ use quorate_actors::access::caller::Caller;
 use quorate_actors::census::Meter;
 use quorate_actors::gateway::{Client, Gateway};
 use quorate_core::gateway::Way;
-use quorate_core::wire::client::Failure;
+use quorate_protocol::wire::client::Failure;
 
 use super::Web;
 use super::params::bad_request;

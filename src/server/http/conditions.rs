@@ -3,8 +3,8 @@
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::{HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
-use quorate_core::types::StoreId;
-use quorate_core::wire::client::Failure;
+use quorate_protocol::types::StoreId;
+use quorate_protocol::wire::client::Failure;
 
 use super::params::bad_request;
 use super::revisions::Revisions;

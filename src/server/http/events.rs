@@ -2,7 +2,7 @@
 
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
 use quorate_actors::census::Scope;
-use quorate_core::wire::client::Op;
+use quorate_protocol::wire::client::Op;
 use serde_json::json;
 
 use super::body::no_body;

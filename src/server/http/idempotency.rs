@@ -1,6 +1,6 @@
 //! Reads `Idempotency-Key` and `Idempotency-Acked`, for HTTP and gRPC.
 
-use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 use sha2::{Digest, Sha256};
 
 /// The session and request id, given all values of the header. Both are 0 without the header.

@@ -4,8 +4,10 @@ use actix_http::{Payload, RequestHead};
 use actix_web::http::header::{CONTENT_TYPE, ETAG};
 use actix_web::{HttpRequest, HttpResponse, web};
 use quorate_actors::gateway::unexpected;
-use quorate_core::kv::{Page, ReadOp};
-use quorate_core::wire::client::{Consistency, Failure, Get, KeyRange, KeyValue, Range, Success};
+use quorate_protocol::wire::client::{
+    Consistency, Failure, Get, KeyRange, KeyValue, Range, Success,
+};
+use quorate_state::kv::{Page, ReadOp};
 use serde_json::{Value, json};
 
 use super::body::no_body;

@@ -3,8 +3,8 @@
 
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
 use quorate_actors::gateway::unexpected;
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{Admin, Failure, Success};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{Admin, Failure, Success};
 use serde_json::json;
 
 use super::body::no_body;

@@ -9,7 +9,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use quorate_actors::gateway::Gateway;
-use quorate_core::wire::client::{ErrorCode, Failure, Op};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Op};
 
 use super::body::nothing;
 use super::{Web, exposition, respond};

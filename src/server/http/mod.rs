@@ -9,8 +9,8 @@ use actix_web::{HttpRequest, HttpResponse, Resource, Route, Scope, web};
 use bytes::Bytes;
 use quorate_actors::gateway::Gateway;
 use quorate_core::gateway::check_size;
-use quorate_core::types::StoreId;
-use quorate_core::wire::client::{Failure, SESSION_PATH};
+use quorate_protocol::types::StoreId;
+use quorate_protocol::wire::client::{Failure, SESSION_PATH};
 
 use crate::accept::Connections;
 use crate::ui::Collector;

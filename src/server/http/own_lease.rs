@@ -3,8 +3,8 @@
 use actix_http::RequestHead;
 use quorate_actors::gateway::{Client, WriteId};
 use quorate_actors::view::levels;
-use quorate_core::kv::{WriteOp, is_reused_id, lease_of_attempt};
-use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Put};
+use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Put};
+use quorate_state::kv::{WriteOp, is_reused_id, lease_of_attempt};
 
 use super::idempotency::bytes_for;
 use super::params::{bad_request, idempotency};

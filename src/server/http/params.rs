@@ -9,7 +9,7 @@ use actix_web::http::header::{HeaderMap, HeaderName};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use quorate_core::wire::client::{Consistency, ErrorCode, Failure};
+use quorate_protocol::wire::client::{Consistency, ErrorCode, Failure};
 use serde_json::{Map, Value};
 
 /// A query string, decoded to bytes.

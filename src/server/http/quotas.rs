@@ -3,9 +3,9 @@
 use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
 use quorate_actors::gateway::WriteId;
-use quorate_core::kv::{StateMachine, WriteOp};
-use quorate_core::wire::client::rights::{Need, Rights};
-use quorate_core::wire::client::{Failure, KeyRange};
+use quorate_protocol::wire::client::rights::{Need, Rights};
+use quorate_protocol::wire::client::{Failure, KeyRange};
+use quorate_state::kv::{StateMachine, WriteOp};
 use serde_json::{Value, json};
 
 use super::body::no_body;

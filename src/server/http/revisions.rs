@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     Compare, CompareAndSwap, Expect, KeyRange, KeyValue, Op, Range, Relation, Success, Target,
     Transaction,
 };

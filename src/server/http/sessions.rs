@@ -2,7 +2,7 @@
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use quorate_actors::gateway::Gateway;
-use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 use serde_json::json;
 
 use super::body::nothing;

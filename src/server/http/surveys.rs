@@ -4,11 +4,11 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
-use quorate_core::kv::{
+use quorate_protocol::wire::client::rights::{Need, Rights};
+use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange};
+use quorate_state::kv::{
     Contender, Folder, Holding, KeyChange, Line, LineKind, Stamp, StateMachine, due_time,
 };
-use quorate_core::wire::client::rights::{Need, Rights};
-use quorate_core::wire::client::{ErrorCode, Failure, KeyRange};
 use serde_json::{Map, Value, json};
 
 use super::body::no_body;

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
 use quorate_actors::census::{Order, Question};
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::Failure;
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::Failure;
 use serde_json::json;
 
 use super::body::no_body;

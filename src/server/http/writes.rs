@@ -10,8 +10,8 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
 use quorate_actors::gateway::{Client, WriteId};
 use quorate_core::gateway::{Way, is_lack_of_space_or_level};
-use quorate_core::kv::WriteOp;
-use quorate_core::wire::client::{Append, Delete, ErrorCode, Failure, Op, Put, Success};
+use quorate_protocol::wire::client::{Append, Delete, ErrorCode, Failure, Op, Put, Success};
+use quorate_state::kv::WriteOp;
 use serde::Serialize;
 use serde_json::json;
 

@@ -21,11 +21,11 @@ use quorate_actors::settings::{Settings, peer_frame_bytes};
 use quorate_actors::snapshot::SnapshotActor;
 use quorate_actors::sockets::guard::{FrameLimit, guarded};
 use quorate_actors::view::{View, first_start, levels, names};
-use quorate_core::store::Incarnations;
-use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::peer::{
     HANDSHAKE_BYTES, Handshake, PeerHello, decode_messages, encode_handshake,
 };
+use quorate_protocol::store::Incarnations;
+use quorate_protocol::types::{Moment, NodeId};
 
 use crate::accept::PeerCertificate;
 use crate::ui::Reporter;

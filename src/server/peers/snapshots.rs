@@ -8,8 +8,8 @@ use bytes::Bytes;
 use quorate_actors::messages::{Offered, PieceCame};
 use quorate_actors::snapshot::SnapshotActor;
 use quorate_actors::sockets::next_frame;
-use quorate_core::types::NodeId;
 use quorate_core::wire::peer::{SnapshotMessage, decode_snapshot, encode_snapshot};
+use quorate_protocol::types::NodeId;
 use tokio::sync::oneshot;
 
 /// Forwards messages to the SnapshotActor and sends back its answers. Returns why the connection

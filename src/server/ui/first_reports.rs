@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_actors::view::View;
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 use super::Collector;
 

@@ -5,8 +5,8 @@ use quorate_actors::view::View;
 use quorate_core::health::{
     Condition, Health, Verdict, alarms, assess, election_timeout, names, quorum,
 };
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::Status;
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::Status;
 use serde_json::{Value, json};
 
 use super::collector::{NodeState, Nodes};

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::view::View;
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 use serde_json::{Map, Value, json};
 
 use super::collector::{Collector, NodeState, Viewer};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorate_actors::runtime::clock::millis;
 use quorate_core::health::election_timeout;
-use quorate_core::wire::client::Status;
+use quorate_protocol::wire::client::Status;
 
 /// A node is silent after two missed polls.
 const SILENCE: Duration = Duration::from_millis(600);

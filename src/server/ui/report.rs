@@ -13,8 +13,8 @@ use quorate_actors::sockets::tls::first_end;
 use quorate_actors::view::NOT_RECEIVING;
 use quorate_actors::view::events::Event;
 use quorate_actors::view::timeline::{self, Record};
-use quorate_core::wire::client::Status;
 use quorate_core::wire::peer::{decode_picture, encode_picture};
+use quorate_protocol::wire::client::Status;
 use serde::{Deserialize, Serialize};
 
 /// The most events in one report, which keeps the message short.

@@ -3,8 +3,8 @@
 
 use quorate_actors::runtime::clock::millis;
 use quorate_core::health::election_timeout;
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{DISK_HANGS, LOW_SPACE, SLOW_DISK, Status};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{DISK_HANGS, LOW_SPACE, SLOW_DISK, Status};
 use serde_json::{Value, json};
 
 use super::collector::{NodeState, Nodes, PAUSE};

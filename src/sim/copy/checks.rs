@@ -1,8 +1,8 @@
 //! Compares a copy with its source.
 
-use quorate_core::kv::copy::{Stage, Version};
-use quorate_core::kv::{ReadOp, Selection, StateMachine};
-use quorate_core::wire::client::{KeyRange, KeyValue, Range, Success};
+use quorate_protocol::wire::client::{KeyRange, KeyValue, Range, Success};
+use quorate_state::kv::copy::{Stage, Version};
+use quorate_state::kv::{ReadOp, Selection, StateMachine};
 
 use super::source::Source;
 

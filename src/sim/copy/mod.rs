@@ -1,4 +1,4 @@
-//! Checks the copy of another store ([`quorate_core::kv::copy`]) against a model of that store.
+//! Checks the copy of another store ([`quorate_state::kv::copy`]) against a model of that store.
 //!
 //! Two `quorate migrate` commands send steps, and are killed now and then. Their steps are lost,
 //! late or repeated. The source is written and compacted until the end. Raft and the network are
@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::kv::copy::{CopyOp, Stage, is_copying};
-use quorate_core::kv::{Command, WriteOp};
 use quorate_core::levels::{V0_4, of_write};
+use quorate_state::kv::copy::{CopyOp, Stage, is_copying};
+use quorate_state::kv::{Command, WriteOp};
 
 use crate::chance::Chance;
 use replicas::Replicas;

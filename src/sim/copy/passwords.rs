@@ -1,7 +1,7 @@
 //! A user that was copied from etcd logs in twice, while an admin may change the password.
 
-use quorate_core::kv::WriteOp;
-use quorate_core::kv::users::{Password, User, UserChange, UserOp, Users};
+use quorate_state::kv::WriteOp;
+use quorate_state::kv::users::{Password, User, UserChange, UserOp, Users};
 
 use super::replicas::Replicas;
 use crate::chance::Chance;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::kv::{Builder, Change, Command, Record, RecordError, StateMachine, WriteOp};
-use quorate_core::types::{Entry, Payload, Term};
-use quorate_core::wire::client::OpResult;
+use quorate_protocol::types::{Entry, Payload, Term};
+use quorate_protocol::wire::client::OpResult;
+use quorate_state::kv::{Builder, Change, Command, Record, RecordError, StateMachine, WriteOp};
 
 #[derive(Default)]
 pub(super) struct Replicas {

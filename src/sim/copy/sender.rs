@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use quorate_core::kv::StateMachine;
-use quorate_core::kv::copy::{
+use quorate_state::kv::StateMachine;
+use quorate_state::kv::copy::{
     Begin, CopyOp, CopyState, CopyStep, Removal, Stage, Version, keys_digest, leases_digest,
 };
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::kv::copy::Version;
+use quorate_state::kv::copy::Version;
 
 use crate::chance::Chance;
 

@@ -3,8 +3,8 @@
 //! The client protocol cannot express them, so the simulated node translates a request, as the
 //! real one does. The result keeps the shape that the client expects.
 
-use quorate_core::kv::{RangeCompare, Scan, Step, Transaction, WriteOp};
-use quorate_core::wire::client::{Compare, KeyRange, Op, Relation, Target};
+use quorate_protocol::wire::client::{Compare, KeyRange, Op, Relation, Target};
+use quorate_state::kv::{RangeCompare, Scan, Step, Transaction, WriteOp};
 
 use super::{AREAS, PREFIX, is_its_transaction};
 use crate::chance::Chance;

@@ -5,8 +5,8 @@
 //! mostly uses its own keys, so a refused request usually has exactly one forbidden part.
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{
     AccessOp, Append, Compare, CompareAndSwap, Delete, DeleteRange, Expect, Get, Increment,
     KeyRange, LeaseOp, Op, Put, Range, Relation, Target, Token, Transaction,
 };

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::wire::client::{EventKind, Events, Op, Success};
+use quorate_protocol::wire::client::{EventKind, Events, Op, Success};
 
 use super::draft::{Changed, Draft, Past, has_written};
 use super::model::Entry;

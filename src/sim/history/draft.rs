@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     Compare, EventKind, Events, KeyRange, KeyValue, Op, Range, Success, Target, Transaction,
 };
 

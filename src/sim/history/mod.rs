@@ -20,8 +20,8 @@
 //! [`crate::bank`]), keys with leases and reads at old revisions, which have their own invariants.
 //! Only `check_with_changes` covers those too.
 
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{Consistency, Op, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{Consistency, Op, Success};
 
 use crate::tenant::is_leased;
 

@@ -2,7 +2,7 @@
 //! answers are valid. It deliberately shares no code with the real state machine.
 
 use bytes::Bytes;
-use quorate_core::wire::client::{CompareAndSwap, Expect, KeyValue, Op, Success};
+use quorate_protocol::wire::client::{CompareAndSwap, Expect, KeyValue, Op, Success};
 
 /// A revision that is known to be between `low` and `high`, inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

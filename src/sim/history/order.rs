@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::wire::client::Success;
+use quorate_protocol::wire::client::Success;
 
 use super::violation::{Rule, Violation};
 use super::{Fate, Operation, model};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::wire::client::Op;
+use quorate_protocol::wire::client::Op;
 
 use super::model::{self, Effect, Span, State};
 use super::order::{Answer, Order};

@@ -3,8 +3,8 @@
 use std::fmt::{self, Write};
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{Expect, KeyValue, Op, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{Expect, KeyValue, Op, Success};
 
 use super::model::State;
 use super::{Fate, Operation};

@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
-use quorate_core::wire::client::{Op, Success};
+use quorate_protocol::wire::client::{Op, Success};
 
 use super::memo::Memo;
 use super::model::{self, Span, State};

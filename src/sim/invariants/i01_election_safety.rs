@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::raft::RoleKind;
-use quorate_core::types::{NodeId, Term};
+use quorate_protocol::types::{NodeId, Term};
+use quorate_raft::RoleKind;
 
 use super::Invariant;
 use crate::facts::Fact;

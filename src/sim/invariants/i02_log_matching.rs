@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::types::{Entry, NodeId, Term};
+use quorate_protocol::types::{Entry, NodeId, Term};
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -9,8 +9,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::raft::RoleKind;
-use quorate_core::types::{Index, Term};
+use quorate_protocol::types::{Index, Term};
+use quorate_raft::RoleKind;
 
 use super::Invariant;
 use crate::facts::Fact;

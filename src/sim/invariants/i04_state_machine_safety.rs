@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::types::{Index, NodeId};
+use quorate_protocol::types::{Index, NodeId};
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -6,8 +6,8 @@
 //! This catches a leader that counts itself before its sync, acknowledgements that cover too many
 //! entries, and wrong quorums.
 
-use quorate_core::raft::RoleKind;
-use quorate_core::types::Index;
+use quorate_protocol::types::Index;
+use quorate_raft::RoleKind;
 
 use super::Invariant;
 use crate::facts::Fact;

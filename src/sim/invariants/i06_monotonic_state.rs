@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::types::{HardState, Index, NodeId};
+use quorate_protocol::types::{HardState, Index, NodeId};
 
 use super::Invariant;
 use crate::facts::Fact;

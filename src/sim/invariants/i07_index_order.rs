@@ -4,8 +4,8 @@
 //! last index does not exceed the staged log, and the durable index does not exceed the log on
 //! disk.
 
-use quorate_core::raft::Status;
-use quorate_core::types::Index;
+use quorate_protocol::types::Index;
+use quorate_raft::Status;
 
 use super::Invariant;
 use crate::facts::Fact;

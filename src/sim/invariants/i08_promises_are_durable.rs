@@ -5,8 +5,8 @@
 //! acknowledgement promises the entry. Every message promises its term, except for pre-vote
 //! requests and granted pre-votes.
 
-use quorate_core::raft::{AppendOutcome, Message, RoleKind, Shortcut};
-use quorate_core::types::{Index, NodeId, Term};
+use quorate_protocol::types::{Index, NodeId, Term};
+use quorate_raft::{AppendOutcome, Message, RoleKind, Shortcut};
 
 use super::Invariant;
 use crate::facts::Fact;

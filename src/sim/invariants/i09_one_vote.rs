@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::raft::Message;
-use quorate_core::types::{NodeId, Term};
+use quorate_protocol::types::{NodeId, Term};
+use quorate_raft::Message;
 
 use super::Invariant;
 use crate::facts::Fact;

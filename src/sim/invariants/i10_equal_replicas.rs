@@ -3,7 +3,7 @@
 //! State hashes, which include sessions and replies, must be equal at the same applied index. This
 //! also applies to a state installed from a snapshot.
 
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 use super::Invariant;
 use crate::facts::Fact;

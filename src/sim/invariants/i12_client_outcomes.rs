@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::client::Outcome;
-use quorate_core::kv::WriteOp;
+use quorate_protocol::client::Outcome;
+use quorate_state::kv::WriteOp;
 
 use super::Invariant;
 use crate::facts::Fact;

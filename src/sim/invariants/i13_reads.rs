@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::raft::{Message, RoleKind, Shortcut};
-use quorate_core::types::{Index, NodeId, Ticket};
+use quorate_protocol::types::{Index, NodeId, Ticket};
+use quorate_raft::{Message, RoleKind, Shortcut};
 
 use super::Invariant;
 use crate::facts::Fact;

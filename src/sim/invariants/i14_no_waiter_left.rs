@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::raft::Refusal;
-use quorate_core::types::{Entry, NodeId, Payload, Ticket};
+use quorate_protocol::types::{Entry, NodeId, Payload, Ticket};
+use quorate_raft::Refusal;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Invariant;

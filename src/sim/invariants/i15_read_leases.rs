@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::raft::{Message, RoleKind};
-use quorate_core::types::{Index, NodeId, Term, Ticket};
+use quorate_protocol::types::{Index, NodeId, Term, Ticket};
+use quorate_raft::{Message, RoleKind};
 
 use super::Invariant;
 use super::rounds::Rounds;

@@ -13,8 +13,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::raft::{RoleKind, Status};
-use quorate_core::types::{Index, Member, Membership, NodeId, Payload, Term};
+use quorate_protocol::types::{Index, Member, Membership, NodeId, Payload, Term};
+use quorate_raft::{RoleKind, Status};
 
 use super::Invariant;
 use crate::facts::Fact;

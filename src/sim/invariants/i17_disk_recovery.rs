@@ -1,8 +1,8 @@
 //! I17: recovery finds all synced records, plus at most a prefix of the unsynced ones in the order
 //! in which they were staged. This is the write-ahead log's guarantee.
 
-use quorate_core::raft::Persist;
-use quorate_core::types::{HardState, Index, Position};
+use quorate_protocol::types::{HardState, Index, Position};
+use quorate_raft::Persist;
 
 use super::Invariant;
 use crate::facts::Fact;

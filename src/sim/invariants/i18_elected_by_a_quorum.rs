@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::raft::{Message, RoleKind};
-use quorate_core::types::{NodeId, Term};
+use quorate_protocol::types::{NodeId, Term};
+use quorate_raft::{Message, RoleKind};
 
 use super::Invariant;
 use crate::facts::Fact;

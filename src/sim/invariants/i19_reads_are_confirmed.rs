@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::raft::{Message, RoleKind, Shortcut};
-use quorate_core::types::{Index, NodeId, Term, Ticket};
+use quorate_protocol::types::{Index, NodeId, Term, Ticket};
+use quorate_raft::{Message, RoleKind, Shortcut};
 
 use super::Invariant;
 use super::rounds::Rounds;

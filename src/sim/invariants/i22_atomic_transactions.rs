@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{KeyValue, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{KeyValue, Success};
 
 use super::Invariant;
 use crate::bank::{ACCOUNTS, NAME, TOTAL, balance, looks_elsewhere, ranges};

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::wire::client::{ErrorCode, Event, Events, Failure, Watch};
+use quorate_protocol::wire::client::{ErrorCode, Event, Events, Failure, Watch};
 
 use super::Invariant;
 use crate::facts::Fact;

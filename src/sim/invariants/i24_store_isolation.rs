@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 use super::Invariant;
 use crate::facts::Fact;

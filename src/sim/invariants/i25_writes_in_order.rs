@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::wire::client::ErrorCode;
+use quorate_protocol::wire::client::ErrorCode;
 
 use super::Invariant;
 use crate::facts::Fact;

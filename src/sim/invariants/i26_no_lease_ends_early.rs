@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{Lease, LeaseOp, Op, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{Lease, LeaseOp, Op, Success};
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{Op, Resolved, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{Op, Resolved, Success};
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::client::Outcome;
+use quorate_protocol::client::Outcome;
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{KeyValue, Op, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{KeyValue, Op, Success};
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::types::{NodeId, Payload};
+use quorate_protocol::types::{NodeId, Payload};
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{AccessOp, Grant, KeyValue, LeaseOp, Op, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{AccessOp, Grant, KeyValue, LeaseOp, Op, Success};
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::kv::Command;
-use quorate_core::types::{Entry, NodeId, Payload, Position};
+use quorate_protocol::types::{Entry, NodeId, Payload, Position};
+use quorate_state::kv::Command;
 
 use super::Invariant;
 use crate::facts::Fact;

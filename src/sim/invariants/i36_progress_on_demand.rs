@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
-use quorate_core::watch::{Notice, StreamNotice};
-use quorate_core::wire::client::{Events, Replies, Success, decode_event, encode_reply};
+use quorate_protocol::wire::client::{Events, Replies, Success, decode_event, encode_reply};
+use quorate_state::watch::{Notice, StreamNotice};
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::raft::{Message, Offer, RoleKind, Shortcut};
-use quorate_core::types::{Index, NodeId, Term, Ticket};
+use quorate_protocol::types::{Index, NodeId, Term, Ticket};
+use quorate_raft::{Message, Offer, RoleKind, Shortcut};
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::raft::{Message, PriorityStep, Rank, RoleKind, Status, Trouble};
-use quorate_core::types::{Moment, NodeId, Term, Ticket};
+use quorate_protocol::types::{Moment, NodeId, Term, Ticket};
+use quorate_raft::{Message, PriorityStep, Rank, RoleKind, Status, Trouble};
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::kv::Command;
-use quorate_core::raft::RoleKind;
-use quorate_core::types::{Entry, Index, NodeId, Payload, Term};
+use quorate_protocol::types::{Entry, Index, NodeId, Payload, Term};
+use quorate_raft::RoleKind;
+use quorate_state::kv::Command;
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::raft::{AppendOutcome, Message};
-use quorate_core::types::{Index, NodeId, Term};
+use quorate_protocol::types::{Index, NodeId, Term};
+use quorate_raft::{AppendOutcome, Message};
 
 use super::Invariant;
 use crate::facts::Fact;

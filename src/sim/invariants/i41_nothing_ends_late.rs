@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::types::{Index, NodeId, Term};
+use quorate_protocol::types::{Index, NodeId, Term};
 
 use super::Invariant;
 use super::renewals::{Expiring, renewed_by};

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::levels::V0_4;
-use quorate_core::types::{Index, NodeId};
+use quorate_protocol::types::{Index, NodeId};
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::kv::Command;
-use quorate_core::types::{Entry, NodeId, Position, Term};
+use quorate_protocol::types::{Entry, NodeId, Position, Term};
+use quorate_state::kv::Command;
 
 use super::Invariant;
 use super::renewals::{Expiring, command_of, renewed_by};

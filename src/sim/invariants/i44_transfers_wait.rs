@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::raft::Message;
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
+use quorate_raft::Message;
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -4,8 +4,8 @@
 //! This catches a restore that raises the revision too little, and an answer given before the
 //! revision is raised.
 
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::Success;
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::Success;
 
 use super::Invariant;
 use crate::facts::Fact;

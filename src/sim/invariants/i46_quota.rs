@@ -9,9 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_core::kv::{Command, WriteOp};
-use quorate_core::raft::Status;
-use quorate_core::types::{Entry, Index, NodeId, Payload, Term};
+use quorate_protocol::types::{Entry, Index, NodeId, Payload, Term};
+use quorate_raft::Status;
+use quorate_state::kv::{Command, WriteOp};
 
 use super::Invariant;
 use crate::facts::Fact;

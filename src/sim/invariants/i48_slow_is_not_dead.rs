@@ -2,9 +2,9 @@
 //! has committed an entry during that time stays leader, unless it crashes or is asked to hand
 //! over.
 
-use quorate_core::kv::Command;
-use quorate_core::raft::Message;
-use quorate_core::types::{Payload, Term};
+use quorate_protocol::types::{Payload, Term};
+use quorate_raft::Message;
+use quorate_state::kv::Command;
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -1,7 +1,7 @@
 //! The claims that must hold after every fact, one per file. The [crate] docs explain how to add
 //! one.
 
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 use crate::facts::Fact;
 use crate::known::Known;

@@ -1,8 +1,8 @@
 //! Finds the sessions and leases whose time to live an entry restarts.
 
-use quorate_core::kv::{Command, WriteOp};
-use quorate_core::types::{Entry, Payload};
-use quorate_core::wire::client::ErrorCode;
+use quorate_protocol::types::{Entry, Payload};
+use quorate_protocol::wire::client::ErrorCode;
+use quorate_state::kv::{Command, WriteOp};
 
 use crate::oracle::Oracle;
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::raft::Message;
-use quorate_core::types::{Moment, NodeId, Term};
+use quorate_protocol::types::{Moment, NodeId, Term};
+use quorate_raft::Message;
 
 use crate::facts::Fact;
 use crate::known::NodeImage;

@@ -1,8 +1,8 @@
 //! The oracle's model of the writes that only etcd's API has, written from etcd's behaviour.
 
 use bytes::Bytes;
-use quorate_core::kv::{RangeCompare, Step, Transaction, WriteOp};
-use quorate_core::wire::client::{Compare, ErrorCode, OpResult, Relation, Success, Target};
+use quorate_protocol::wire::client::{Compare, ErrorCode, OpResult, Relation, Success, Target};
+use quorate_state::kv::{RangeCompare, Step, Transaction, WriteOp};
 
 use super::{Oracle, refused};
 

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::kv::Scan;
-use quorate_core::wire::client::{ErrorCode, KeyValue, Op, OpResult, Success};
+use quorate_protocol::wire::client::{ErrorCode, KeyValue, Op, OpResult, Success};
+use quorate_state::kv::Scan;
 
 use super::multi_key::scan;
 use super::{Change, Oracle, refused};

@@ -2,7 +2,7 @@
 //! cluster's clock after its last renewal. When it ends, its keys are deleted in one revision.
 
 use bytes::Bytes;
-use quorate_core::wire::client::{ErrorCode, KeyValue, Lease as Told, OpResult, Success};
+use quorate_protocol::wire::client::{ErrorCode, KeyValue, Lease as Told, OpResult, Success};
 
 use super::{Oracle, refused};
 

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::kv::{Command, WriteOp};
-use quorate_core::types::Payload;
-use quorate_core::wire::client::{
+use quorate_protocol::types::Payload;
+use quorate_protocol::wire::client::{
     Append, CompareAndSwap, Delete, ErrorCode, Expect, Failure, Increment, KeyValue, Op, OpResult,
     Put, Resolved, Success, Token, Transaction,
 };
+use quorate_state::kv::{Command, WriteOp};
 
 use crate::history::witness::LoggedWrite;
 use crate::tenant::is_leased;

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::kv::{Scan, Step, Transaction, WriteOp};
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     Compare, ErrorCode, KeyRange, KeyValue, OpResult, Relation, Success, Target,
 };
+use quorate_state::kv::{Scan, Step, Transaction, WriteOp};
 
 use super::etcd::is_aborted;
 use super::{Oracle, refused};

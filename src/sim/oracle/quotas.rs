@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::kv::WriteOp;
-use quorate_core::wire::client::{ErrorCode, KeyValue, OpResult};
+use quorate_protocol::wire::client::{ErrorCode, KeyValue, OpResult};
+use quorate_state::kv::WriteOp;
 
 use super::{Oracle, refused};
 

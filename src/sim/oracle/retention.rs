@@ -1,8 +1,8 @@
 //! The oracle's model of a history with a retention. It does not know the chunks, so it says only
 //! what must be kept and what must be gone.
 
-use quorate_core::kv::Retention;
-use quorate_core::wire::client::Watch;
+use quorate_protocol::wire::client::Watch;
+use quorate_state::kv::Retention;
 
 use super::{Change, Oracle};
 

@@ -1,8 +1,8 @@
 //! The oracle's model of permissions. It uses none of the product's functions on grants.
 
 use bytes::Bytes;
-use quorate_core::kv::{Step, WriteOp};
-use quorate_core::wire::client::{Grant, KeyRange, KeyValue, LeaseOp, Op, Role};
+use quorate_protocol::wire::client::{Grant, KeyRange, KeyValue, LeaseOp, Op, Role};
+use quorate_state::kv::{Step, WriteOp};
 
 use super::Oracle;
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::kv::WriteOp;
-use quorate_core::wire::client::{ErrorCode, KeyValue, OpResult, Resolved, Success};
+use quorate_protocol::wire::client::{ErrorCode, KeyValue, OpResult, Resolved, Success};
+use quorate_state::kv::WriteOp;
 
 use super::{Execution, Oracle, refused};
 

@@ -1,8 +1,8 @@
 //! The oracle's model of tokens. A revoked token cannot write, and a session belongs to the token
 //! that opened it.
 
-use quorate_core::kv::Command;
-use quorate_core::wire::client::{AccessOp, ErrorCode, Grant, OpResult, Success};
+use quorate_protocol::wire::client::{AccessOp, ErrorCode, Grant, OpResult, Success};
+use quorate_state::kv::Command;
 
 use super::rights::{administers, compares_foreign_range};
 use super::{Execution, Oracle, refused};

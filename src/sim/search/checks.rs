@@ -1,13 +1,13 @@
 //! The rules that every state of the search must satisfy: Raft figure 3, and the additional
-//! guarantees of `quorate_core::raft`.
+//! guarantees of `quorate_raft`.
 //!
 //! Some rules refer to the past, so [`History`] is part of the state.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use quorate_core::raft::{Message, RoleKind};
-use quorate_core::types::{Entry, Index, NodeId, Term};
+use quorate_protocol::types::{Entry, Index, NodeId, Term};
+use quorate_raft::{Message, RoleKind};
 
 use super::machine::{Machine, Outcome};
 use super::print::{Print, print};

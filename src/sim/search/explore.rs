@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use quorate_core::types::Term;
+use quorate_protocol::types::Term;
 
 use super::checks::History;
 use super::print::Print;

@@ -16,10 +16,8 @@ use std::collections::VecDeque;
 use std::hash::Hash;
 use std::time::Duration;
 
-use quorate_core::raft::{
-    Boot, Config, Effects, Input, Message, Node, Note, Persist, RoleKind, Status,
-};
-use quorate_core::types::{Entry, HardState, Index, Moment, NodeId, Term, Ticket};
+use quorate_protocol::types::{Entry, HardState, Index, Moment, NodeId, Term, Ticket};
+use quorate_raft::{Boot, Config, Effects, Input, Message, Node, Note, Persist, RoleKind, Status};
 
 use super::packet::Packet;
 use super::print::{Print, print, print_all, print_of};

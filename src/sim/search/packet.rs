@@ -1,7 +1,7 @@
 //! The messages that the search follows.
 
-use quorate_core::raft::Message;
-use quorate_core::types::{Index, NodeId};
+use quorate_protocol::types::{Index, NodeId};
+use quorate_raft::Message;
 
 use super::print::{Print, print};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
-use quorate_core::raft::Message;
+use quorate_raft::Message;
 
 use super::Bounds;
 use super::checks::{Happened, check};

@@ -15,8 +15,8 @@
 //! in the older term takes no options away from it. The tests check this reasoning against
 //! unreduced searches and planted bugs.
 
-use quorate_core::raft::{AppendOutcome, Message, RoleKind};
-use quorate_core::types::{HardState, Term};
+use quorate_protocol::types::{HardState, Term};
+use quorate_raft::{AppendOutcome, Message, RoleKind};
 
 use super::machine::Machine;
 use super::packet::Packet;

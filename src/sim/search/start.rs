@@ -1,7 +1,7 @@
 //! Where a search starts: what the nodes find on their disks.
 
-use quorate_core::raft::Boot;
-use quorate_core::types::{Entry, HardState, Index, Member, Membership, NodeId, Payload, Term};
+use quorate_protocol::types::{Entry, HardState, Index, Member, Membership, NodeId, Payload, Term};
+use quorate_raft::Boot;
 
 use super::machine::{Disk, Machine};
 

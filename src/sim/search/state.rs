@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use quorate_core::raft::RoleKind;
-use quorate_core::types::{NodeId, Term};
+use quorate_protocol::types::{NodeId, Term};
+use quorate_raft::RoleKind;
 
 use super::Bounds;
 use super::checks::History;

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::kv::{Builder, Command, MemoryFiles, Retention, Spill, StateMachine, WriteOp};
-use quorate_core::types::{Entry, Index, Moment, Payload, Term};
-use quorate_core::watch::{Bounds, Notice, Notices, Publisher, StreamNotice, StreamOp};
-use quorate_core::wire::client::{KeyRange, Watch, Watched};
+use quorate_protocol::types::{Entry, Index, Moment, Payload, Term};
+use quorate_protocol::wire::client::{KeyRange, Watch, Watched};
+use quorate_state::kv::{Builder, Command, MemoryFiles, Retention, Spill, StateMachine, WriteOp};
+use quorate_state::watch::{Bounds, Notice, Notices, Publisher, StreamNotice, StreamOp};
 
 use crate::chance::Chance;
 use crate::coverage::{Coverage, Sometimes};

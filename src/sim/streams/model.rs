@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_core::kv::WriteOp;
-use quorate_core::wire::client::KeyRange;
+use quorate_protocol::wire::client::KeyRange;
+use quorate_state::kv::WriteOp;
 
 use super::Checked;
 

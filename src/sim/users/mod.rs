@@ -1,4 +1,4 @@
-//! Checks users and roles ([`quorate_core::kv::users`]) against a model.
+//! Checks users and roles ([`quorate_state::kv::users`]) against a model.
 //!
 //! Commands reach the log late and out of order, so rights change while they are under way. Two
 //! real state machines apply the log, and one is often rebuilt from a snapshot. Raft and the
@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::kv::{Builder, Command, RecordError, StateMachine, WriteOp};
 use quorate_core::levels::{V0_3, of_write};
-use quorate_core::types::{Entry, Index, Payload, Term};
-use quorate_core::wire::client::ErrorCode;
+use quorate_protocol::types::{Entry, Index, Payload, Term};
+use quorate_protocol::wire::client::ErrorCode;
+use quorate_state::kv::{Builder, Command, RecordError, StateMachine, WriteOp};
 
 use crate::chance::Chance;
 use model::Model;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_core::kv::users::{Keys, Permission, RoleChange, UserChange, UserOp};
-use quorate_core::kv::{Step, WriteOp};
-use quorate_core::wire::client::KeyRange;
+use quorate_protocol::wire::client::KeyRange;
+use quorate_state::kv::users::{Keys, Permission, RoleChange, UserChange, UserOp};
+use quorate_state::kv::{Step, WriteOp};
 
 use super::workload::KEYS;
 

@@ -1,9 +1,9 @@
 //! Random commands that use so few names and keys that they often collide.
 
 use bytes::Bytes;
-use quorate_core::kv::users::{Keys, Password, Permission, RoleChange, UserChange, UserOp};
-use quorate_core::kv::{Step, Transaction, WriteOp};
-use quorate_core::wire::client::KeyRange;
+use quorate_protocol::wire::client::KeyRange;
+use quorate_state::kv::users::{Keys, Password, Permission, RoleChange, UserChange, UserOp};
+use quorate_state::kv::{Step, Transaction, WriteOp};
 
 use crate::chance::Chance;
 

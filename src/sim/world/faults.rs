@@ -5,10 +5,10 @@ use super::operator::Operators;
 use quorate_core::floor::Source;
 use quorate_core::fs::Fs;
 use quorate_core::fs::memory::Faults;
-use quorate_core::raft::Input;
 use quorate_core::replica::{self, Operation};
-use quorate_core::types::NodeId;
 use quorate_core::wal::inspect;
+use quorate_protocol::types::NodeId;
+use quorate_raft::Input;
 
 use crate::chance::Chance;
 use crate::coverage::Sometimes;

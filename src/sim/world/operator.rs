@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::raft::{self, Status};
 use quorate_core::replica::Operation;
-use quorate_core::types::{Change, Index, Member, MemberRole, Membership, NodeId};
+use quorate_protocol::types::{Change, Index, Member, MemberRole, Membership, NodeId};
+use quorate_raft::{self as raft, Status};
 
 use crate::chance::Chance;
 use crate::facts::Fact;

@@ -6,9 +6,9 @@ use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
 use bytes::Bytes;
-use quorate_core::raft::{Fetch, Message};
-use quorate_core::types::{NodeId, Position, Term};
 use quorate_core::wire::forward::{Answer, Request};
+use quorate_protocol::types::{NodeId, Position, Term};
+use quorate_raft::{Fetch, Message};
 
 use crate::plan::Power;
 

@@ -4,8 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_core::kv::{CheckpointStore, StateMachine};
-use quorate_core::store::StoreError;
+use quorate_protocol::store::StoreError;
+use quorate_state::kv::{CheckpointStore, StateMachine};
 
 use super::pieces::Unreadable;
 use super::{CheckpointError, Current, SledCheckpoints, damaged, has_places, opening};

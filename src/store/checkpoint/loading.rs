@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use quorate_core::kv::{Builder, StateMachine};
+use quorate_state::kv::{Builder, StateMachine};
 
 use super::pieces::{Part, Reader, Run, Unreadable};
 use super::{CheckpointError, SledCheckpoints, damaged, not_opened};

@@ -1,6 +1,6 @@
 //! Checkpoints: the durable copy of the state, stored in sled.
 //!
-//! A *run* is a sequence of records ([`quorate_core::kv::Record`]), stored in pieces in its own
+//! A *run* is a sequence of records ([`quorate_state::kv::Record`]), stored in pieces in its own
 //! sled trees (`pieces.rs`). A *generation* is one run with the whole state, followed by one run of
 //! changes for each later checkpoint. The default tree names the current generation and its number
 //! of runs. It is written last, so a crash at any point leaves the previous checkpoint intact.
@@ -39,10 +39,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_core::kv::{
+use quorate_protocol::store::StoreError;
+use quorate_state::kv::{
     self, Change, Changes, CheckpointStore, LargeValues, Record, StateMachine, ValueStore,
 };
-use quorate_core::store::StoreError;
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::eviction::Evictor;

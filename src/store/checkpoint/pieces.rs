@@ -19,7 +19,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_core::kv::Record;
+use quorate_state::kv::Record;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::eviction::Evictor;

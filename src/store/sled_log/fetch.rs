@@ -2,8 +2,8 @@
 //! longer in the leader's memory.
 
 use bytes::Bytes;
-use quorate_core::store::{Fetched, StoreError};
-use quorate_core::types::{Entry, Index};
+use quorate_protocol::store::{Fetched, StoreError};
+use quorate_protocol::types::{Entry, Index};
 
 use super::SledLog;
 use super::format::{Extent, Item, next_item, parse_record};

@@ -1,8 +1,8 @@
 //! How the log is laid out in sled's keys and values.
 
 use bytes::{Buf, Bytes};
-use quorate_core::types::{ClusterId, Entry, HardState, Index, NodeId, Position, Term};
 use quorate_core::wal::{Identity, decode_entry, encode_entry};
+use quorate_protocol::types::{ClusterId, Entry, HardState, Index, NodeId, Position, Term};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::sled_db::PIECE;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
-use quorate_core::store::StoreError;
 use quorate_core::wal::{Identity, Keep, Recovered, Salvaged};
+use quorate_protocol::store::StoreError;
 
 use super::format::{Item, RECORD, next_item, parse_key, parse_record};
 use super::read::{DATABASE, WATERMARK, check, refused, without_panic};

@@ -28,9 +28,9 @@ mod read;
 use std::collections::VecDeque;
 use std::path::Path;
 
-use quorate_core::store::{Fetched, LogStore, StoreError};
-use quorate_core::types::{Entry, HardState, Index, Position};
 use quorate_core::wal::{Identity, Keep, Recovered, Terms};
+use quorate_protocol::store::{Fetched, LogStore, StoreError};
+use quorate_protocol::types::{Entry, HardState, Index, Position};
 
 use self::format::{Extent, META, Meta, Staged};
 use super::sled_db::Db;

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::path::Path;
 
 use bytes::Bytes;
-use quorate_core::store::StoreError;
 use quorate_core::wal::{Identity, Keep, Recovered, Replay, Replayed, Terms};
+use quorate_protocol::store::StoreError;
 
 use super::SledLog;
 use super::format::{

@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_core::kv::StateMachine;
-use quorate_core::store::StoreError;
+use quorate_protocol::store::StoreError;
+use quorate_state::kv::StateMachine;
 use tempfile::TempDir;
 
 use super::checkpoint::{open, put, same, save};

@@ -10,11 +10,11 @@
 use bytes::Bytes;
 use peak_alloc::PeakAlloc;
 use quorate_core::capacity::Capacity;
-use quorate_core::kv::{
+use quorate_protocol::types::{Entry, Payload, Term};
+use quorate_protocol::wire::client::KeyRange;
+use quorate_state::kv::{
     Builder, CheckpointStore, Command, Retention, Spill, StateMachine, Step, Transaction, WriteOp,
 };
-use quorate_core::types::{Entry, Payload, Term};
-use quorate_core::wire::client::KeyRange;
 use quorate_store::checkpoint::SledCheckpoints;
 use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_64;

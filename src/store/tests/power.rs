@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use std::io;
 use std::path::Path;
 
-use quorate_core::kv::{CheckpointStore, StateMachine};
-use quorate_core::types::Position;
+use quorate_protocol::types::Position;
+use quorate_state::kv::{CheckpointStore, StateMachine};
 use tempfile::TempDir;
 
 use super::checkpoint::{open, put, save};

@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use quorate_core::kv::{Damage, Usage, ValueFile};
-use quorate_core::store::StoreError;
+use quorate_protocol::store::StoreError;
+use quorate_state::kv::{Damage, Usage, ValueFile};
 
 use super::lock;
 use crate::presence::{Inode, inode};

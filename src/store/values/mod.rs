@@ -13,8 +13,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorate_core::kv::{Damage, Place, ValueFile, ValueStore, Writer};
-use quorate_core::store::StoreError;
+use quorate_protocol::store::StoreError;
+use quorate_state::kv::{Damage, Place, ValueFile, ValueStore, Writer};
 
 use self::file::{Folder, StoredFile};
 use crate::disk::make_dir;

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use quorate_core::kv::ValueFile;
-use quorate_core::store::StoreError;
+use quorate_protocol::store::StoreError;
+use quorate_state::kv::ValueFile;
 
 use super::file::StoredFile;
 use super::{ValueFiles, lock};

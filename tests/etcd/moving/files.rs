@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use bytes::Bytes;
-use quorate_core::raft::Random;
 use quorate_etcd::file::EtcdFile;
 use quorate_harness::{PATIENCE, Setup, free_addresses, run, run_with_input, wait_for, wait_until};
+use quorate_raft::Random;
 use serde_json::json;
 
 use super::etcd::Etcd;

@@ -3,9 +3,9 @@
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_core::kv::copy::{CopyOp, CopyState, CopyStep, Version};
 use quorate_etcd::messages::{COPY_REPORT, COPY_STEP, CopyReport, CopyRequest};
 use quorate_harness::{Cluster, Finished, Running, wait_until};
+use quorate_state::kv::copy::{CopyOp, CopyState, CopyStep, Version};
 use serde_json::json;
 
 use super::etcd::Etcd;

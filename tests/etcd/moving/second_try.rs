@@ -8,8 +8,8 @@ use std::fmt::Write;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use quorate_core::raft::Random;
 use quorate_harness::{Cluster, Running, split, wait_until};
+use quorate_raft::Random;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 

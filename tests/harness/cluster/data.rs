@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use quorate_client::Client;
-use quorate_core::wire::client::{Admin, Op};
+use quorate_protocol::wire::client::{Admin, Op};
 
 use super::Cluster;
 

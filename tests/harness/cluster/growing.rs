@@ -4,8 +4,8 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{Admin, Op, Success};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{Admin, Op, Success};
 
 use super::{Cluster, Setup};
 use crate::ports::free_addresses;

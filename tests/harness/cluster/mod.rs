@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use quorate_client::{Builder, Client, Security};
-use quorate_core::wire::client::{Op, Status, Success};
+use quorate_protocol::wire::client::{Op, Status, Success};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use prost::Message;
 use quorate_client::Security;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{ErrorCode, Failure, Lease, LeaseOp, Op, Success};
 use quorate_etcd::Error;
 use quorate_etcd::messages::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
     ResponseOp,
 };
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{ErrorCode, Failure, Lease, LeaseOp, Op, Success};
 use tokio::time::timeout;
 
 use crate::grpc::{BROKEN, Call, Grpc, PUT, RANGE, Status};

@@ -3,13 +3,13 @@
 //! here.
 
 use bytes::Bytes;
-use quorate_core::wire::client::{
-    Compare, CompareAndSwap, Consistency, Event, EventKind, Expect, Get, KeyRange, KeyValue, Op,
-    Put, Relation, Success, Target, Transaction,
-};
 use quorate_etcd::messages::{
     self, CompareResult, CompareTarget, DeleteRangeRequest, EventType, PutRequest, RangeRequest,
     RequestOp, ResponseHeader, ResponseOp, SortOrder, TxnRequest,
+};
+use quorate_protocol::wire::client::{
+    Compare, CompareAndSwap, Consistency, Event, EventKind, Expect, Get, KeyRange, KeyValue, Op,
+    Put, Relation, Success, Target, Transaction,
 };
 
 /// The request for an operation on keys, if etcd's API has one.

@@ -12,8 +12,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{Op, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{Op, Success};
 use quorate_sim::history::wgl::Verdict;
 use quorate_sim::history::witness::{Rule, Violation};
 use quorate_sim::history::{Operation, wgl, witness};
@@ -245,7 +245,7 @@ impl Judgement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::wire::client::{Append, ErrorCode, Failure, Get, KeyValue};
+    use quorate_protocol::wire::client::{Append, ErrorCode, Failure, Get, KeyValue};
 
     fn append(at: u64, token: &str, outcome: Outcome) -> Operation {
         let op = Op::Append(Append { key: "t1.0".into(), value: token.to_owned().into() });

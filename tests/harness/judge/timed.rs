@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{ErrorCode, EventKind, LeaseOp, Op, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{ErrorCode, EventKind, LeaseOp, Op, Success};
 use quorate_sim::history::Operation;
 
 use crate::recorder::{Hold, Record};
@@ -134,7 +134,7 @@ fn keep_earliest(earliest: &mut Option<u64>, time: u64) {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::wire::client::{self, Event, Events, Failure, KeyValue};
+    use quorate_protocol::wire::client::{self, Event, Events, Failure, KeyValue};
 
     use super::*;
 

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::Admin;
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::Admin;
 use quorate_sim::plan::{Fault, Target};
 use tokio::time::Instant;
 

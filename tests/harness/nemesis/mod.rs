@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_client::Client;
-use quorate_core::raft::Random;
+use quorate_raft::Random;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_client::{Client, Error, Watch, Watched};
-use quorate_core::wire::client::Events;
+use quorate_protocol::wire::client::Events;
 use tokio::task::JoinHandle;
 
 use crate::Cluster;

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_core::wire::client::{Event, EventKind, Events};
 use quorate_etcd::messages::{WatchCreateRequest, WatchRequest, WatchResponse};
+use quorate_protocol::wire::client::{Event, EventKind, Events};
 
 use super::EMPTY;
 use crate::etcd::{Member, translate};

@@ -1,6 +1,6 @@
 //! Generates random faults of each kind.
 
-use quorate_core::raft::Random;
+use quorate_raft::Random;
 use quorate_sim::plan::{Fault, Power, Shape, Target};
 
 use super::{Any, More};

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use quorate_core::raft::Random;
+use quorate_raft::Random;
 use quorate_sim::plan::{Fault, Target, Timed, Workload};
 use serde::{Deserialize, Serialize};
 

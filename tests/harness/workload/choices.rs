@@ -5,7 +5,7 @@
 //! transactions write to keys of their own, so a checker of single keys can judge the others.
 
 use bytes::Bytes;
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     Append, Compare, Delete, DeleteRange, KeyRange, LeaseOp, Op, Put, Range, Relation, Target,
     Transaction,
 };

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::Lock;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{LeaseOp, Op, Success};
 use quorate_etcd::messages::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{LeaseOp, Op, Success};
 use quorate_sim::chance::Chance;
 use quorate_sim::plan::Workload;
 use tokio::time::{sleep, timeout};

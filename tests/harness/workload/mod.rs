@@ -14,8 +14,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_client::{Builder, Client, Error};
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::Op;
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::Op;
 use quorate_sim::plan::Workload;
 use tokio::task::JoinHandle;
 

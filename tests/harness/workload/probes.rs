@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::Client;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{Consistency, KeyRange, Op, Range};
 use quorate_etcd::messages::{
     ResponseHeader, StatusRequest, StatusResponse, WatchCreateRequest, WatchRequest, WatchResponse,
 };
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{Consistency, KeyRange, Op, Range};
 use tokio::time::sleep;
 
 use super::{Load, Round};

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_actors::lifecycle::is_announced;
-use quorate_core::types::{ClusterId, Membership, NodeId};
-use quorate_core::wire::client::MemberInfo;
+use quorate_protocol::types::{ClusterId, Membership, NodeId};
+use quorate_protocol::wire::client::MemberInfo;
 use serde::Deserialize;
 use ureq::Agent;
 

@@ -7,8 +7,8 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_core::types::{ClusterId, Index, Member, MemberRole, Membership};
 use quorate_node::founding::{FROM_FLAGS, is_from_flags};
+use quorate_protocol::types::{ClusterId, Index, Member, MemberRole, Membership};
 use quorate_server::run::Probe;
 
 use super::translation::Translation;

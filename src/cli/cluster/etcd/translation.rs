@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use quorate_core::types::{ClusterId, Index, Membership};
 use quorate_net::tls::{Files, Keyring, Pair, Role};
+use quorate_protocol::types::{ClusterId, Index, Membership};
 use toml::{Table, Value};
 use ureq::Agent;
 use ureq::tls::TlsConfig;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 use crate::cli::args::Common;
 use crate::cli::shared::config_file::load;

@@ -4,10 +4,10 @@
 //! node is never half started.
 
 use quorate_actors::runtime::fatal::Fate;
-use quorate_core::types::{ClusterId, NodeId};
 use quorate_node::open_files::Share;
 use quorate_node::settings::membership;
 use quorate_node::{boot, exposure, founding, join, tls};
+use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_server::run::{Listeners, Probe};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use quorate_actors::lifecycle::Start;
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 use crate::cli::shared::output::Failed;
 use crate::store::troubled::{Trouble, TroubledLog, TroubledSpace};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::raft::Random;
+use quorate_raft::Random;
 
 use super::words::{Action, DiskFault, NodeAction, Target};
 use crate::cli::args::Chaos;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_client::{Client, Error};
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{Admin, Op};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{Admin, Op};
 
 use super::play::Play;
 use crate::cli::args::MAX_NODES;

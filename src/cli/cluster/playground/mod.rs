@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_core::raft::Random;
+use quorate_raft::Random;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 

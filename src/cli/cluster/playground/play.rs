@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate_core::wire::client::Status;
+use quorate_protocol::wire::client::Status;
 use quorate_server::ui::PlaygroundReply;
 
 use super::cluster::Cluster;

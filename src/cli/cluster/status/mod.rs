@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use comfy_table::{CellAlignment, Table, presets::NOTHING};
 use quorate_core::capacity::in_words;
 use quorate_core::health::{Health, Verdict, alarms};
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{ArchiveStatus, ErrorCode, Op, PeerStatus, Status, Success};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{ArchiveStatus, ErrorCode, Op, PeerStatus, Status, Success};
 use serde_json::{Value, json};
 
 use crate::cli::args::Common;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::levels::V0_3;
-use quorate_core::wire::client::{Status, Successor};
+use quorate_protocol::wire::client::{Status, Successor};
 
 use super::Survey;
 

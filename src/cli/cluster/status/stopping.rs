@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 use serde::Serialize;
 use serde_json::json;
 

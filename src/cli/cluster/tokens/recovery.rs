@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use quorate_core::store::TokenRequest;
-use quorate_core::wire::client::Token;
+use quorate_protocol::store::TokenRequest;
+use quorate_protocol::wire::client::Token;
 
 use crate::cli::args::{Common, RecoverTokenArgs};
 use crate::cli::shared::config_file::load;

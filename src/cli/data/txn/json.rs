@@ -3,8 +3,8 @@
 
 use std::fmt;
 
-use quorate_core::wire::client::Op;
-use quorate_core::wire::client::names::{COMPARE, arguments_of};
+use quorate_protocol::wire::client::Op;
+use quorate_protocol::wire::client::names::{COMPARE, arguments_of};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 

@@ -3,7 +3,7 @@
 mod json;
 mod parse;
 
-use quorate_core::wire::client::Success;
+use quorate_protocol::wire::client::Success;
 use serde_json::{Map, Value, json};
 
 use crate::cli::args::{Common, Format, TxnArgs};

@@ -5,8 +5,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
 use quorate_client::{KeyRange, Relation, Target, Transaction, Txn};
-use quorate_core::wire::client::{Decoded, Limits, Op, Requests};
-use quorate_core::wire::pack;
+use quorate_protocol::wire::client::{Decoded, Limits, Op, Requests};
+use quorate_protocol::wire::pack;
 use serde_json::Value;
 
 use crate::cli::shared::output::{Failed, unescape};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use quorate_core::types::Index;
+use quorate_protocol::types::Index;
 
 use super::names::{File, Kind, LineId, Moment};
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use quorate_client::download::exact_reader;
 use quorate_core::excerpt::Excerpt;
-use quorate_core::kv::StateMachine;
-use quorate_core::kv::backup::{self, Head};
+use quorate_state::kv::StateMachine;
+use quorate_state::kv::backup::{self, Head};
 
 use super::catalog::Catalog;
 use super::label::{self, Label};

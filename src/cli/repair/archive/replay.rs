@@ -1,9 +1,9 @@
 //! Computes the state of a moment: it loads a base, and applies the log as a node would.
 
 use quorate_core::excerpt::{Excerpt, Mark};
-use quorate_core::kv::backup::Head;
-use quorate_core::kv::{Command, StateMachine};
-use quorate_core::types::{Entry, Index, Payload};
+use quorate_protocol::types::{Entry, Index, Payload};
+use quorate_state::kv::backup::Head;
+use quorate_state::kv::{Command, StateMachine};
 
 use super::catalog::{Catalog, Goal, Span};
 use super::names::File;

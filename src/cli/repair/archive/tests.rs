@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_core::excerpt::{Excerpt, FORMAT, Head, Mark};
-use quorate_core::kv::backup::Writer;
-use quorate_core::kv::{Command, StateMachine, WriteOp};
-use quorate_core::raft::Random;
-use quorate_core::types::{ClusterId, Entry, Index, Payload, StoreId, Term};
+use quorate_protocol::types::{ClusterId, Entry, Index, Payload, StoreId, Term};
+use quorate_raft::Random;
+use quorate_state::kv::backup::Writer;
+use quorate_state::kv::{Command, StateMachine, WriteOp};
 use tempfile::TempDir;
 
 use super::catalog::{Catalog, Goal};

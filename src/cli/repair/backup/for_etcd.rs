@@ -4,9 +4,9 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_core::kv::users::ROOT;
 use quorate_etcd::file::{EtcdFile, locks_out_root};
 use quorate_etcd::messages::{Empty, SnapshotResponse};
+use quorate_state::kv::users::ROOT;
 use tokio::time::timeout;
 
 use super::encryption::Recipients;

@@ -6,8 +6,8 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use quorate_client::download::NotCopied;
-use quorate_core::kv::backup::MAGIC;
 use quorate_etcd::file::is_etcds;
+use quorate_state::kv::backup::MAGIC;
 
 use super::encryption::{self, Identities, Locked};
 use crate::cli::args::{Identity, Then};

@@ -18,8 +18,8 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use quorate_client::Consistency;
 use quorate_client::download::{self, NotCopied, NotSent, Request, exact_reader};
-use quorate_core::kv::backup::{Head, Reader, Writer};
-use quorate_core::kv::{Outline, StateMachine};
+use quorate_state::kv::backup::{Head, Reader, Writer};
+use quorate_state::kv::{Outline, StateMachine};
 use serde_json::json;
 
 use self::encryption::Recipients;

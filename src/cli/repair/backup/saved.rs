@@ -1,8 +1,8 @@
 //! Reads the keys of one prefix from a backup, an archive or a snapshot of etcd, without a cluster.
 
-use quorate_core::kv::Record;
-use quorate_core::kv::backup::Head;
-use quorate_core::wire::client::KeyValue;
+use quorate_protocol::wire::client::KeyValue;
+use quorate_state::kv::Record;
+use quorate_state::kv::backup::Head;
 
 use super::verified::Verified;
 use super::{Source, damaged};

@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::path::Path;
 
-use quorate_core::kv::backup::{Head, Reader};
-use quorate_core::kv::{Outline, Record, StateMachine};
-use quorate_core::types::Membership;
+use quorate_protocol::types::Membership;
+use quorate_state::kv::backup::{Head, Reader};
+use quorate_state::kv::{Outline, Record, StateMachine};
 
 use super::etcd::{Input, Snapshot, bytes_bar};
 use super::input::{Opened, open};

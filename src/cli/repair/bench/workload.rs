@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use quorate_client::{Error, Success, Txn};
-use quorate_core::wire::client::{Append, CompareAndSwap, Expect, Get, Op, Put};
+use quorate_protocol::wire::client::{Append, CompareAndSwap, Expect, Get, Op, Put};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
 
@@ -160,7 +160,7 @@ pub(super) fn value(bytes: usize, seed: u64) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::wire::client::KeyValue;
+    use quorate_protocol::wire::client::KeyValue;
 
     use super::super::settings::parsed;
     use super::*;

@@ -1,8 +1,8 @@
 //! `doctor` for a cluster: its health, with what to do about each fault.
 
-use quorate_core::client::OTHER_STORE;
 use quorate_core::health::{Condition, MemberHealth, Verdict, alarms, quorum};
-use quorate_core::wire::client::{MemberInfo, Status};
+use quorate_protocol::client::OTHER_STORE;
+use quorate_protocol::wire::client::{MemberInfo, Status};
 
 use super::findings::Findings;
 use super::metrics::Scrapes;

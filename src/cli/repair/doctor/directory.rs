@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use quorate_core::store::StoreError;
-use quorate_core::types::Index;
 use quorate_core::verdict::Verdict;
 use quorate_node::boot::remedy;
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::Index;
 use serde_json::json;
 
 use super::findings::Findings;

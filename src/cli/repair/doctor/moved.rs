@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_core::wire::client::MemberInfo;
+use quorate_protocol::wire::client::MemberInfo;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 

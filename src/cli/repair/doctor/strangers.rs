@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_core::wire::client::Status;
+use quorate_protocol::wire::client::Status;
 use ureq::tls::TlsConfig;
 
 use crate::cli::args::Common;

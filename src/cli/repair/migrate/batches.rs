@@ -1,8 +1,8 @@
 //! Packs changes into steps. A step has only whole revisions, so that readers never see half of
 //! one.
 
-use quorate_core::kv::copy::{CopyStep, Removal, Version, keys_digest};
 use quorate_etcd::messages::CopyReport;
+use quorate_state::kv::copy::{CopyStep, Removal, Version, keys_digest};
 
 use super::Halt;
 use super::target::Target;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::kv::copy::Version;
 use quorate_etcd::file::version_of;
 use quorate_etcd::messages::{RangeRequest, RangeResponse};
+use quorate_state::kv::copy::Version;
 
 use super::batches::size_of;
 use super::events::Events;

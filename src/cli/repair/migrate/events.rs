@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_core::kv::copy::Version;
 use quorate_etcd::file::version_of;
 use quorate_etcd::messages::{WatchCreateRequest, WatchRequest, WatchResponse};
+use quorate_state::kv::copy::Version;
 use tokio::time::timeout;
 
 use super::Halt;

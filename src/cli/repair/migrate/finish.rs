@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use quorate_core::kv::copy::{CopyState, CopyStep, Stage, leases_digest};
-use quorate_core::kv::users::Users;
+use quorate_state::kv::copy::{CopyState, CopyStep, Stage, leases_digest};
+use quorate_state::kv::users::Users;
 
 use super::compare::{KeysHash, different};
 use super::freeze::and;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use quorate_core::kv::copy::CopyStep;
 use quorate_etcd::messages::CopyReport;
+use quorate_state::kv::copy::CopyStep;
 
 use super::batches::Batches;
 use super::events::Events;

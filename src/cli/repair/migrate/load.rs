@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::kv::copy::{Begin, CopyOp, CopyStep, Version};
 use quorate_etcd::file::EtcdFile;
 use quorate_etcd::messages::CopyReport;
+use quorate_state::kv::copy::{Begin, CopyOp, CopyStep, Version};
 
 use super::batches::{Batches, room, size_of};
 use super::{Halt, Migration, unreadable};

@@ -1,15 +1,15 @@
 //! `migrate`: copies a running etcd into an empty cluster, with its revisions.
 //!
 //! The command keeps no state of its own. The cluster knows how far the copy has got, and refuses a
-//! step that does not fit ([`quorate_core::kv::copy`]). So it can be killed at any time.
+//! step that does not fit ([`quorate_state::kv::copy`]). So it can be killed at any time.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use quorate_core::kv::copy::{CopyState, Stage};
 use quorate_etcd::messages::CopyReport;
+use quorate_state::kv::copy::{CopyState, Stage};
 use serde_json::json;
 
 use crate::cli::args::{Common, MigrateArgs};

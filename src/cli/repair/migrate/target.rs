@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use prost::Message;
-use quorate_core::kv::copy::{CopyOp, CopyState, CopyStep, Stage};
 use quorate_etcd::Code;
 use quorate_etcd::messages::{
     COPY_REPORT, COPY_STEP, CopyReport, CopyRequest, Empty, LeaseLeasesResponse,
 };
+use quorate_state::kv::copy::{CopyOp, CopyState, CopyStep, Stage};
 
 use super::Halt;
 use super::source::LEASES;

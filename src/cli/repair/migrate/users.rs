@@ -1,12 +1,12 @@
 //! Checks that etcd's users and roles are still those of a snapshot.
 
-use quorate_core::kv::users::{ROOT, Users};
 use quorate_etcd::Code;
 use quorate_etcd::file::permissions_of;
 use quorate_etcd::messages::{
     AuthRoleGetRequest, AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse,
     AuthUserGetRequest, AuthUserGetResponse, AuthUserListResponse, Empty,
 };
+use quorate_state::kv::users::{ROOT, Users};
 
 use super::source::Source;
 use crate::cli::shared::output::Failed;

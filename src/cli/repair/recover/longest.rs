@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use quorate_core::health::names;
-use quorate_core::types::{Membership, NodeId, Position};
+use quorate_protocol::types::{Membership, NodeId, Position};
 
 use crate::cli::args::{Common, RecoverArgs};
 use crate::cli::cluster::status::{Answer, Survey};

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use quorate_core::kv::backup::Head;
-use quorate_core::types::Index;
 use quorate_core::verdict::Verdict;
+use quorate_protocol::types::Index;
+use quorate_state::kv::backup::Head;
 
 use crate::cli::args::{Common, RecoverArgs};
 use crate::cli::repair::backup::{begin, line, write};

@@ -6,9 +6,9 @@
 
 use std::path::Path;
 
-use quorate_core::kv::backup::Head;
-use quorate_core::types::{ClusterId, Index, Member, Membership};
 use quorate_node::settings::membership;
+use quorate_protocol::types::{ClusterId, Index, Member, Membership};
+use quorate_state::kv::backup::Head;
 
 use crate::cli::cluster::etcd::saved::{Origin, describe, restorable};
 use crate::cli::shared::output::{Failed, exit};
@@ -141,8 +141,8 @@ impl<'a> Evidence<'a> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use quorate_core::kv::StateMachine;
-    use quorate_core::types::NodeId;
+    use quorate_protocol::types::NodeId;
+    use quorate_state::kv::StateMachine;
 
     use super::*;
 

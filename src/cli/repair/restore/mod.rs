@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_core::kv::backup::Head;
-use quorate_core::kv::{Jump, Outline, Record, first_revision, longest_jump};
 use quorate_core::levels::{V0_4, V0_5};
-use quorate_core::store::StoreError;
-use quorate_core::types::{ClusterId, HardState, NodeId};
 use quorate_core::wal::Keep;
 use quorate_node::founding::lock_if_unused;
 use quorate_node::settings::{cluster_id, membership, quota_bytes};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{ClusterId, HardState, NodeId};
+use quorate_state::kv::backup::Head;
+use quorate_state::kv::{Jump, Outline, Record, first_revision, longest_jump};
 
 use self::members::Evidence;
 use crate::cli::args::{Common, RestoreArgs};

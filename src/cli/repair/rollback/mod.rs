@@ -181,7 +181,7 @@ impl Rollback<'_> {
         self.refuse_to_empty(&without_keys).map(|()| file)
     }
 
-    fn warn_of_another_cluster(&self, saved: &quorate_core::kv::backup::Head) {
+    fn warn_of_another_cluster(&self, saved: &quorate_state::kv::backup::Head) {
         if saved.cluster_id.0 != self.store.0 {
             let text = format!(
                 "this is a backup of another cluster, named {}, or of this one before a restore",

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_client::{Client, Error, ErrorCode, KeyValue};
-use quorate_core::kv::LineKind;
+use quorate_state::kv::LineKind;
 use serde::{Deserialize, Serialize};
 
 use super::file::{Reader, Writer};

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use quorate_core::client::{Home, Verdict};
-use quorate_core::wire::client::{ErrorCode, Introduction, Status};
+use quorate_protocol::client::{Home, Verdict};
+use quorate_protocol::wire::client::{ErrorCode, Introduction, Status};
 use serde_json::Value;
 
 use super::refusal::{Refusal, plain};

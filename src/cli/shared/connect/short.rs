@@ -2,7 +2,7 @@
 //! command's time goes into connecting and leaving.
 
 use quorate_client::Client;
-use quorate_core::wire::client::Consistency;
+use quorate_protocol::wire::client::Consistency;
 
 use super::builder;
 use crate::cli::args::Common;

@@ -52,7 +52,7 @@ pub(super) fn detect_form(head: &[u8]) -> Result<(Form, usize), String> {
     if head.starts_with(b"\xd0\xcf\x11\xe0") {
         return Err(format!("is a spreadsheet: {SAVE}"));
     }
-    if head.starts_with(quorate_core::kv::backup::MAGIC) {
+    if head.starts_with(quorate_state::kv::backup::MAGIC) {
         return Err("is a backup: `quorate restore` reads it".to_owned());
     }
     if head.get(16..20) == Some(BOLT_MAGIC) {

@@ -2,9 +2,9 @@
 //! fed a log by hand.
 
 use bytes::Bytes;
-use quorate_core::kv::{Command, Pacemaker, StateMachine, WriteOp};
-use quorate_core::types::{Entry, Index, Moment, Payload, Term};
-use quorate_core::wire::client::{ErrorCode, Get, OpResult, Success};
+use quorate_protocol::types::{Entry, Index, Moment, Payload, Term};
+use quorate_protocol::wire::client::{ErrorCode, Get, OpResult, Success};
+use quorate_state::kv::{Command, Pacemaker, StateMachine, WriteOp};
 
 const TTL_MS: u64 = 1_000;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::raft::{AppendOutcome, Message, Refusal, RoleKind};
-use quorate_core::types::{NodeId, Term, Ticket};
+use quorate_protocol::types::{NodeId, Term, Ticket};
+use quorate_raft::{AppendOutcome, Message, Refusal, RoleKind};
 
 use super::server::*;
 

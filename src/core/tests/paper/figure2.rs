@@ -1,7 +1,7 @@
 //! Figure 2: the state, and the rules for all servers, followers, candidates and leaders.
 
-use quorate_core::raft::{Input, Message, RoleKind};
-use quorate_core::types::{HardState, Index, NodeId, Payload, Term, Ticket};
+use quorate_protocol::types::{HardState, Index, NodeId, Payload, Term, Ticket};
+use quorate_raft::{Input, Message, RoleKind};
 
 use super::server::*;
 

@@ -1,8 +1,8 @@
 //! Leader stability: Raft §5.6 and §6 (disruptive servers), dissertation §4.2.3, §6.2 (a leader
 //! without its cluster) and §9.6 (pre-vote).
 
-use quorate_core::raft::{Message, Refusal, RoleKind};
-use quorate_core::types::{HardState, NodeId, Term, Ticket};
+use quorate_protocol::types::{HardState, NodeId, Term, Ticket};
+use quorate_raft::{Message, Refusal, RoleKind};
 
 use super::server::*;
 

@@ -1,7 +1,7 @@
 //! Dissertation §6.4 and Raft §8: linearizable reads without the log, step by step.
 
-use quorate_core::raft::{Input, Refusal, RoleKind};
-use quorate_core::types::{Index, Payload, Ticket};
+use quorate_protocol::types::{Index, Payload, Ticket};
+use quorate_raft::{Input, Refusal, RoleKind};
 
 use super::server::*;
 
@@ -102,7 +102,7 @@ fn a_read_names_the_index_that_must_be_applied() {
     let effects = leader.step([received(2, accepted(2, 2, 3)), Input::Read(vec![Ticket(1)])]);
     assert!(effects.apply.is_some());
     let round = effects.messages.iter().find_map(|(_, message)| match message {
-        quorate_core::raft::Message::Heartbeat { round, .. } => Some(*round),
+        quorate_raft::Message::Heartbeat { round, .. } => Some(*round),
         _ => None,
     });
     let effects = leader.step([received(2, beaten(2, round.expect("a round"), 3))]);

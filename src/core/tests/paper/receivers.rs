@@ -1,7 +1,7 @@
 //! Figure 2: what the receivers of RequestVote and of AppendEntries do, step by step.
 
-use quorate_core::raft::AppendOutcome;
-use quorate_core::types::{Index, NodeId};
+use quorate_protocol::types::{Index, NodeId};
+use quorate_raft::AppendOutcome;
 
 use super::server::*;
 

@@ -1,7 +1,7 @@
 //! Raft §5.3 and §5.5: log replication and retries. Dissertation §10.2: parallel writes.
 
-use quorate_core::raft::{AppendOutcome, Input, Message, ProgressState};
-use quorate_core::types::{Index, NodeId, Ticket};
+use quorate_protocol::types::{Index, NodeId, Ticket};
+use quorate_raft::{AppendOutcome, Input, Message, ProgressState};
 
 use super::server::*;
 

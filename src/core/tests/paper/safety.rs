@@ -1,7 +1,7 @@
 //! §5.4.2, figure 8, and the five properties of figure 3, on a few servers.
 
-use quorate_core::raft::RoleKind;
-use quorate_core::types::Index;
+use quorate_protocol::types::Index;
+use quorate_raft::RoleKind;
 
 use super::server::*;
 

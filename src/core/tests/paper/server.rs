@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_core::raft::{
+use quorate_protocol::types::{
+    Entry, HardState, Index, Member, Membership, Moment, NodeId, Payload, Position, Term, Ticket,
+};
+use quorate_raft::{
     AppendOutcome, Boot, Config, Effects, Follower, Input, Message, Node, Persist, Refusal,
     RoleKind,
-};
-use quorate_core::types::{
-    Entry, HardState, Index, Member, Membership, Moment, NodeId, Payload, Position, Term, Ticket,
 };
 
 /// The shortest election timeout of the tests, and the heartbeat's interval, in milliseconds.

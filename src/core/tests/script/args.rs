@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 
 use super::cluster::Cluster;
 use super::notation::{parse_name, parse_number};

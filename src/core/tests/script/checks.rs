@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::raft::{Effects, RoleKind, Status};
-use quorate_core::types::{Entry, Index, NodeId, Term, Ticket};
+use quorate_protocol::types::{Entry, Index, NodeId, Term, Ticket};
+use quorate_raft::{Effects, RoleKind, Status};
 
 use super::dump;
 

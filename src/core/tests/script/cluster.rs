@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
-use quorate_core::raft::{Config, Effects, Input, Message, Node};
-use quorate_core::types::{Change, Index, NodeId, Ticket};
+use quorate_protocol::types::{Change, Index, NodeId, Ticket};
+use quorate_raft::{Config, Effects, Input, Message, Node};
 
 use super::checks::Checks;
 use super::dump;
@@ -100,7 +100,7 @@ impl Cluster {
             inputs.into_iter().for_each(|input| node.step(now, input));
             let effects = node.drain(now);
             for note in &effects.notes {
-                assert!(!matches!(note, quorate_core::raft::Note::Diverged { .. }), "{note}");
+                assert!(!matches!(note, quorate_raft::Note::Diverged { .. }), "{note}");
             }
             (node, effects)
         });

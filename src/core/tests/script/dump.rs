@@ -1,7 +1,7 @@
 //! Formats a node's effects and state as text.
 
-use quorate_core::raft::{Apply, Message, Persist, Refusal, RoleKind, Status};
-use quorate_core::types::{NodeId, Ticket};
+use quorate_protocol::types::{NodeId, Ticket};
+use quorate_raft::{Apply, Message, Persist, Refusal, RoleKind, Status};
 
 use super::machine::Machine;
 use super::notation::{self, name, names};
@@ -54,7 +54,7 @@ pub(crate) fn persist(id: NodeId, persist: &Persist) -> Vec<String> {
 
 /// Formats applied entries, each with its waiting request.
 pub(crate) fn apply(apply: &Apply) -> String {
-    let entry = |entry: &quorate_core::types::Entry| {
+    let entry = |entry: &quorate_protocol::types::Entry| {
         let waits = apply.waiting.iter().find(|(index, _)| *index == entry.index);
         let waits = waits.map(|(_, waiter)| format!(" = {}", ticket(*waiter)));
         format!("{}{}", notation::entry(entry), waits.unwrap_or_default())

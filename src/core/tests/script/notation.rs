@@ -14,8 +14,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::raft::{AppendOutcome, Message};
-use quorate_core::types::{Entry, Index, Member, Membership, NodeId, Payload, Position, Term};
+use quorate_protocol::types::{Entry, Index, Member, Membership, NodeId, Payload, Position, Term};
+use quorate_raft::{AppendOutcome, Message};
 
 /// The payload of entries that predate the script. They are printed without it.
 const OLD: &[u8] = b"old";

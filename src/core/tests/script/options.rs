@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_core::raft::{Boot, Config};
-use quorate_core::types::{Entry, HardState, Index, NodeId, Term};
+use quorate_protocol::types::{Entry, HardState, Index, NodeId, Term};
+use quorate_raft::{Boot, Config};
 
 use super::args::Args;
 use super::cluster::Cluster;

@@ -46,8 +46,8 @@
 //! `n1.log=2,2,3` (the terms of entries after the first), `n1.term=4`, `n1.vote=n2`, `n1.base=3`
 //! (compacted up to there, with a checkpoint). An entry counts as 32 bytes plus its command.
 
-use quorate_core::raft::{Input, Node, RoleKind};
-use quorate_core::types::{Change, Member, NodeId};
+use quorate_protocol::types::{Change, Member, NodeId};
+use quorate_raft::{Input, Node, RoleKind};
 
 use super::args::Args;
 use super::cluster::{Cluster, Packet};

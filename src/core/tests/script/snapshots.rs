@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use quorate_core::raft::{Effects, Input};
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
+use quorate_raft::{Effects, Input};
 
 use super::args::Args;
 use super::cluster::Cluster;

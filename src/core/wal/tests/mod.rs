@@ -7,8 +7,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::fs::memory::{Crash, Faults, MemoryFs, Traced};
-use crate::store::{LogStore, StoreError};
-use crate::types::{ClusterId, Index, Member, Membership, Payload, Term};
+use quorate_protocol::store::{LogStore, StoreError};
+use quorate_protocol::types::{ClusterId, Index, Member, Membership, Payload, Term};
 
 mod cuts;
 mod damage;

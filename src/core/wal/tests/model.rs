@@ -1,7 +1,7 @@
 //! What a log must hold after a crash.
 
-use crate::types::{Entry, HardState, Position};
 use crate::wal::Recovered;
+use quorate_protocol::types::{Entry, HardState, Position};
 
 /// The expected contents of a log. No crash may take the log back past its last synced state.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -1,7 +1,5 @@
 //! Turns the requests that change users and roles into commands.
 
-use quorate_core::kv::WriteOp;
-use quorate_core::kv::users::{Keys, Password, Permission, RoleChange, UserChange, UserOp};
 use quorate_etcd::messages::{
     self, AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse,
     AuthRoleAddRequest, AuthRoleAddResponse, AuthRoleDeleteRequest, AuthRoleDeleteResponse,
@@ -13,6 +11,8 @@ use quorate_etcd::messages::{
     PermissionType,
 };
 use quorate_etcd::{Code, Error};
+use quorate_state::kv::WriteOp;
+use quorate_state::kv::users::{Keys, Password, Permission, RoleChange, UserChange, UserOp};
 
 use super::execute::execute;
 use super::rehash::may_store_bcrypt;

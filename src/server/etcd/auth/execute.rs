@@ -1,11 +1,11 @@
 //! Executes a change to users or roles, writes it to the audit log, and translates its refusal.
 
 use quorate_actors::gateway::unexpected;
-use quorate_core::kv::WriteOp;
-use quorate_core::kv::users::{Keys, Refusal, RoleChange, UserChange, UserOp};
-use quorate_core::wire::client::rights::shown;
 use quorate_etcd::messages::Response;
 use quorate_etcd::{Code, Error};
+use quorate_protocol::wire::client::rights::shown;
+use quorate_state::kv::WriteOp;
+use quorate_state::kv::users::{Keys, Refusal, RoleChange, UserChange, UserOp};
 
 use super::{Call, lookups};
 

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use quorate_actors::budget::{Budget, Owner, Turn};
 use quorate_actors::runtime::tasks;
-use quorate_core::kv::users::Password;
 use quorate_etcd::Error;
+use quorate_state::kv::users::Password;
 use tokio::time::sleep;
 
 use super::{Call, passwords};

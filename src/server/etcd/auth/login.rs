@@ -2,10 +2,10 @@
 
 use quorate_actors::access::caller::Caller;
 use quorate_actors::access::login_token;
-use quorate_core::kv::users::Users;
-use quorate_core::wire::client::Mode;
 use quorate_etcd::Error;
 use quorate_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
+use quorate_protocol::wire::client::Mode;
+use quorate_state::kv::users::Users;
 
 use super::rehash::rehash;
 use super::{Call, newest, passwords};

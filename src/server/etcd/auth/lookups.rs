@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_core::kv::Access;
-use quorate_core::kv::users::{Keys, Permission};
-use quorate_core::wire::client::{Grant, KeyRange, Mode, Op, Role, Token};
 use quorate_etcd::Error;
 use quorate_etcd::messages::{
     self, AuthRoleGetRequest, AuthRoleGetResponse, AuthRoleListRequest, AuthRoleListResponse,
     AuthStatusRequest, AuthStatusResponse, AuthUserGetRequest, AuthUserGetResponse,
     AuthUserListRequest, AuthUserListResponse, PermissionType,
 };
+use quorate_protocol::wire::client::{Grant, KeyRange, Mode, Op, Role, Token};
+use quorate_state::kv::Access;
+use quorate_state::kv::users::{Keys, Permission};
 
 use super::{Call, newest};
 

@@ -1,9 +1,9 @@
-//! The calls of etcd's Auth service. The state is in [`quorate_core::kv::users`].
+//! The calls of etcd's Auth service. The state is in [`quorate_state::kv::users`].
 
 use std::sync::Arc;
 
-use quorate_core::kv::Access;
 use quorate_etcd::Error;
+use quorate_state::kv::Access;
 
 use super::Call;
 

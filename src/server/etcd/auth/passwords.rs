@@ -1,7 +1,7 @@
 //! Derives login tokens from passwords with Argon2id. Call these functions through `Hashing`.
 
 use argon2::{Algorithm, Argon2, Block, Params, Version};
-use quorate_core::kv::users::Password;
+use quorate_state::kv::users::Password;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 

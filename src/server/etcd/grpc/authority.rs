@@ -204,7 +204,7 @@ fn take_integer(rest: &mut &[u8], mask: u8) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::raft::Random;
+    use quorate_raft::Random;
 
     use super::*;
 

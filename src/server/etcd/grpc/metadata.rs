@@ -5,8 +5,8 @@ use std::time::Duration;
 use h2::RecvStream;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Request};
-use quorate_core::wire::client::Failure;
 use quorate_etcd::{Code, Error};
+use quorate_protocol::wire::client::Failure;
 use tokio::time::Instant;
 
 use crate::etcd::Credentials;

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use quorate_actors::runtime::values;
-use quorate_core::kv::LargeValues;
-use quorate_core::watch::{Notice, SharedEvents, StreamNotice, StreamOp};
-use quorate_core::wire::client::{ErrorCode, Event, Watch, Watched};
 use quorate_etcd::Error;
+use quorate_protocol::wire::client::{ErrorCode, Event, Watch, Watched};
+use quorate_state::kv::LargeValues;
+use quorate_state::watch::{Notice, SharedEvents, StreamNotice, StreamOp};
 
 use crate::etcd::call::Call;
 use crate::etcd::streams::Subscription;

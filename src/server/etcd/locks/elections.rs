@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use quorate_core::wire::client::{EventKind, Watched};
 use quorate_etcd::messages::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
 use quorate_etcd::{Code, Error};
+use quorate_protocol::wire::client::{EventKind, Watched};
 
 use super::changes::Changes;
 use super::{queue, requests};

@@ -5,11 +5,11 @@
 //! not take the lock again.
 
 use bytes::Bytes;
-use quorate_core::kv::drawn;
 use quorate_etcd::messages::{
     Compare, CompareResult, CompareTarget, LeaderKey, LeaseGrantRequest, LeaseTimeToLiveRequest,
 };
 use quorate_etcd::{Code, Error, Store, mismatch};
+use quorate_state::kv::drawn;
 
 use super::requests;
 use crate::etcd::call::Call;

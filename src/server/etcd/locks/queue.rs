@@ -7,13 +7,13 @@
 
 use bytes::Bytes;
 use quorate_actors::runtime::tasks;
-use quorate_core::kv::WriteOp;
-use quorate_core::wire::client::{Success, Watched};
 use quorate_etcd::messages::{
     CampaignResponse, KeyValue, LeaderKey, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest,
     ResponseHeader,
 };
 use quorate_etcd::{Code, Error, Store};
+use quorate_protocol::wire::client::{Success, Watched};
+use quorate_state::kv::WriteOp;
 use tokio::sync::oneshot;
 
 use super::changes::Changes;

@@ -1,12 +1,12 @@
 //! The reads and writes that locks and elections consist of.
 
 use bytes::Bytes;
-use quorate_core::kv::WriteOp;
 use quorate_etcd::messages::{
     Compare, CompareTarget, DeleteRangeRequest, LeaderKey, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, SortOrder, SortTarget, TxnRequest,
 };
 use quorate_etcd::{Error, Store};
+use quorate_state::kv::WriteOp;
 
 use crate::etcd::call::Call;
 

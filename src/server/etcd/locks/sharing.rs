@@ -7,9 +7,9 @@
 //! transaction runs only if the key is unchanged.
 
 use bytes::Bytes;
-use quorate_core::kv::{Step, Transaction, WriteOp};
-use quorate_core::wire::client::{Compare, Relation, Target};
 use quorate_etcd::messages::KeyValue;
+use quorate_protocol::wire::client::{Compare, Relation, Target};
+use quorate_state::kv::{Step, Transaction, WriteOp};
 
 const CYCLE: usize = 16;
 

@@ -7,10 +7,10 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_actors::budget::{Budgets, Turn};
-use quorate_core::kv::{KeyChange, LargeValues, Lost, Value};
-use quorate_core::watch::SharedEvents;
 use quorate_etcd::watch::{Message, event};
 use quorate_etcd::{Error, json};
+use quorate_state::kv::{KeyChange, LargeValues, Lost, Value};
+use quorate_state::watch::SharedEvents;
 
 use super::{MANY, Outgoing, Parts, elsewhere, sizes};
 use crate::etcd::{Call, Encoding};

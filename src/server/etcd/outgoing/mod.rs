@@ -10,8 +10,8 @@ use futures_util::stream::{self, LocalBoxStream, Stream};
 use prost::Message;
 use quorate_actors::budget::Turn;
 use quorate_actors::runtime::{tasks, values};
-use quorate_core::kv::{LargeValues, Lost};
 use quorate_etcd::Error;
+use quorate_state::kv::{LargeValues, Lost};
 use serde::Serialize;
 
 use super::{Call, Encoding};

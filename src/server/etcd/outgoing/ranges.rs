@@ -5,9 +5,9 @@ use std::vec::IntoIter;
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use quorate_actors::runtime::values;
-use quorate_core::kv::{LargeValues, Lost, Value};
 use quorate_etcd::messages::{KeyValue, RangeResponse};
 use quorate_etcd::{Error, json};
+use quorate_state::kv::{LargeValues, Lost, Value};
 
 use super::{MANY, Outgoing, PIECE_BYTES, Parts, elsewhere, sizes, take_turn};
 use crate::etcd::{Call, Encoding};
@@ -15,7 +15,7 @@ use crate::etcd::{Call, Encoding};
 /// The number of the field `kvs` of [`RangeResponse`].
 const ENTRIES_FIELD: u32 = 2;
 
-/// A range whose entries lack some values; see [`Found`](quorate_core::kv::Found).
+/// A range whose entries lack some values; see [`Found`](quorate_state::kv::Found).
 pub(in crate::etcd) struct Listed {
     pub(in crate::etcd) range: RangeResponse,
     pub(in crate::etcd) values: Vec<(usize, Value)>,

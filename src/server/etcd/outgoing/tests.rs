@@ -2,12 +2,12 @@ use std::sync::Arc;
 
 use quorate_actors::budget::Budgets;
 use quorate_actors::settings::Queues;
-use quorate_core::kv::{Command, Found, ReadOp, Selection, StateMachine, WriteOp};
-use quorate_core::types::{Entry, Payload, Term};
-use quorate_core::watch::SharedEvents;
-use quorate_core::wire::client::{KeyRange, Range, Success};
 use quorate_etcd::messages::{KeyValue, RangeResponse, ResponseHeader, WatchResponse};
 use quorate_etcd::watch::{self, event};
+use quorate_protocol::types::{Entry, Payload, Term};
+use quorate_protocol::wire::client::{KeyRange, Range, Success};
+use quorate_state::kv::{Command, Found, ReadOp, Selection, StateMachine, WriteOp};
+use quorate_state::watch::SharedEvents;
 
 use super::*;
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_actors::runtime::tasks;
-use quorate_core::raft::Inability;
+use quorate_raft::Inability;
 use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::{Instant, sleep};
 

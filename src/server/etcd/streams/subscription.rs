@@ -3,7 +3,7 @@
 use quorate_actors::gateway::Watches;
 use quorate_actors::messages::WatchEnd;
 use quorate_actors::messages::{Inbox, Noticed};
-use quorate_core::watch::{Notice, StreamNotice, StreamOp};
+use quorate_state::watch::{Notice, StreamNotice, StreamOp};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::etcd::Call;

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use futures_util::stream::{self, Fuse, StreamExt};
 use quorate_actors::messages::WatchEnd;
 use quorate_actors::runtime::values;
-use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::messages::Response;
 use quorate_etcd::watch::{Message, WatchStream};
 use quorate_etcd::{Code, Error};
+use quorate_protocol::wire::client::ErrorCode;
 use tokio::time::{Instant, sleep_until};
 
 use super::{OpenStream, Subscription};

@@ -8,7 +8,7 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use actix_ws::{CloseCode, Message, MessageStream, Session};
 use futures_util::StreamExt;
 use quorate_actors::runtime::tasks;
-use quorate_core::wire::client::{ErrorCode, Failure, MemberInfo, Op};
+use quorate_protocol::wire::client::{ErrorCode, Failure, MemberInfo, Op};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{sleep, timeout};

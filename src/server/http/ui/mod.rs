@@ -3,7 +3,7 @@
 
 use actix_web::http::header::LOCATION;
 use actix_web::{HttpResponse, Resource};
-use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 use super::{READ, at};
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use quorate_actors::messages::Holdings;
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::rights::shown;
-use quorate_core::wire::client::{Admin, ErrorCode, Failure, LeaseOp, Op};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::rights::shown;
+use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, LeaseOp, Op};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;

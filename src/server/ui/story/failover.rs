@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_actors::view::events::EventKind as Kind;
-use quorate_core::raft::StepDownReason;
+use quorate_raft::StepDownReason;
 
 use super::timeline::{Record, Timeline};
 use quorate_actors::view::sentences::{duration, names};

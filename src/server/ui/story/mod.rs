@@ -10,7 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::view::View;
-use quorate_core::types::NodeId;
+use quorate_protocol::types::NodeId;
 use serde_json::{Value, json};
 
 use super::collector::NodeState;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_actors::view::events::{ALL_KINDS, Event, EventKind};
-use quorate_core::types::NodeId;
 use quorate_core::wire::peer::{decode_picture, encode_picture};
+use quorate_protocol::types::NodeId;
 use serde_json::{Value, json};
 
 use super::film::film;
@@ -154,7 +154,7 @@ fn story_of(nodes: [Vec<Event>; 3]) -> Value {
 }
 
 fn without_quorum(ms: u64) -> Event {
-    let why = quorate_core::raft::StepDownReason::NoQuorum.to_string();
+    let why = quorate_raft::StepDownReason::NoQuorum.to_string();
     since_ms(5_000, Event { why, ..at_ms(ms, EventKind::StepsDown, 2, 0) })
 }
 

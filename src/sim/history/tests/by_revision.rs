@@ -1,8 +1,8 @@
 //! The check by revisions, on histories without log indexes.
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{
     Delete, DeleteRange, ErrorCode, Event, EventKind, Events, Failure, KeyRange, KeyValue, Op, Put,
     Range, Success, Transaction,
 };

@@ -1,7 +1,7 @@
 //! Valid histories, which every check must accept.
 
 use super::*;
-use quorate_core::wire::client::Consistency;
+use quorate_protocol::wire::client::Consistency;
 
 #[test]
 fn an_empty_history_passes() {

@@ -1,13 +1,13 @@
 //! Helpers that build valid and invalid histories for the checkers' tests.
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::kv::{Command, StateMachine, WriteOp};
-use quorate_core::types::{Entry, Payload, Term};
-use quorate_core::wire::client::{
+use quorate_protocol::client::Outcome;
+use quorate_protocol::types::{Entry, Payload, Term};
+use quorate_protocol::wire::client::{
     Append, CompareAndSwap, Delete, ErrorCode, Expect, Failure, Get, Increment, KeyValue, Op,
     OpResult, Put, Success,
 };
+use quorate_state::kv::{Command, StateMachine, WriteOp};
 
 use super::wgl::{self, Verdict};
 use super::witness::{self, LoggedWrite, Rule};

@@ -1,8 +1,8 @@
 //! Several keys at once: I22.
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::wire::client::{KeyValue, Op, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{KeyValue, Op, Success};
 
 use super::*;
 use crate::bank::{NAME, account, read_all};

@@ -1,9 +1,9 @@
 //! Replicas, sessions and clients: I10, I11, I12, I14, I21, I25.
 
 use super::*;
-use quorate_core::client::Outcome;
-use quorate_core::raft::Refusal;
-use quorate_core::wire::client::{ErrorCode, Failure, Op, Put, Success};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::wire::client::{ErrorCode, Failure, Op, Put, Success};
+use quorate_raft::Refusal;
 
 /// A put's answer.
 fn answered(index: u64, revision: u64) -> OpResult {

@@ -1,8 +1,8 @@
 //! Versions, tokens, request ids and the cluster's clock: I32 to I35.
 
-use quorate_core::client::Outcome;
-use quorate_core::types::StoreId;
-use quorate_core::wire::client::{AccessOp, Get, Op, Put, Success, Token, Transaction};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::types::StoreId;
+use quorate_protocol::wire::client::{AccessOp, Get, Op, Put, Success, Token, Transaction};
 
 use super::*;
 use crate::warden::{WARDEN, grant_of, hash};
@@ -34,7 +34,7 @@ fn i32_a_new_command_or_field_is_noticed_until_the_last_member_is_upgraded() {
         assert!(!holds(&new, 0), "{new:?}");
         assert!(holds(&new, 1), "{new:?}");
     }
-    let upfront = quorate_core::kv::Transaction { upfront: Some(vec![]), ..Default::default() };
+    let upfront = quorate_state::kv::Transaction { upfront: Some(vec![]), ..Default::default() };
     let op = WriteOp::Transaction(Box::new(upfront));
     let newest = Command::Write { session: 1, id: 1, acked: 0, value_bytes: 1, op };
     assert!(!holds(&newest, 1));

@@ -1,7 +1,7 @@
 //! Logs, disks and members: I2, I4, I5, I6, I7, I16, I17, I20.
 
 use super::*;
-use quorate_core::raft::{Follower, ProgressState};
+use quorate_raft::{Follower, ProgressState};
 
 #[test]
 fn i2_equal_logs_are_fine() {
@@ -144,7 +144,7 @@ fn i16_the_logs_members_rule() {
 #[test]
 fn i16_members_that_were_cut_from_the_log_do_not() {
     let mut feed = Feed::of("I16");
-    let removal = quorate_core::types::Change::Remove(NodeId(3));
+    let removal = quorate_protocol::types::Change::Remove(NodeId(3));
     let fewer = members().changed(&[removal], Index(2)).unwrap();
     let payload = Payload::Membership(fewer.clone());
     let entry = Entry { term: Term(2), index: Index(2), payload };

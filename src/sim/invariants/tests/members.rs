@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::*;
 use crate::facts::Lease;
-use quorate_core::raft::{Follower, ProgressState};
-use quorate_core::types::Change;
+use quorate_protocol::types::Change;
+use quorate_raft::{Follower, ProgressState};
 
 fn entry(index: u64, term: u64, membership: &Membership) -> Entry {
     let payload = Payload::Membership(membership.clone());
@@ -70,7 +70,7 @@ fn i14_a_change_ends_with_its_entry_or_in_doubt_and_with_no_other_entry() {
     feed.tell(&ordered).unwrap();
     feed.apply(1, &entry, Some(7), None, 0).unwrap();
     feed.tell(&ordered).unwrap();
-    let why = quorate_core::raft::Refusal::Unknown;
+    let why = quorate_raft::Refusal::Unknown;
     feed.tell(&Fact::Refused { node, ticket, why }).unwrap();
     feed.tell(&ordered).unwrap();
     feed.apply(1, &noop(3, 2), Some(7), None, 0).unwrap_err();
@@ -217,11 +217,11 @@ fn i20_a_belief_in_the_disk_before_is_noticed_unless_its_member_is_meant() {
 #[test]
 fn a_transfer_waits_until_its_target_has_the_whole_log() {
     let asks_at = |match_index| {
-        let target = quorate_core::raft::Follower {
+        let target = quorate_raft::Follower {
             id: NodeId(2),
             match_index: Index(match_index),
             next_index: Index(6),
-            state: quorate_core::raft::ProgressState::Replicate,
+            state: quorate_raft::ProgressState::Replicate,
             connected: true,
             last_contact: Moment(0),
             keeps_up: true,

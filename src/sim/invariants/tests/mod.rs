@@ -1,12 +1,12 @@
 //! Tests each invariant with valid and invalid sequences of facts.
 
 use bytes::Bytes;
-use quorate_core::kv::{Command, WriteOp};
-use quorate_core::raft::{Boot, Message, Persist, RoleKind, Status};
-use quorate_core::types::{
+use quorate_protocol::types::{
     Entry, HardState, Index, Member, Membership, Moment, NodeId, Payload, Position, Term, Ticket,
 };
-use quorate_core::wire::client::OpResult;
+use quorate_protocol::wire::client::OpResult;
+use quorate_raft::{Boot, Message, Persist, RoleKind, Status};
+use quorate_state::kv::{Command, WriteOp};
 
 use super::{Invariant, all};
 use crate::facts::Fact;
@@ -191,7 +191,7 @@ fn status(id: u64, role: RoleKind, term: u64, indexes: [u64; 4]) -> Status {
         lacks_state: false,
         transfers_to: None,
         priority: 0,
-        trouble: quorate_core::raft::Trouble::None,
+        trouble: quorate_raft::Trouble::None,
         successor: None,
         disconnected: vec![],
         election_timeout: std::time::Duration::from_millis(500),

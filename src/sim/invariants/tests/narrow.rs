@@ -1,6 +1,6 @@
 //! The claims about narrow links, and about delays that all nodes share.
 
-use quorate_core::raft::AppendOutcome;
+use quorate_raft::AppendOutcome;
 
 use super::*;
 use crate::plan::Slowness;

@@ -1,7 +1,7 @@
 //! The quota, the retention and quiet watches.
 
-use quorate_core::kv::Retention;
-use quorate_core::wire::client::{ErrorCode, Failure, Watch, Watched};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Watch, Watched};
+use quorate_state::kv::Retention;
 
 use super::*;
 

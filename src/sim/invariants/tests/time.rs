@@ -1,6 +1,6 @@
 //! The claims about restarts, and about when leases and sessions end.
 
-use quorate_core::kv::Command;
+use quorate_state::kv::Command;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Elections, promises and reads: I1, I3, I8, I9, I13, I18, I19.
 
 use super::*;
-use quorate_core::raft::AppendOutcome;
+use quorate_raft::AppendOutcome;
 
 fn granted(term: u64) -> Message {
     Message::RequestVoteReply { term: Term(term), granted: true }
@@ -239,7 +239,7 @@ fn i19_a_read_before_the_terms_first_commit_is_noticed() {
 
 #[test]
 fn i37_a_followers_read_needs_a_settled_leaders_reply_to_a_later_question() {
-    use quorate_core::raft::{Offer, Shortcut};
+    use quorate_raft::{Offer, Shortcut};
     let say = |step| Message::Shortcut { term: Term(1), step };
     let offer = |id, voters| {
         let voters = (1..=voters).map(NodeId).collect();
@@ -260,7 +260,7 @@ fn i37_a_followers_read_needs_a_settled_leaders_reply_to_a_later_question() {
 
 #[test]
 fn i38_an_unasked_transfer_needs_a_higher_bid_a_majority_and_a_wait() {
-    use quorate_core::raft::{Bid, PriorityStep};
+    use quorate_raft::{Bid, PriorityStep};
     let say = |step| Message::Priority { term: Term(1), step };
     let bid = |priority| {
         let bid = Bid {
@@ -268,7 +268,7 @@ fn i38_an_unasked_transfer_needs_a_higher_bid_a_majority_and_a_wait() {
             is_fit: true,
             is_caught_up: true,
             reaches: vec![],
-            trouble: quorate_core::raft::Trouble::None,
+            trouble: quorate_raft::Trouble::None,
         };
         say(PriorityStep::Bid(Box::new(bid)))
     };

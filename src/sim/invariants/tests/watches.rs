@@ -1,10 +1,10 @@
 //! Delivery of watch events: I23 and I36.
 
 use super::*;
-use quorate_core::watch::{Notice, StreamNotice};
-use quorate_core::wire::client::{
+use quorate_protocol::wire::client::{
     ErrorCode, Event, EventKind, Events, Failure, KeyValue, Watch, Watched, encode_event,
 };
+use quorate_state::watch::{Notice, StreamNotice};
 
 /// Key `k` is written three times, at revisions 2 to 4.
 fn written() -> Feed {

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::client::{Dial, Session};
-use quorate_core::types::{Moment, NodeId};
+use quorate_protocol::client::{Dial, Session};
+use quorate_protocol::types::{Moment, NodeId};
 
 use super::Clients;
 use crate::chance::Chance;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::client::{Action, Config, Learning, Outcome, Resume, Session};
-use quorate_core::types::Moment;
-use quorate_core::wire::client::{
+use quorate_protocol::client::{Action, Config, Learning, Outcome, Resume, Session};
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{
     Decoded, ErrorCode, Get, KeyRange, LeaseOp, Limits, Op, Range, Relay, Requests, Resolved,
     Success,
 };

@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::client::{Home, Outcome, Verdict};
-use quorate_core::types::StoreId;
-use quorate_core::wire::client::{
+use quorate_protocol::client::{Home, Outcome, Verdict};
+use quorate_protocol::types::StoreId;
+use quorate_protocol::wire::client::{
     Decoded, ErrorCode, Failure, Introduction, Limits, Op, OpResult, Request, Requests, Success,
     Welcome, encode_answer, encode_hello_answer,
 };

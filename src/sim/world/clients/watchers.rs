@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::client::{Config, Watcher, WatcherAction};
-use quorate_core::types::{Moment, NodeId};
-use quorate_core::wire::client::{ErrorCode, EventKind, Events, Failure, Watch, Watched};
+use quorate_protocol::client::{Config, Watcher, WatcherAction};
+use quorate_protocol::types::{Moment, NodeId};
+use quorate_protocol::wire::client::{ErrorCode, EventKind, Events, Failure, Watch, Watched};
 
 use super::Clients;
 use crate::bank;

@@ -2,8 +2,8 @@
 //! deletes keys to make room, and an operator gives quotas to prefixes.
 
 use bytes::Bytes;
-use quorate_core::kv::{Command, WriteOp};
-use quorate_core::wire::client::{Delete, DeleteRange, KeyRange, Op, Put, Watch, Watched};
+use quorate_protocol::wire::client::{Delete, DeleteRange, KeyRange, Op, Put, Watch, Watched};
+use quorate_state::kv::{Command, WriteOp};
 
 use super::Clients;
 use crate::chance::Chance;

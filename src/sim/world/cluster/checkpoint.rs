@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::kv::{Builder, Change, Changes, LargeValues, Record, StateMachine, Writer};
-use quorate_core::types::Position;
+use quorate_protocol::types::Position;
+use quorate_state::kv::{Builder, Change, Changes, LargeValues, Record, StateMachine, Writer};
 
 use super::files::Files;
 

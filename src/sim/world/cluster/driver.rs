@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use quorate_core::floor::Source;
-use quorate_core::raft::{self, Persist, Refusal, RoleKind};
 use quorate_core::replica::{Applied, Apply, Effects, Outcome, Proposal, look_up, recall};
-use quorate_core::store::LogStore;
-use quorate_core::types::{ChangeRefusal, Index, Moment, NodeId, Ticket};
-use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_protocol::store::LogStore;
+use quorate_protocol::types::{ChangeRefusal, Index, Moment, NodeId, Ticket};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_raft::{self as raft, Persist, Refusal, RoleKind};
 
 use super::Cluster;
 use super::machine::fingerprint;
@@ -377,7 +377,7 @@ impl Cluster {
 
 impl Process {
     /// Writes and syncs the current batch.
-    pub(crate) fn write(&mut self) -> Result<(), quorate_core::store::StoreError> {
+    pub(crate) fn write(&mut self) -> Result<(), quorate_protocol::store::StoreError> {
         for persist in &self.syncing {
             persist.stage(&mut self.wal)?;
         }

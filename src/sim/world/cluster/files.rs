@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use quorate_core::kv::{MemoryFiles, Place, ValueStore, Writer};
-use quorate_core::store::StoreError;
+use quorate_protocol::store::StoreError;
+use quorate_state::kv::{MemoryFiles, Place, ValueStore, Writer};
 
 use crate::coverage::{Coverage, Sometimes};
 

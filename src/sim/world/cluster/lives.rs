@@ -4,10 +4,10 @@
 use quorate_core::floor::{Applied, Floor, SYNC_INTERVAL, Source};
 use quorate_core::fs::memory::Faults;
 use quorate_core::levels::V0_4;
-use quorate_core::raft::Input;
 use quorate_core::replica::{Mark, Shared};
-use quorate_core::store::StoreError;
-use quorate_core::types::NodeId;
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::NodeId;
+use quorate_raft::Input;
 
 use super::Cluster;
 use super::machine::Started;
@@ -68,7 +68,7 @@ impl Cluster {
         // Recovery repairs harmless damage, such as to the header of an empty segment. I17 still
         // checks that all synced data was recovered.
         machine.rotten = false;
-        let bytes = quorate_core::store::LogStore::bytes(&process.wal);
+        let bytes = quorate_protocol::store::LogStore::bytes(&process.wal);
         let epoch = machine.epoch;
         machine.process = Some(process);
         machine.paused_until = 0;
@@ -80,7 +80,7 @@ impl Cluster {
         }
         let durable = observer.known().nodes.get(&id).map(|node| node.durable_log.last());
         let Started { recovered, state, raised, reset } = started;
-        let last = recovered.entries.last().map(quorate_core::types::Entry::position);
+        let last = recovered.entries.last().map(quorate_protocol::types::Entry::position);
         if !first && durable.zip(last).is_some_and(|(durable, last)| last > durable) {
             observer.sometimes(Sometimes::UnsyncedSurvived);
         }

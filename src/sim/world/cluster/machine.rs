@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use quorate_core::floor::Floor;
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
-use quorate_core::kv::{Spill, StateMachine};
 use quorate_core::levels::Levels;
-use quorate_core::raft::{Boot, Config, Node, RoleKind, Status};
 use quorate_core::replica::{self, Reads, Replica, Shared};
-use quorate_core::store::{LogStore, StoreError};
-use quorate_core::types::{
-    ClusterId, HardState, Index, Member, Membership, Moment, NodeId, Position, Term,
-};
 use quorate_core::verdict::{self, Evidence, Verdict};
 use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect, scan};
-use quorate_core::watch::{Bounds, Publisher};
+use quorate_protocol::store::{LogStore, StoreError};
+use quorate_protocol::types::{
+    ClusterId, HardState, Index, Member, Membership, Moment, NodeId, Position, Term,
+};
+use quorate_raft::{Boot, Config, Node, RoleKind, Status};
+use quorate_state::kv::{Spill, StateMachine};
+use quorate_state::watch::{Bounds, Publisher};
 
 use super::checkpoint::Checkpoint;
 use super::files::Files;

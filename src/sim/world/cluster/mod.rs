@@ -12,8 +12,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::replica::Shared;
-use quorate_core::types::{Change, Entry, Index, MemberRole, Membership, NodeId, StoreId};
-use quorate_core::wire::client::{Leader, Limits, Welcome};
+use quorate_protocol::types::{Change, Entry, Index, MemberRole, Membership, NodeId, StoreId};
+use quorate_protocol::wire::client::{Leader, Limits, Welcome};
 
 use super::queue::{Event, Queue};
 use super::server::tunnels::Lanes;

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use quorate_core::levels::V0_3;
-use quorate_core::raft::{Input, Message};
-use quorate_core::types::{Entry, NodeId};
 use quorate_core::wire::peer;
+use quorate_protocol::types::{Entry, NodeId};
+use quorate_raft::{Input, Message};
 
 use super::Cluster;
 use crate::chance::Chance;

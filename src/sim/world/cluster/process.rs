@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::floor::Floor;
-use quorate_core::kv::{Changes, ReadOp, Spill, StateMachine};
-use quorate_core::raft::{self, Message, Persist, Shortcut, Status};
 use quorate_core::replica::{self, Apply, Asked, Outcome, Proposal, Reads, Replica, Shared};
-use quorate_core::types::{Entry, Index, Moment, NodeId, Position, Term, Ticket};
 use quorate_core::wal::Wal;
-use quorate_core::watch::{Notice, Publisher};
-use quorate_core::wire::client::OpResult;
+use quorate_protocol::types::{Entry, Index, Moment, NodeId, Position, Term, Ticket};
+use quorate_protocol::wire::client::OpResult;
+use quorate_raft::{self as raft, Message, Persist, Shortcut, Status};
+use quorate_state::kv::{Changes, ReadOp, Spill, StateMachine};
+use quorate_state::watch::{Notice, Publisher};
 
 use super::snapshots::{Incoming, Sending};
 use super::timers::Timers;

@@ -3,9 +3,9 @@
 //! piece with its progress.
 
 use bytes::Bytes;
-use quorate_core::kv::{Builder, StateMachine};
-use quorate_core::raft::{Follower, Input, ProgressState};
-use quorate_core::types::{Index, NodeId, Position};
+use quorate_protocol::types::{Index, NodeId, Position};
+use quorate_raft::{Follower, Input, ProgressState};
+use quorate_state::kv::{Builder, StateMachine};
 
 use super::Cluster;
 use super::process::Process;

@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::capacity::{Capacities, Capacity, Policy};
 use quorate_core::floor::Source;
-use quorate_core::kv::{Changes, Command, StateMachine};
 use quorate_core::levels::V0_4;
-use quorate_core::raft::{Fetch, Input, Install};
 use quorate_core::replica;
-use quorate_core::store::LogStore;
-use quorate_core::types::{Index, NodeId};
+use quorate_protocol::store::LogStore;
+use quorate_protocol::types::{Index, NodeId};
+use quorate_raft::{Fetch, Input, Install};
+use quorate_state::kv::{Changes, Command, StateMachine};
 
 use super::Cluster;
 use super::checkpoint::Checkpoint;

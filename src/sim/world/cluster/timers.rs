@@ -17,11 +17,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use quorate_core::raft::{
+use quorate_core::replica;
+use quorate_protocol::types::{Index, MemberRole, Moment, NodeId};
+use quorate_raft::{
     AppendOutcome, Config, Input, Message, Note, RoleKind, Status, StepDownReason, TransferCause,
 };
-use quorate_core::replica;
-use quorate_core::types::{Index, MemberRole, Moment, NodeId};
 
 use super::process::Host;
 use crate::known::is_quorum;

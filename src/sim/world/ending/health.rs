@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use quorate_core::health::{Condition, Health, assess, longest_lag, report};
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::{Op, Put};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{Op, Put};
 
 use crate::chance::Chance;
 use crate::known::is_quorum;

@@ -1,6 +1,6 @@
 //! L5: after healing, an idle client keeps its connection and its session.
 
-use quorate_core::types::{NodeId, Term};
+use quorate_protocol::types::{NodeId, Term};
 
 use crate::chance::Chance;
 use crate::coverage::Sometimes;

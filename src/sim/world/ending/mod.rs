@@ -5,10 +5,10 @@
 //! In this file, `core` is the set of nodes that are healed.
 
 use bytes::Bytes;
-use quorate_core::client::Outcome;
-use quorate_core::raft::Status;
-use quorate_core::types::{Index, MemberRole, Membership, NodeId};
-use quorate_core::wire::client::{ErrorCode, Get, Op, Put};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::types::{Index, MemberRole, Membership, NodeId};
+use quorate_protocol::wire::client::{ErrorCode, Get, Op, Put};
+use quorate_raft::Status;
 
 use crate::bank;
 use crate::chance::Chance;

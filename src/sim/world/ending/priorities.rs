@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::raft::{ProgressState, Status};
 use quorate_core::replica::Yielding;
-use quorate_core::types::{Entry, NodeId};
+use quorate_protocol::types::{Entry, NodeId};
+use quorate_raft::{ProgressState, Status};
 
 use crate::plan::Ending;
 use crate::world::World;

@@ -4,7 +4,7 @@
 //!
 //! Some runs then restore one backup twice, in the same way. I45 checks the revisions.
 
-use quorate_core::kv::{Jump, StateMachine};
+use quorate_state::kv::{Jump, StateMachine};
 
 use crate::chance::Chance;
 use crate::coverage::Sometimes;

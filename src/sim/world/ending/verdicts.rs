@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::client::Outcome;
-use quorate_core::raft::{Follower, ProgressState};
-use quorate_core::types::{Entry, NodeId};
+use quorate_protocol::client::Outcome;
+use quorate_protocol::types::{Entry, NodeId};
+use quorate_raft::{Follower, ProgressState};
 
 use crate::coverage::Sometimes;
 use crate::history::{Operation, wgl, witness};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::gateway::{ReadRoute, Way};
-use quorate_core::kv::{ReadOp, StateMachine};
-use quorate_core::types::{Index, Moment, NodeId};
-use quorate_core::wire::client::{Consistency, ErrorCode, Get, OpResult, Success};
+use quorate_protocol::types::{Index, Moment, NodeId};
+use quorate_protocol::wire::client::{Consistency, ErrorCode, Get, OpResult, Success};
+use quorate_state::kv::{ReadOp, StateMachine};
 
 use super::saboteur::Faults;
 use super::{Checked, Scene, violated};

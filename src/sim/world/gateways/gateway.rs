@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use quorate_core::forward::{self, Call, Forwarded, Forwarder, Route};
 use quorate_core::gateway::check_forwarded;
-use quorate_core::kv::{WriteOp, drawn};
-use quorate_core::raft;
 use quorate_core::replica::{Outcome, Proposal, Yielding};
-use quorate_core::types::{Index, Moment, NodeId, Term};
-use quorate_core::wire::client::{ErrorCode, Failure};
 use quorate_core::wire::forward::{Answer, Request};
+use quorate_protocol::types::{Index, Moment, NodeId, Term};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_raft as raft;
+use quorate_state::kv::{WriteOp, drawn};
 
 use super::etcd::Api;
 use super::links::Packet;

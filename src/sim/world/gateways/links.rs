@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use quorate_core::types::{Moment, NodeId, Term};
 use quorate_core::wire::forward::{Answer, Request};
+use quorate_protocol::types::{Moment, NodeId, Term};
 
 use crate::chance::Chance;
 use crate::world::cluster::Cluster;

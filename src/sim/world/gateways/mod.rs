@@ -14,7 +14,7 @@
 
 use std::time::Duration;
 
-use quorate_core::types::{Moment, NodeId};
+use quorate_protocol::types::{Moment, NodeId};
 
 use super::World;
 use super::cluster::Cluster;

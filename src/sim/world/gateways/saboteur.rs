@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use quorate_core::kv::{Command, WriteOp};
-use quorate_core::raft;
 use quorate_core::replica::{Operation, Proposal};
-use quorate_core::types::{Change, Member, MemberRole, Membership, Moment, NodeId};
-use quorate_core::wire::client::{AccessOp, Grant, Role, Token};
+use quorate_protocol::types::{Change, Member, MemberRole, Membership, Moment, NodeId};
+use quorate_protocol::wire::client::{AccessOp, Grant, Role, Token};
+use quorate_raft as raft;
+use quorate_state::kv::{Command, WriteOp};
 
 use super::gateway::{Gateway, SESSION_TTL_MS};
 use super::{CALLS_END, Scene};

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::kv::{Command, drawn, session_lifetime_ms};
 use quorate_core::replica::{Outcome, Shared};
-use quorate_core::types::{Index, NodeId};
-use quorate_core::wire::client::{ErrorCode, Failure, Hello, OpResult, Success, Welcome};
+use quorate_protocol::types::{Index, NodeId};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Hello, OpResult, Success, Welcome};
+use quorate_state::kv::{Command, drawn, session_lifetime_ms};
 
 use crate::chance::Chance;
 use crate::coverage::Sometimes;

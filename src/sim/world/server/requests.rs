@@ -3,15 +3,15 @@
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::gateway::{Admission, RenewalCheck, Way};
-use quorate_core::kv::{Command, Page, ReadOp, WriteOp, drawn};
 use quorate_core::order::Place;
-use quorate_core::types::NodeId;
-use quorate_core::wire::client::rights::Rights;
-use quorate_core::wire::client::{
+use quorate_core::wire::forward;
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::rights::Rights;
+use quorate_protocol::wire::client::{
     DISK_HANGS, Decoded, ErrorCode, Failure, Grant, LeaseOp, Op, OpResult, Request, Requests, Role,
     Status, Success, Token,
 };
-use quorate_core::wire::forward;
+use quorate_state::kv::{Command, Page, ReadOp, WriteOp, drawn};
 
 use super::Server;
 use crate::chance::Chance;

@@ -1,14 +1,14 @@
-//! The node's side of watches: the real [`Publisher`](quorate_core::watch::Publisher), with
+//! The node's side of watches: the real [`Publisher`](quorate_state::watch::Publisher), with
 //! simulated delivery in place of the actors and the socket.
 
 use bytes::BytesMut;
 use quorate_core::floor::below_floor;
 use quorate_core::replica::Shared;
-use quorate_core::types::NodeId;
-use quorate_core::watch::{Notice, Notices};
-use quorate_core::wire::client::{
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{
     ErrorCode, WatchOp, encode_answer, encode_reply, encode_watch_answer,
 };
+use quorate_state::watch::{Notice, Notices};
 
 use super::Server;
 use crate::coverage::Sometimes;

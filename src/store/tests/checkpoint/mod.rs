@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_core::kv::{CheckpointStore, Command, StateMachine, WriteOp};
-use quorate_core::store::StoreError;
-use quorate_core::types::{Entry, Payload, Position, Term};
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{Entry, Payload, Position, Term};
+use quorate_state::kv::{CheckpointStore, Command, StateMachine, WriteOp};
 use tempfile::TempDir;
 
 use crate::checkpoint::{CheckpointError, SledCheckpoints};

@@ -1,6 +1,6 @@
 //! Checkpoints whose large values are in files.
 
-use quorate_core::kv::{Retention, Spill, ValueStore, Writer};
+use quorate_state::kv::{Retention, Spill, ValueStore, Writer};
 
 use super::*;
 use crate::checkpoint::{Loaded, Runs};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_actors::runtime::logging::Repeated;
-use quorate_core::types::Index;
+use quorate_protocol::types::Index;
 use serde_json::json;
 
 use super::super::names::{File, Kind, LineId, Moment};

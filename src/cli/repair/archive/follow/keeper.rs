@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use quorate_client::Consistency;
 use quorate_client::download::{Download, Request, exact_reader};
 use quorate_core::capacity::in_words;
-use quorate_core::kv::backup::{Head, Reader};
+use quorate_state::kv::backup::{Head, Reader};
 
 use super::super::catalog::Catalog;
 use super::super::label::{self, Label};

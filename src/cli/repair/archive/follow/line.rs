@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_core::excerpt::Mark;
-use quorate_core::types::{Index, StoreId};
-use quorate_core::wire::client::Status;
+use quorate_protocol::types::{Index, StoreId};
+use quorate_protocol::wire::client::Status;
 
 use super::super::catalog::Catalog;
 use super::super::label::Label;

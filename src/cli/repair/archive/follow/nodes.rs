@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_core::excerpt::{Excerpt, Mark};
-use quorate_core::types::{Index, StoreId};
+use quorate_protocol::types::{Index, StoreId};
 use ureq::Agent;
 
 use crate::cli::shared::access;

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_core::wire::client::Status;
+use quorate_protocol::wire::client::Status;
 use ureq::{Agent, RequestBuilder};
 
 use super::job::Job;

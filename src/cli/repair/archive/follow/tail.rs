@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_core::excerpt::{Excerpt, FORMAT, Head, Mark, fingerprint};
-use quorate_core::kv::Command;
-use quorate_core::types::{Entry, Index, Payload};
+use quorate_protocol::types::{Entry, Index, Payload};
+use quorate_state::kv::Command;
 use ureq::Agent;
 
 use super::super::names::{File, Kind, Moment};

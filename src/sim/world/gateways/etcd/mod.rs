@@ -17,9 +17,9 @@ use std::task::{Context, Poll, Waker};
 
 use quorate_core::forward::{Call, Forwarder};
 use quorate_core::gateway::{ReadRoute, Way};
-use quorate_core::kv::{ReadOp, StateMachine, WriteOp};
-use quorate_core::wire::client::{Limits, OpResult, Success};
 use quorate_etcd::{Error, Store};
+use quorate_protocol::wire::client::{Limits, OpResult, Success};
+use quorate_state::kv::{ReadOp, StateMachine, WriteOp};
 
 use super::{Checked, Scene, Waiter, violated};
 use crate::world::cluster::process::Process;

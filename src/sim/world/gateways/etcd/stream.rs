@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_core::types::Moment;
-use quorate_core::watch::{Notice, Notices, StreamNotice};
-use quorate_core::wire::client::Limits;
 use quorate_etcd::watch::{Message, WatchStream, event};
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::Limits;
+use quorate_state::watch::{Notice, Notices, StreamNotice};
 
 use super::super::{CALLS_END, Checked, Scene};
 use super::watcher::Watcher;

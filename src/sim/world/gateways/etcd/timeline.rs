@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bytes::Bytes;
-use quorate_core::kv::Command;
-use quorate_core::types::{Entry, Payload};
-use quorate_core::wire::client::{EventKind, Watch, Watched};
 use quorate_etcd::Error;
 use quorate_etcd::messages::KeyValue;
+use quorate_protocol::types::{Entry, Payload};
+use quorate_protocol::wire::client::{EventKind, Watch, Watched};
+use quorate_state::kv::Command;
 
 use super::super::{Checked, violated};
 use super::model::{Execution, Keys, State};

@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_core::types::Moment;
 use quorate_etcd::messages::{
     Event, EventType, FilterType, KeyValue, WatchCancelRequest, WatchCreateRequest,
     WatchProgressRequest, WatchRequest, WatchResponse,
 };
+use quorate_protocol::types::Moment;
 
 use super::super::saboteur::Faults;
 use super::super::{Checked, STEP, Scene, violated};
