@@ -1,0 +1,98 @@
+//! The standard library's locks, each with its [`Rank`]. They ignore poisoning, because a panic halts
+//! the whole node anyway.
+
+#![allow(clippy::disallowed_types, reason = "this is the wrapper")]
+
+use std::ops::{Deref, DerefMut};
+use std::sync::{self, PoisonError};
+
+use crate::order::{Held, Rank};
+
+/// A locked [`Mutex`].
+pub type MutexGuard<'a, T> = Guard<sync::MutexGuard<'a, T>>;
+/// An [`RwLock`] that is locked for reading.
+pub type RwLockReadGuard<'a, T> = Guard<sync::RwLockReadGuard<'a, T>>;
+/// An [`RwLock`] that is locked for writing.
+pub type RwLockWriteGuard<'a, T> = Guard<sync::RwLockWriteGuard<'a, T>>;
+
+/// Holds a lock until it is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct Guard<G> {
+    guard: G,
+    _held: Held,
+}
+
+impl<G> Guard<G> {
+    #[track_caller]
+    fn take(rank: Rank, lock: impl FnOnce() -> sync::LockResult<G>) -> Self {
+        let held = Held::begin(rank);
+        Self { guard: lock().unwrap_or_else(PoisonError::into_inner), _held: held }
+    }
+}
+
+impl<G: Deref> Deref for Guard<G> {
+    type Target = G::Target;
+
+    fn deref(&self) -> &G::Target {
+        &self.guard
+    }
+}
+
+impl<G: DerefMut> DerefMut for Guard<G> {
+    fn deref_mut(&mut self) -> &mut G::Target {
+        &mut self.guard
+    }
+}
+
+/// A lock for one thread at a time.
+#[derive(Debug, Default)]
+pub struct Mutex<T> {
+    rank: Rank,
+    inner: sync::Mutex<T>,
+}
+
+impl<T> Mutex<T> {
+    /// A lock under which no other is taken.
+    pub const fn new(value: T) -> Self {
+        Self::ranked(Rank::Leaf, value)
+    }
+
+    /// A lock under which those of later ranks may be taken.
+    pub const fn ranked(rank: Rank, value: T) -> Self {
+        Self { rank, inner: sync::Mutex::new(value) }
+    }
+
+    /// Waits for the lock.
+    #[track_caller]
+    pub fn lock(&self) -> MutexGuard<'_, T> {
+        Guard::take(self.rank, || self.inner.lock())
+    }
+}
+
+/// A lock for many readers or one writer. A thread may not even read twice, because the second read
+/// would wait for a writer that waits for the first.
+#[derive(Debug)]
+pub struct RwLock<T> {
+    rank: Rank,
+    inner: sync::RwLock<T>,
+}
+
+impl<T> RwLock<T> {
+    /// A lock under which those of later ranks may be taken.
+    pub const fn ranked(rank: Rank, value: T) -> Self {
+        Self { rank, inner: sync::RwLock::new(value) }
+    }
+
+    /// Waits until no thread writes.
+    #[track_caller]
+    pub fn read(&self) -> RwLockReadGuard<'_, T> {
+        Guard::take(self.rank, || self.inner.read())
+    }
+
+    /// Waits until no thread reads or writes.
+    #[track_caller]
+    pub fn write(&self) -> RwLockWriteGuard<'_, T> {
+        Guard::take(self.rank, || self.inner.write())
+    }
+}
