@@ -21,9 +21,10 @@ use actix::{Addr, Recipient};
 use futures_util::future::join_all;
 use quorate_core::floor::FloorStore;
 use quorate_core::forward;
-use quorate_protocol::store::{FreeSpace, Incarnations, LogStore};
+use quorate_protocol::store::{FreeSpace, Incarnations};
 use quorate_protocol::wire::client::{Admin, Failure, MemberInfo};
 use quorate_raft as raft;
+use quorate_raft::LogStore;
 use quorate_state::kv::{CheckpointStore, StateMachine, ValueStore};
 use tokio::time::{sleep, timeout};
 

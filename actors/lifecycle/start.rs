@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex};
 use actix::prelude::*;
 use quorate_core::floor::Floor;
 use quorate_core::levels::Levels;
-use quorate_protocol::store::{Incarnations, LogStore};
+use quorate_protocol::store::Incarnations;
 use quorate_protocol::types::{Index, NodeId};
 use quorate_raft as raft;
+use quorate_raft::LogStore;
 use quorate_state::kv::{CheckpointStore, StateMachine, newest_access};
 
 use super::{Actors, Start};

@@ -13,9 +13,10 @@ use actix::prelude::*;
 use bytes::{Bytes, BytesMut};
 use quorate_core::excerpt::{self, Found};
 use quorate_core::wire::peer::encode_message;
-use quorate_protocol::store::{LogStore, StoreError};
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, NodeId};
 use quorate_raft as raft;
+use quorate_raft::LogStore;
 
 use crate::messages::{
     Drain, Fetch, Fetched, Flush, Peers, Persist, Persisted, ReadLog, Transmit, Vouch,

@@ -105,7 +105,7 @@ pub struct Fetched {
     /// The index just before the requested entries.
     pub after: Index,
     /// The entries; `None` if the log no longer has them.
-    pub found: Option<quorate_protocol::store::Fetched>,
+    pub found: Option<quorate_raft::Fetched>,
 }
 
 /// The received snapshot is durable.

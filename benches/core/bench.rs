@@ -12,9 +12,8 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use quorate_core::fs::memory::MemoryFs;
 use quorate_core::wal::{Identity, Options, Wal};
 use quorate_core::wire::peer::{decode_messages, encode_message};
-use quorate_protocol::store::LogStore;
 use quorate_protocol::types::{ClusterId, Entry, Index, NodeId, Payload, Position, Term};
-use quorate_raft::Message;
+use quorate_raft::{LogStore, Message};
 use quorate_state::kv::{Command, StateMachine, WriteOp};
 
 use group::Group;

@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::wal::{decode_entry, encode_entry};
-use quorate_protocol::store::{LogStore, StoreError};
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index, Position, StoreId};
+use quorate_raft::LogStore;
 
 const MAGIC: &[u8; 8] = b"QRTE-LOG";
 /// The format that this version writes, and the only one that it reads.

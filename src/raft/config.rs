@@ -161,7 +161,7 @@ impl Boot {
     ///
     /// A checkpoint covers only committed entries. If the log lacks the last of them, the log
     /// predates an installed snapshot, so it is discarded and restarts after the checkpoint. The
-    /// caller must then call [`LogStore::reset`](crate::store::LogStore::reset) with the returned
+    /// caller must then call [`LogStore::reset`](crate::LogStore::reset) with the returned
     /// position. It must also save the hard state, whose term is raised to the log's if needed.
     #[must_use]
     pub fn reconciled(mut self) -> (Self, Option<Position>) {

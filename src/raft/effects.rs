@@ -8,7 +8,8 @@ use super::election::priority::Surroundings;
 use super::leader::repeats::Proposal;
 use super::message::Message;
 use super::notes::Note;
-use crate::store::{Fetched, LogStore, StoreError};
+use crate::log::store::{Fetched, LogStore};
+use crate::store::StoreError;
 use crate::types::{
     Change, ChangeRefusal, Entry, HardState, Index, Membership, NodeId, Position, Ticket,
 };

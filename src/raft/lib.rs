@@ -158,6 +158,7 @@ pub use election::priority::{Bid, PriorityStep, Rank, Surroundings, Trouble};
 pub use leader::heartbeats::longest_lag;
 pub use leader::progress::ProgressState;
 pub use leader::repeats::Proposal;
+pub use log::store::{Fetched, LogStore};
 pub use message::{AppendOutcome, Message};
 pub use node::Node;
 pub use notes::{NoVote, Note, StepDownReason, TransferCause};

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_core::wal::{self, Identity, Keep, Options, Recovered, Salvaged, Scan, Wal};
-use quorate_protocol::store::{LogStore, StoreError};
+use quorate_protocol::store::StoreError;
+use quorate_raft::LogStore;
 
 use super::disk::Disk;
 use super::sled_log::SledLog;

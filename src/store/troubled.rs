@@ -4,9 +4,10 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_protocol::store::{Fetched, LogStore, StoreError};
+use quorate_protocol::store::StoreError;
 use quorate_protocol::store::{FreeSpace, Inodes};
 use quorate_protocol::types::{Entry, HardState, Index, Position};
+use quorate_raft::{Fetched, LogStore};
 
 /// The delay added to each sync of a slow disk.
 const SLOW: Duration = Duration::from_millis(200);

@@ -10,8 +10,9 @@ use bytes::Bytes;
 
 use super::format::{self, Kind, RECORD, decode_entry, decode_record, io};
 use super::write::Wal;
-use quorate_protocol::store::{Fetched, StoreError};
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index};
+use quorate_raft::Fetched;
 
 impl Wal {
     /// Reads entries in `(after, to]` from one segment: as many as fit the limits, but at least

@@ -12,8 +12,9 @@ use super::recover::{Extent, Scan, recover};
 use super::segment::{Segment, Spare};
 use super::{Keep, Options, Recovered, Terms};
 use crate::fs::Fs;
-use quorate_protocol::store::{Fetched, LogStore, StoreError};
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, HardState, Index, Position};
+use quorate_raft::{Fetched, LogStore};
 
 /// The most trimmed segments that are kept for reuse. One trim frees about this many when
 /// checkpoints are expensive, and therefore rare.

@@ -39,11 +39,11 @@ use crate::config::Config;
 use crate::effects::{Fetch, Install};
 use crate::leader::progress::{Progress, ProgressState};
 use crate::log::disk::Applying;
+use crate::log::store::Fetched;
 use crate::message::{AppendOutcome, Message};
 use crate::node::{Node, Role};
 use crate::notes::Note;
 use crate::random::Random;
-use crate::store::Fetched;
 use crate::types::{Entry, Index, Membership, Moment, NodeId, Position};
 
 /// The progress of this node's checkpoints and of an incoming snapshot.

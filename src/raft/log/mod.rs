@@ -10,6 +10,7 @@
 
 pub(super) mod compaction;
 pub(super) mod disk;
+pub(crate) mod store;
 
 use std::collections::{BTreeMap, VecDeque};
 

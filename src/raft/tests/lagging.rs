@@ -6,7 +6,7 @@ use super::harness::foreign;
 use super::members::{accept, member};
 use super::memory::{TAIL, apply, leader, write};
 use super::solo::{Solo, at};
-use crate::store::Fetched;
+use crate::log::store::Fetched;
 use crate::types::{Entry, HardState, Index, Membership, Moment, NodeId, Term};
 use crate::{
     AppendOutcome, Boot, Config, Effects, Fetch, Input, Message, Node, ProgressState, RoleKind,

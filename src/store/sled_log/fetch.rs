@@ -2,8 +2,9 @@
 //! longer in the leader's memory.
 
 use bytes::Bytes;
-use quorate_protocol::store::{Fetched, StoreError};
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index};
+use quorate_raft::Fetched;
 
 use super::SledLog;
 use super::format::{Extent, Item, next_item, parse_record};

@@ -29,8 +29,9 @@ use std::collections::VecDeque;
 use std::path::Path;
 
 use quorate_core::wal::{Identity, Keep, Recovered, Terms};
-use quorate_protocol::store::{Fetched, LogStore, StoreError};
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, HardState, Index, Position};
+use quorate_raft::{Fetched, LogStore};
 
 use self::format::{Extent, META, Meta, Staged};
 use super::sled_db::Db;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::wal::{Identity, Options, Wal};
-use quorate_protocol::store::LogStore;
 use quorate_protocol::types::{ClusterId, Entry, Index, NodeId, Payload, Term};
+use quorate_raft::LogStore;
 use tempfile::TempDir;
 
 use super::data_dir::{DataDir, Wanted};

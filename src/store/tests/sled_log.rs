@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal};
-use quorate_protocol::store::{LogStore, StoreError};
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{
     ClusterId, Entry, HardState, Index, NodeId, Payload, Position, Term,
 };
+use quorate_raft::LogStore;
 use tempfile::TempDir;
 
 use crate::disk::Disk;

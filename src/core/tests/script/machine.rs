@@ -2,9 +2,8 @@
 
 use std::collections::VecDeque;
 
-use quorate_protocol::store::Fetched;
 use quorate_protocol::types::{Entry, HardState, Index, Membership, Moment, Payload, Position};
-use quorate_raft::{Boot, Config, Fetch, Node, Persist};
+use quorate_raft::{Boot, Config, Fetch, Fetched, Node, Persist};
 
 /// The parts of a state that scripts care about: its log position and its members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Reading entries back while the log is in use.
 
 use super::*;
-use quorate_protocol::store::Fetched;
+use quorate_raft::Fetched;
 
 /// Fetches all entries after `after`, in as many calls as needed.
 fn all_after(wal: &mut Wal, after: Index, most: (usize, usize)) -> Vec<Entry> {

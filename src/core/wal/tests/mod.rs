@@ -7,8 +7,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::fs::memory::{Crash, Faults, MemoryFs, Traced};
-use quorate_protocol::store::{LogStore, StoreError};
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{ClusterId, Index, Member, Membership, Payload, Term};
+use quorate_raft::LogStore;
 
 mod cuts;
 mod damage;

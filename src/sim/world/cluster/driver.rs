@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use quorate_core::floor::Source;
 use quorate_core::replica::{Applied, Apply, Effects, Outcome, Proposal, look_up, recall};
-use quorate_protocol::store::LogStore;
 use quorate_protocol::types::{ChangeRefusal, Index, Moment, NodeId, Ticket};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
-use quorate_raft::{self as raft, Persist, Refusal, RoleKind};
+use quorate_raft::{self as raft, LogStore, Persist, Refusal, RoleKind};
 
 use super::Cluster;
 use super::machine::fingerprint;

@@ -68,7 +68,7 @@ impl Cluster {
         // Recovery repairs harmless damage, such as to the header of an empty segment. I17 still
         // checks that all synced data was recovered.
         machine.rotten = false;
-        let bytes = quorate_protocol::store::LogStore::bytes(&process.wal);
+        let bytes = quorate_raft::LogStore::bytes(&process.wal);
         let epoch = machine.epoch;
         machine.process = Some(process);
         machine.paused_until = 0;

@@ -10,11 +10,11 @@ use quorate_core::levels::Levels;
 use quorate_core::replica::{self, Reads, Replica, Shared};
 use quorate_core::verdict::{self, Evidence, Verdict};
 use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect, scan};
-use quorate_protocol::store::{LogStore, StoreError};
+use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{
     ClusterId, HardState, Index, Member, Membership, Moment, NodeId, Position, Term,
 };
-use quorate_raft::{Boot, Config, Node, RoleKind, Status};
+use quorate_raft::{Boot, Config, LogStore, Node, RoleKind, Status};
 use quorate_state::kv::{Spill, StateMachine};
 use quorate_state::watch::{Bounds, Publisher};
 

@@ -8,9 +8,8 @@ use quorate_core::capacity::{Capacities, Capacity, Policy};
 use quorate_core::floor::Source;
 use quorate_core::levels::V0_4;
 use quorate_core::replica;
-use quorate_protocol::store::LogStore;
 use quorate_protocol::types::{Index, NodeId};
-use quorate_raft::{Fetch, Input, Install};
+use quorate_raft::{Fetch, Input, Install, LogStore};
 use quorate_state::kv::{Changes, Command, StateMachine};
 
 use super::Cluster;

@@ -1,0 +1,115 @@
+//! What Raft needs from the disk that holds its log. The write-ahead log in `src/core/wal/` is the
+//! default implementation.
+
+use crate::store::StoreError;
+use crate::types::{Entry, HardState, Index, Position};
+
+/// Storage for a node's log and hard state, owned by one LogStoreActor or one simulated node.
+///
+/// Changes are staged in memory until `sync` makes them durable together, in order. After an error
+/// the log is unusable and the process must exit. Never retry a sync: the kernel may have dropped
+/// the pages that it failed to write.
+pub trait LogStore: Send {
+    /// Stages entries after the last one.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    ///
+    /// # Panics
+    /// When `entries` do not follow the last entry without a gap.
+    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError>;
+
+    /// Stages the removal of the entry at `from` and of all after it.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn truncate_from(&mut self, from: Index) -> Result<(), StoreError>;
+
+    /// Stages a new term and vote.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn save_hard_state(&mut self, hard_state: HardState) -> Result<(), StoreError>;
+
+    /// Stages the removal of all entries, after a snapshot was installed. The next entry follows
+    /// `base`. The term and vote do not change.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn reset(&mut self, base: Position) -> Result<(), StoreError>;
+
+    /// Drops entries up to and including `through`, which a durable checkpoint covers. Some of them
+    /// may be kept. The change is not staged, and is crash-safe. The disk space may only be freed
+    /// by [`LogStore::reclaim`].
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn trim(&mut self, through: Index) -> Result<(), StoreError>;
+
+    /// Frees up to `most` bytes of trimmed files, and returns whether more remain. Removing a large
+    /// file is slow and would delay syncs, so the caller works in small steps. Set `all` if the
+    /// disk is short of space, to free the files that are kept for reuse too.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn reclaim(&mut self, _most: u64, _all: bool) -> Result<bool, StoreError> {
+        Ok(false)
+    }
+
+    /// Reads the entries in `(after, to]`, which must be durable and safe from truncation. Returns
+    /// at least one entry, and at most `entries` entries and about `bytes` bytes. Returns `None` if
+    /// the range is empty or starts before the log does.
+    ///
+    /// # Errors
+    /// If the read fails or finds damage. The log remains usable.
+    fn fetch(
+        &mut self,
+        after: Index,
+        to: Index,
+        entries: usize,
+        bytes: usize,
+    ) -> Result<Option<Fetched>, StoreError>;
+
+    /// Makes all staged changes durable with one write and one `fdatasync`. Does nothing if no
+    /// change is staged.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn make_durable(&mut self) -> Result<(), StoreError>;
+
+    /// Records on disk that the last batch is durable. Replies need not wait for this. It lets
+    /// recovery distinguish damage from an incomplete write.
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn vouch(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// Calls [`LogStore::make_durable`] and then [`LogStore::vouch`].
+    ///
+    /// # Errors
+    /// Any I/O error. It is fatal.
+    fn sync(&mut self) -> Result<(), StoreError> {
+        self.make_durable()?;
+        self.vouch()
+    }
+
+    /// The index of the last entry, staged ones included; 0 when there is none.
+    fn last_index(&self) -> Index;
+
+    /// The bytes that the log occupies on disk.
+    fn bytes(&self) -> u64;
+
+    /// The number of `fdatasync` calls since the log was opened.
+    fn syncs(&self) -> u64;
+}
+
+/// Entries that were read back from the disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fetched {
+    /// The entry before the first of them.
+    pub prev: Position,
+    /// The entries, without a gap.
+    pub entries: Vec<Entry>,
+}
