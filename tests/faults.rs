@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use quorate_client::{Client, Watch, Watched};
-use quorate_core::levels::{LEVEL, V0_4};
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::{Place, Rules, Way};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
+use quorate_state::levels::{LEVEL, V0_4};
 
 /// Keeps the leader in place while the machine stalls.
 const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";

@@ -4,9 +4,9 @@
 //! the client log in again at the restored store. The suffix adds no security, because the password
 //! still works.
 
-use quorate_core::levels::V0_4;
 use quorate_protocol::types::StoreId;
 use quorate_protocol::wire::client::TokenHash;
+use quorate_state::levels::V0_4;
 use sha2::{Digest, Sha256};
 
 use crate::view::View;

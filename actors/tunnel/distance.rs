@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use quorate_core::levels::V0_3;
 use quorate_protocol::types::{Membership, NodeId};
+use quorate_state::levels::V0_3;
 
 use crate::view::View;
 

@@ -6,12 +6,12 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-pub use quorate_core::levels::LEVEL;
-use quorate_core::levels::V0_1;
 use quorate_protocol::store::{DeferredWrite, Incarnations};
 use quorate_protocol::types::{Membership, NodeId};
 use quorate_protocol::wire::client::MemberLevel;
 use quorate_state::kv::drawn;
+pub use quorate_state::levels::LEVEL;
+use quorate_state::levels::V0_1;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 

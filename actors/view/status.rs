@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_core::health::{report, widest_difference};
-use quorate_core::levels::V0_5;
 use quorate_core::replica::Mark;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{self, CopyStatus, PeerStatus, StateHash};
 use quorate_state::kv::copy::{CopyState, Stage};
+use quorate_state::levels::V0_5;
 
 use super::View;
 use crate::runtime::clock::millis;

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::capacity::in_words;
 use quorate_core::space::way_out;
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_protocol::wire::client::DISK_HANGS;
 use quorate_raft::{Message, Note, RoleKind, Status, StepDownReason};
+use quorate_state::kv::in_words;
 
 use super::events::{Event, EventKind};
 use super::sentences::sentence;

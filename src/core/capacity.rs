@@ -12,7 +12,6 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::types::{Membership, NodeId};
-pub use quorate_state::kv::in_words;
 use quorate_state::kv::{Reach, Retention};
 
 /// A store whose data and history together are smaller than this needs no retention, unless its

@@ -101,7 +101,7 @@ fn load(
     let mut settings = settings(config, node, &data);
     // The history omits times only to allow a downgrade to 0.3.0, which is impossible after a
     // restore.
-    settings.queues.history_times |= data.required_level() >= quorate_core::levels::V0_4;
+    settings.queues.history_times |= data.required_level() >= quorate_state::levels::V0_4;
     let values = checkpoints.values();
     values.halt_with(disk_failed);
     let checkpoints = Box::new(checkpoints.beside_other_work());

@@ -3,11 +3,12 @@
 //! Every variant and every field of a command is written out, without `_ =>` and `..`, so that the
 //! compiler asks for the level of a new one.
 
-use crate::kv::users::{RoleChange, UserChange, UserOp};
-use crate::kv::{Command, ReadOp, Scan, Step, Transaction, WriteOp};
-use crate::wire::client::{
+use quorate_protocol::wire::client::{
     AccessOp, Admin, Compare, Expect, KeyRange, LeaseOp, Op, Relation, Target,
 };
+
+use crate::kv::users::{RoleChange, UserChange, UserOp};
+use crate::kv::{Command, ReadOp, Scan, Step, Transaction, WriteOp};
 
 /// The level of version 0.1.0.
 pub const V0_1: u64 = 0;

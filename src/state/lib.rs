@@ -6,8 +6,6 @@
 
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 
-use quorate_protocol::{store, types, wire};
-
 pub mod kv;
 pub mod levels;
 pub mod watch;

@@ -34,7 +34,7 @@ use super::restoring::{self, Restoring};
 const FIRST_FORMAT: u64 = 1;
 /// The newest format that this version reads. Above `FIRST_FORMAT`, a directory's format is the
 /// highest level that its log has used.
-const FORMAT: u64 = quorate_core::levels::LEVEL;
+const FORMAT: u64 = quorate_state::levels::LEVEL;
 /// Ids stay below 2^53, so that every client can represent them exactly.
 const MOST: u64 = (1 << 53) - 1;
 /// Begins the comment on the first line of `peers.toml`.

@@ -4,7 +4,7 @@ use std::io::{self, Error, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use quorate_core::levels::LEVEL;
+use quorate_state::levels::LEVEL;
 
 /// Why a data directory cannot be opened.
 #[derive(Debug, thiserror::Error)]

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_core::levels::LEVEL;
 use quorate_harness::proxy::{Delay, Way};
 use quorate_harness::{Cluster, Setup, split, wait_until};
+use quorate_state::levels::LEVEL;
 use serde_json::{Value, json};
 
 fn setup() -> Setup {

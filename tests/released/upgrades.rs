@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use quorate_core::levels::LEVEL;
 use quorate_harness::disk::Shim;
 use quorate_harness::json::Gateway;
 use quorate_harness::load::Load;
 use quorate_harness::{Cluster, PATIENCE, Setup, free_addresses, run, split, wait_for};
+use quorate_state::levels::LEVEL;
 use serde_json::{Value, json};
 
 use super::etcd_load::{EtcdLoad, lock_and_unlock};

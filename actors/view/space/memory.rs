@@ -5,7 +5,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_core::capacity::{Capacity, in_words};
+use quorate_core::capacity::Capacity;
+use quorate_state::kv::in_words;
 
 use crate::settings::{Memory, Room};
 use crate::view::View;

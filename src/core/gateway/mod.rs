@@ -29,5 +29,4 @@ pub use admission::{
     check_size, is_lack_of_space_or_level,
 };
 pub use doubts::Doubts;
-pub use quorate_protocol::wire::client::is_line_key;
 pub use routes::{Freshness, ReadRoute, RenewalCheck, Way, WriteRoute, may_gain_rights};

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::findings::{Findings, SLOW_ALARM};
 use super::{differing_clocks, election_timeout, names, too_far};
-use crate::capacity::in_words;
 use crate::space::way_out;
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_protocol::wire::client::{
@@ -15,6 +14,7 @@ use quorate_protocol::wire::client::{
     QUOTA_REACHED, SLOW_DISK, Status, VALUES_DAMAGED,
 };
 use quorate_raft as raft;
+use quorate_state::kv::in_words;
 
 /// After this many seconds without a report, `quorate migrate` counts as silent. It reports every
 /// second, by its own clock.

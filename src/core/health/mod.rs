@@ -32,7 +32,6 @@ pub use archives::{ArchiveReport, Archives};
 pub use clocks::{Offset, Offsets, TOLERANCE_MS, differing_clocks, widest_difference};
 pub use distance::too_far;
 pub use findings::Findings;
-pub use quorate_raft::longest_lag;
 pub use report::{member_rows, report};
 pub use words::names;
 

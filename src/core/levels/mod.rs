@@ -26,13 +26,10 @@ use quorate_protocol::types::{Index, Membership, NodeId, StoreId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, MemberLevel};
 use quorate_raft::Status;
 use quorate_state::kv::Command;
+use quorate_state::levels::{LEVEL, V0_1, V0_2, of_command};
 
 #[cfg(test)]
 mod tests;
-
-pub use quorate_state::levels::{
-    LEVEL, V0_1, V0_2, V0_3, V0_4, V0_5, of_command, of_op, of_read, of_write,
-};
 
 /// What one node knows of the members' levels.
 #[derive(Clone, Debug, Default)]

@@ -1,7 +1,9 @@
-use super::*;
 use quorate_protocol::types::{Member, StoreId};
 use quorate_protocol::wire::client::{Op, Put, Transaction};
 use quorate_state::kv::WriteOp;
+use quorate_state::levels::{of_op, of_write};
+
+use super::*;
 
 fn members() -> Membership {
     let member = |id| Member::voter(NodeId(id), String::new(), String::new());

@@ -8,12 +8,12 @@ use super::consensus::Consensus;
 use super::entries::propose;
 use super::{Effects, Host, Lookup, Proposal};
 use crate::gateway::{Doubts, check_proposal};
-use crate::levels::V0_2;
 use crate::space::Reserve;
 use quorate_protocol::types::{Ticket, WriteId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft::Refusal;
 use quorate_state::kv::{Command, Growth};
+use quorate_state::levels::V0_2;
 
 /// The commands that a leader holds, and what it lets them add to a full store.
 pub(super) struct Admission<H: Host> {

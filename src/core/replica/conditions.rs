@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::Host;
 use super::consensus::Consensus;
-use crate::levels::{V0_3, V0_4};
 use quorate_protocol::types::NodeId;
 use quorate_raft::{Input, Surroundings, Trouble};
+use quorate_state::levels::{V0_3, V0_4};
 
 /// The voters to which a leader hands over leadership automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

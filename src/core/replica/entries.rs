@@ -7,9 +7,9 @@ use super::consensus::Consensus;
 use super::tickets::Waiting;
 use super::{Config, Host, Mark, Observation};
 use crate::capacity;
-use crate::levels::{V0_4, of_command};
 use quorate_protocol::types::{Index, Moment, StoreId};
 use quorate_state::kv::{Command, Pacemaker, due_time, first_revision};
+use quorate_state::levels::{V0_4, of_command};
 
 /// How long a proposed limit may take to be applied before it is proposed again.
 const LIMIT_PATIENCE: Duration = Duration::from_secs(1);

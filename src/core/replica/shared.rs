@@ -11,13 +11,14 @@ use super::refusals;
 use crate::capacity::Capacities;
 use crate::floor::Floor;
 use crate::gateway::{Freshness, Upgrade};
-use crate::levels::{Levels, V0_4};
+use crate::levels::Levels;
 use crate::space::Full;
 use quorate_protocol::types::{Index, Moment, NodeId, StoreId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Leader};
 use quorate_raft::{Refusal, RoleKind, Status};
 use quorate_state::kv::copy::CopyState;
 use quorate_state::kv::{Reach, ReadOp, Retention, StateMachine, Summary, WriteOp};
+use quorate_state::levels::V0_4;
 
 /// How far the state has got. It changes before any reader sees the new state.
 #[derive(Clone, Copy, Debug)]

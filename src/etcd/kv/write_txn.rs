@@ -4,9 +4,9 @@
 //! that revision can be read does change, so that is checked in the log: a [`Step::Require`] takes
 //! the range's place. As in etcd, the transaction fails only if it takes that branch.
 
-use quorate_core::levels::V0_4;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
 use quorate_state::kv::{COMPACTED_REVISION, FUTURE_REVISION, Step};
+use quorate_state::levels::V0_4;
 
 use super::ranges::{self, ReadBudget};
 use super::steps::{self, Part};

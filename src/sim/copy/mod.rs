@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_core::levels::{V0_4, of_write};
 use quorate_state::kv::copy::{CopyOp, Stage, is_copying};
 use quorate_state::kv::{Command, WriteOp};
+use quorate_state::levels::{V0_4, of_write};
 
 use crate::chance::Chance;
 use replicas::Replicas;

@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::health::{Condition, assess, longest_lag, report};
+use quorate_core::health::{Condition, assess, report};
 use quorate_protocol::types::{Index, Moment, NodeId, Term};
+use quorate_raft::longest_lag;
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::levels::V0_4;
 use quorate_protocol::types::{Index, NodeId};
+use quorate_state::levels::V0_4;
 
 use super::Invariant;
 use crate::facts::Fact;

@@ -1,6 +1,6 @@
 //! Themes: settings that belong together, for situations that independent draws almost never reach.
 
-use quorate_core::levels::{V0_1, V0_2, V0_3};
+use quorate_state::levels::{V0_1, V0_2, V0_3};
 
 use super::{Fault, Plan, Shape, Target, Timed};
 use crate::chance::Chance;

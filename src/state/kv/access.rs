@@ -6,15 +6,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_protocol::wire::client::rights::Rights;
+use quorate_protocol::wire::client::{
+    AccessOp, ErrorCode, Failure, Grant, Mode, Role, Token, TokenHash, Tokens,
+};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::record::encode;
 use super::users::{Refusal, UserOp, Users};
-use crate::wire::client::rights::Rights;
-use crate::wire::client::{
-    AccessOp, ErrorCode, Failure, Grant, Mode, Role, Token, TokenHash, Tokens,
-};
 
 /// The maximum number of tokens. Replicas must agree on it, so it must never change.
 const MOST: usize = 1_000;

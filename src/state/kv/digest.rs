@@ -8,12 +8,12 @@
 //! represented by its length and its own hash. All rows of one kind have the same length, so the
 //! encoding is unambiguous. The hash detects faults, not deliberate tampering.
 
+use quorate_protocol::types::{Membership, StoreId};
+use quorate_protocol::wire::client::{Failure, KeyValue, OpResult, Success};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::copy::CopyState;
 use super::record::{HistoryHead, encode};
-use crate::types::{Membership, StoreId};
-use crate::wire::client::{Failure, KeyValue, OpResult, Success};
 
 /// The tags that start each row. They are part of the hash: never reuse or renumber one.
 mod kind {

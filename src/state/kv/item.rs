@@ -1,12 +1,12 @@
 //! The value and revisions of one key, in memory. The stored form is [`KeyRecord`].
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::KeyValue;
 
 use super::digest::{self, Tally};
 use super::record::{self, KeyRecord, RecordError};
 use super::value::Value;
 use super::value::stored::{Decoded, Encoded, Form, Loader};
-use crate::wire::client::KeyValue;
 
 /// The estimated memory of an item apart from its key and value: its revisions, its hash and its
 /// share of the map.

@@ -26,7 +26,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::types::{Moment, Term};
+use quorate_protocol::types::{Moment, Term};
 
 /// How often the cluster clock advances by default. Each advance costs one small log entry.
 pub const DEFAULT_CLOCK_INTERVAL: Duration = Duration::from_millis(1_000);

@@ -3,12 +3,12 @@
 
 use bytes::Bytes;
 use imbl::OrdMap;
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::account::{in_words, key_bytes, may_use_reserve, reserve_bytes};
 use super::command::write::WriteOp;
 use super::record::{QuotaRecord, encode};
-use crate::wire::client::{ErrorCode, Failure};
 
 /// The maximum number of quotas. Replicas must agree on this constant and the next, so they must
 /// never change.

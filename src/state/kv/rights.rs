@@ -1,11 +1,11 @@
 //! The rights that reads and writes need, whichever protocol they come from.
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::rights::Need;
+use quorate_protocol::wire::client::{KeyRange, Role};
 
 use super::copy::CopyOp;
 use super::{ReadOp, Step, Transaction, WriteOp};
-use crate::wire::client::rights::Need;
-use crate::wire::client::{KeyRange, Role};
 
 impl ReadOp {
     /// Lists the rights that this read needs.
@@ -94,8 +94,8 @@ fn add_transaction(transaction: &Transaction, all: &mut Vec<Need>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::client::rights::needs;
-    use crate::wire::client::{
+    use quorate_protocol::wire::client::rights::needs;
+    use quorate_protocol::wire::client::{
         self, AccessOp, Append, Compare, CompareAndSwap, Delete, DeleteRange, Expect, Get,
         Increment, LeaseOp, Op, Put, Range, Relation, Target,
     };

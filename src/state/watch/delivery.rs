@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::EventKind;
 
 use super::index::Index;
 use super::notices::{EventEncoder, Selected};
@@ -14,7 +15,6 @@ use super::{
     Delivery, Group, Notice, Notices, Previous, StreamNotice, Watch, WatchId, Watches, revision_of,
 };
 use crate::kv::{History, KeyChange};
-use crate::wire::client::EventKind;
 
 impl Watches {
     /// Resumes paused watches in turns, at most one for each event that the queue can hold. Any

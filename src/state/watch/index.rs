@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::Watched;
 
 use super::ranges::{End, Range, Ranges};
 use super::{Group, WatchId};
-use crate::wire::client::Watched;
 
 /// The keys that a watch covers. The bytes are copied, so that the request's buffer can be freed.
 #[derive(Clone, Debug)]

@@ -1,12 +1,12 @@
 //! Lists watches for display to an operator.
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::KeyRange;
+use quorate_protocol::wire::client::rights::{shown, shown_range};
 
 use super::index::{Keys, prefix_end};
 use super::ranges::End;
 use super::{Publisher, Watches};
-use crate::wire::client::KeyRange;
-use crate::wire::client::rights::{shown, shown_range};
 
 /// Describes the watched keys as text.
 fn in_words(keys: &Keys) -> String {

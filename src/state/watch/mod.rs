@@ -33,9 +33,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_protocol::types::{Moment, StoreId};
+use quorate_protocol::wire::client::{
+    Begin, ErrorCode, EventKind, Failure, OpResult, Success, WatchOp,
+};
+
 use crate::kv::{History, KeyChange};
-use crate::types::{Moment, StoreId};
-use crate::wire::client::{Begin, ErrorCode, EventKind, Failure, OpResult, Success, WatchOp};
 use index::{Index, Keys};
 use notices::LargeEvents;
 use progress::{Demand, LEAST_PROGRESS};

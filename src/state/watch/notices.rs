@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::{Events, Failure, OpResult, encode_event};
 
 use super::{Previous, SharedEvents, StreamNotice, Watch, revision_of};
 use crate::kv::{KeyChange, Value};
-use crate::wire::client::{Events, Failure, OpResult, encode_event};
 
 /// A message for a connection. It is sent with a request id or a watch id.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,11 +8,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::encode_progress;
 
 use super::queues::NOTICE_BYTES;
 use super::{Delivery, Notice, Notices, StreamNotice, Watch, WatchId, Watches};
-use crate::types::Moment;
-use crate::wire::client::encode_progress;
 
 /// The shortest interval between progress reports.
 pub(super) const LEAST_PROGRESS: Duration = Duration::from_millis(100);

@@ -1,11 +1,12 @@
 //! Connects the watches to the state machine, and keeps its history open only while watches exist.
 
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{Begin, Watch, WatchOp};
+
 use super::index::Keys;
 use super::quiet::Quiet;
 use super::{Bounds, Notices, StreamOp, Watches};
 use crate::kv::{LargeValues, Loan, StateMachine};
-use crate::types::Moment;
-use crate::wire::client::{Begin, Watch, WatchOp};
 
 /// The history is closed after this many calls of [`Publisher::rest`] without a watch.
 const IDLE: u32 = 600;

@@ -1,6 +1,6 @@
 //! The failures that a client gets when a watch is refused or ended.
 
-use crate::wire::client::{ErrorCode, Failure};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 pub(super) fn compacted(next: u64, oldest: u64) -> Failure {
     let message = format!(

@@ -5,12 +5,12 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::{Event, Failure, Watch};
 
 use super::queues::{NOTICE_BYTES, REPLAYED_BYTES};
 use super::{Notice, Notices, WatchId, Watches};
 use crate::kv::{History, KeyChange, Lost, Value};
-use crate::types::Moment;
-use crate::wire::client::{Event, Failure, Watch};
 
 /// A request of a stream. Each gets exactly one [`StreamNotice::Answer`].
 #[derive(Clone, Debug, PartialEq, Eq)]

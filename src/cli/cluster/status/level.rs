@@ -1,8 +1,8 @@
 //! The cluster's feature level, and the members that hold it back.
 
-use quorate_core::levels::{LEVEL, V0_1, V0_2};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Status;
+use quorate_state::levels::{LEVEL, V0_1, V0_2};
 use serde::Serialize;
 
 use super::{Survey, nodes};

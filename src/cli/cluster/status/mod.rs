@@ -5,10 +5,10 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use comfy_table::{CellAlignment, Table, presets::NOTHING};
-use quorate_core::capacity::in_words;
 use quorate_core::health::{Health, Verdict, alarms};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ArchiveStatus, ErrorCode, Op, PeerStatus, Status, Success};
+use quorate_state::kv::in_words;
 use serde_json::{Value, json};
 
 use crate::cli::args::Common;

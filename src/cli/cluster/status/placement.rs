@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::levels::V0_3;
 use quorate_protocol::wire::client::{Status, Successor};
+use quorate_state::levels::V0_3;
 
 use super::Survey;
 

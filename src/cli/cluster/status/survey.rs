@@ -3,9 +3,10 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout, longest_lag};
+use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Status;
+use quorate_raft::longest_lag;
 
 use super::{Answer, ClosedPort, ask_each, filter_by_name, filter_by_store, leader};
 use crate::cli::args::Common;

@@ -1,7 +1,7 @@
 //! `backup show` and `backup verify` for an archive.
 
-use quorate_core::capacity::in_words;
 use quorate_core::excerpt::Mark;
+use quorate_state::kv::in_words;
 use serde_json::{Value, json};
 
 use super::catalog::{Break, Catalog, Goal, Span};

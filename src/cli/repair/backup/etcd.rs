@@ -7,12 +7,11 @@ use std::path::Path;
 
 use bytes::Bytes;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use quorate_core::capacity::in_words;
 use quorate_etcd::file::{EtcdFile, ReadAt, Scan};
 use quorate_protocol::types::ClusterId;
-use quorate_state::kv::Outline;
 use quorate_state::kv::backup::Head;
 use quorate_state::kv::copy::Version;
+use quorate_state::kv::{Outline, in_words};
 use rustix::fs::{FlockOperation, flock};
 
 use super::spool::Spool;

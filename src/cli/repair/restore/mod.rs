@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_core::levels::{V0_4, V0_5};
 use quorate_core::wal::Keep;
 use quorate_node::founding::lock_if_unused;
 use quorate_node::settings::{cluster_id, membership, quota_bytes};
@@ -11,6 +10,7 @@ use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{ClusterId, HardState, NodeId};
 use quorate_state::kv::backup::Head;
 use quorate_state::kv::{Jump, Outline, Record, first_revision, longest_jump};
+use quorate_state::levels::{V0_4, V0_5};
 
 use self::members::Evidence;
 use crate::cli::args::{Common, RestoreArgs};

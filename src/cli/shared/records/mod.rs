@@ -7,7 +7,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use quorate_client::Limits;
-use quorate_core::gateway::is_line_key;
+use quorate_protocol::wire::client::is_line_key;
 
 use crate::cli::shared::output::{Failed, escape, exit};
 use crate::cli::shared::say::say;

@@ -7,11 +7,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_core::levels::{LEVEL, Levels, V0_1, V0_3, V0_4};
+use quorate_core::levels::Levels;
 use quorate_protocol::types::{Index, Membership, NodeId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Op};
 use quorate_raft::RoleKind;
 use quorate_state::kv::{Command, WriteOp};
+use quorate_state::levels::{LEVEL, V0_1, V0_3, V0_4};
 
 use super::Cluster;
 use super::machine::Machine;

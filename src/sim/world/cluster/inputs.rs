@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::gateway::check_proposal;
-use quorate_core::levels::V0_2;
 use quorate_core::order::Place;
 use quorate_core::replica::refusals::held_up;
 use quorate_core::replica::{Conditions, Proposal, Yielding};
@@ -14,6 +13,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft as raft;
 use quorate_raft::Trouble;
 use quorate_state::kv::{Command, WriteOp};
+use quorate_state::levels::V0_2;
 
 use super::Cluster;
 use super::process::{Input, Process, Reply};

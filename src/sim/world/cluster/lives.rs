@@ -3,11 +3,11 @@
 
 use quorate_core::floor::{Applied, Floor, SYNC_INTERVAL, Source};
 use quorate_core::fs::memory::Faults;
-use quorate_core::levels::V0_4;
 use quorate_core::replica::{Mark, Shared};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::NodeId;
 use quorate_raft::Input;
+use quorate_state::levels::V0_4;
 
 use super::Cluster;
 use super::machine::Started;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::levels::V0_3;
 use quorate_core::wire::peer;
 use quorate_protocol::types::{Entry, NodeId};
 use quorate_raft::{Input, Message};
+use quorate_state::levels::V0_3;
 
 use super::Cluster;
 use crate::chance::Chance;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::capacity::{Capacities, Capacity, Policy};
 use quorate_core::floor::Source;
-use quorate_core::levels::V0_4;
 use quorate_core::replica;
 use quorate_protocol::types::{Index, NodeId};
 use quorate_raft::{Fetch, Input, Install, LogStore};
 use quorate_state::kv::{Changes, Command, StateMachine};
+use quorate_state::levels::V0_4;
 
 use super::Cluster;
 use super::checkpoint::Checkpoint;

@@ -2,9 +2,10 @@
 //! voters as the cluster reports that it can lose. A write must then succeed.
 
 use bytes::Bytes;
-use quorate_core::health::{Condition, Health, assess, longest_lag, report};
+use quorate_core::health::{Condition, Health, assess, report};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Op, Put};
+use quorate_raft::longest_lag;
 
 use crate::chance::Chance;
 use crate::known::is_quorum;

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::forward::{Finished, Forwarded, Route, TIMEOUT};
-use quorate_core::levels::V0_3;
 use quorate_core::tunnel::{Admission, SignsOfLife, Situation, Tunnels};
 use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request};
 use quorate_protocol::types::{Entry, Index, Moment, NodeId, Term};
 use quorate_protocol::wire::client::{OpResult, Relay};
 use quorate_raft::Input;
 use quorate_state::kv::ReadOp;
+use quorate_state::levels::V0_3;
 
 use super::Server;
 use crate::chance::Chance;

@@ -1,4 +1,4 @@
-//! The commands that log entries carry in [`Payload::Command`](crate::types::Payload::Command).
+//! The commands that log entries carry in [`Payload::Command`](quorate_protocol::types::Payload::Command).
 //!
 //! A command is a format byte followed by one MessagePack value: a map from the command's short
 //! name to an array of its fields. A field added at the end of an array needs a serde default. Any
@@ -12,13 +12,12 @@ pub(super) mod write;
 use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use quorate_protocol::types::{StoreId, WriteId};
+use quorate_protocol::wire::pack;
+use quorate_protocol::wire::scan::{Reader, Token};
+use quorate_protocol::wire::whole::whole;
 use serde::{Deserialize, Serialize};
 
-use crate::types::StoreId;
-use crate::types::WriteId;
-use crate::wire::pack;
-use crate::wire::scan::{Reader, Token};
-use crate::wire::whole::whole;
 use write::{WriteOp, is_zero};
 
 /// The format that this version writes, and the only one that it reads.

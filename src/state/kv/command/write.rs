@@ -2,13 +2,13 @@
 //! Each can contain the other. `kv/data/` executes them.
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::{
+    self, AccessOp, Compare, Expect, KeyRange, LeaseOp, Op, Range, Relation, Target,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::kv::copy::CopyOp;
 use crate::kv::users::UserOp;
-use crate::wire::client::{
-    self, AccessOp, Compare, Expect, KeyRange, LeaseOp, Op, Range, Relation, Target,
-};
 
 /// A write and its arguments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

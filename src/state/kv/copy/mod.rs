@@ -13,11 +13,11 @@
 //! format.
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::users::Users;
-use crate::wire::client::{ErrorCode, Failure};
 
 mod version;
 

@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 
+use quorate_protocol::wire::client::{Compare, Relation, Target};
+
 use super::Data;
 use crate::kv::command::write::{RangeCompare, Step, Transaction, WriteOp};
 use crate::kv::item::Item;
-use crate::wire::client::{Compare, Relation, Target};
 
 /// The outcomes of nested transactions that were judged in advance, in the order in which they run.
 #[derive(Default)]

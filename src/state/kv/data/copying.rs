@@ -1,5 +1,7 @@
 //! Executes the steps of a [copy](crate::kv::copy). A step that is refused has changed nothing.
 
+use quorate_protocol::wire::client::{ErrorCode, Failure};
+
 use super::Data;
 use crate::kv::changes::Changes;
 use crate::kv::copy::{
@@ -8,7 +10,6 @@ use crate::kv::copy::{
 };
 use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::kv::users::Users;
-use crate::wire::client::{ErrorCode, Failure};
 
 impl Data {
     /// The copy that is under way.

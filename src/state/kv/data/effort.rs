@@ -2,13 +2,14 @@
 //! share its time among clients. The answer changes no result, so replicas and versions need not
 //! agree on it.
 
+use quorate_protocol::wire::client::KeyRange;
+
 use super::Data;
 use crate::kv::allowance::Allowance;
 use crate::kv::command::Command;
 use crate::kv::command::write::{Step, WriteOp};
 use crate::kv::copy::{CopyOp, CopyStep};
 use crate::kv::state::StateMachine;
-use crate::wire::client::KeyRange;
 
 /// A command counts as long if it may visit this many keys, which takes about a millisecond.
 const BRIEF_KEYS: u64 = 1_024;

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_protocol::wire::client::KeyRange;
+
 use super::conditions::Verdicts;
 use super::leases::LEASE_BYTES;
 use super::ranges::REMOVED;
@@ -10,7 +12,6 @@ use super::{Data, is_expected, parse_number};
 use crate::kv::access::memory_of;
 use crate::kv::account::{Growth, key_bytes, may_use_reserve};
 use crate::kv::command::write::{Step, Transaction, WriteOp};
-use crate::wire::client::KeyRange;
 
 /// The length of the longest number that an increment writes.
 const LONGEST_NUMBER: usize = 20;

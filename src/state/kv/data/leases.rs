@@ -19,12 +19,12 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Lease};
 
 use crate::kv::changes::Changes;
 use crate::kv::digest::{self, Tally};
 use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::kv::record::{self, LeaseRecord, Record};
-use crate::wire::client::{ErrorCode, Failure, Grant, Lease};
 
 /// The estimated memory of a lease, including its share of the maps.
 pub(in crate::kv) const LEASE_BYTES: u64 = 192;

@@ -3,6 +3,8 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Success};
 
 use super::changes::Changes;
 use super::command::write::WriteOp;
@@ -15,8 +17,6 @@ use super::quotas::Quotas;
 use super::record;
 use super::value::Value;
 use super::value::stored::Form;
-use crate::types::Index;
-use crate::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Success};
 use leases::{Leases, no_lease};
 use sums::Sums;
 

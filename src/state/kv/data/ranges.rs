@@ -3,6 +3,8 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, KeyValue, OpResult, Success};
 
 use super::Data;
 use super::reply_size::{ENTRY_BYTES, answer_too_large, entry_bytes};
@@ -10,8 +12,6 @@ use crate::kv::changes::Changes;
 use crate::kv::command::write::Scan;
 use crate::kv::item::Item;
 use crate::kv::keyed::small_bytes::SmallBytes;
-use crate::types::Index;
-use crate::wire::client::{ErrorCode, Failure, KeyRange, KeyValue, OpResult, Success};
 
 /// The most keys that are counted beyond the returned entries. This bounds the work for a page, and
 /// for a range within a transaction. Replicas must agree on it, so it must never change.

@@ -1,6 +1,6 @@
 //! The size of the entries in a reply, and its limit for the reply to a write.
 
-use crate::wire::client::{ErrorCode, Failure, KeyValue, Success};
+use quorate_protocol::wire::client::{ErrorCode, Failure, KeyValue, Success};
 
 /// The estimated size of an entry in a reply, apart from its key and value.
 pub(super) const ENTRY_BYTES: usize = 64;

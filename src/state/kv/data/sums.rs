@@ -1,11 +1,12 @@
 //! The running sums over the keys: their hash and size, and the size under each quota's prefix.
 
+use quorate_protocol::wire::client::Failure;
+
 use super::Data;
 use crate::kv::account::key_bytes;
 use crate::kv::digest::Tally;
 use crate::kv::item::Item;
 use crate::kv::quotas::Quotas;
-use crate::wire::client::Failure;
 
 /// Every item that enters or leaves the map passes through here. A clone is cheap.
 #[derive(Clone, Debug, Default)]

@@ -14,6 +14,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange, OpResult, Success};
 
 use super::Data;
 use super::conditions::Verdicts;
@@ -25,8 +27,6 @@ use crate::kv::command::write::{COMPACTED_REVISION, FUTURE_REVISION, Step, Trans
 use crate::kv::item::Item;
 use crate::kv::keyed::PREFETCH_MIN_KEYS;
 use crate::kv::keyed::small_bytes::SmallBytes;
-use crate::types::Index;
-use crate::wire::client::{ErrorCode, Failure, KeyRange, OpResult, Success};
 
 /// Replaces [`REMOVED`] in a transaction with [`Transaction::upfront`], because etcd's clients do
 /// not delete in parts. It must never change.

@@ -2,9 +2,10 @@
 //! applies the transaction, so hundreds of passes over a large store would delay writes on all
 //! nodes.
 
+use quorate_protocol::wire::client::{ErrorCode, Failure, KeyRange};
+
 use super::Data;
 use crate::kv::command::write::{Step, Transaction, WriteOp};
-use crate::wire::client::{ErrorCode, Failure, KeyRange};
 
 /// How many keys the ranges may have together. Replicas must agree on this constant and the next,
 /// so they must never change.

@@ -1,12 +1,12 @@
 //! One change in the history, and the event that it becomes.
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::{Event, EventKind, KeyValue};
 
 use super::retention::Weight;
 use crate::kv::item::Item;
 use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::kv::value::{Lost, Value};
-use crate::wire::client::{Event, EventKind, KeyValue};
 
 /// The estimated size of a change, apart from its key and the replaced value. Replicas must agree on
 /// this constant and the next, so they must never change.

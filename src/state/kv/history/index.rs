@@ -11,13 +11,13 @@
 use std::ops::Bound;
 
 use imbl::OrdMap;
+use quorate_protocol::wire::client::EventKind;
 
 use super::runs::Runs;
 use super::{Chunk, History, KeyChange};
 use crate::kv::allowance::Allowance;
 use crate::kv::item::Item;
 use crate::kv::keyed::small_bytes::SmallBytes;
-use crate::wire::client::EventKind;
 
 /// One in this many overwrites is indexed, on average.
 const SAMPLE: u64 = 16;

@@ -38,10 +38,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use quorate_protocol::wire::client::{ErrorCode, EventKind, Failure};
+
 use super::item::{FIRST_REVISION, Item};
 use super::keyed::small_bytes::SmallBytes;
 use super::value::spill::Replaced;
-use crate::wire::client::{ErrorCode, EventKind, Failure};
 
 mod change;
 pub(super) mod forgotten;

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_protocol::wire::client::EventKind;
+
 use super::{Chunk, History, KeyChange};
 use crate::kv::allowance::Allowance;
 use crate::kv::item::Item;
 use crate::kv::keyed::Keyed;
 use crate::kv::keyed::small_bytes::SmallBytes;
-use crate::wire::client::EventKind;
 
 /// Items that later changes replaced, by the revision that wrote them and their key.
 type Replaced = BTreeMap<(u64, SmallBytes), Box<Item>>;

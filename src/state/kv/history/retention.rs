@@ -10,11 +10,11 @@
 
 use std::ops::{AddAssign, SubAssign};
 
+use quorate_protocol::wire::client::EventKind;
 use serde::{Deserialize, Serialize};
 
 use super::{CHUNK, History, KeyChange, SHARE};
 use crate::kv::command::Retention;
-use crate::wire::client::EventKind;
 
 /// The estimated size of some changes, and their memory once large values are in files.
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,10 +4,11 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
+use quorate_protocol::wire::client::EventKind;
+
 use super::index::Place;
 use super::{History, KeyChange};
 use crate::kv::keyed::small_bytes::SmallBytes;
-use crate::wire::client::EventKind;
 
 /// The most runs. A look-up searches every run, so any further large removal is indexed key by key.
 const MOST_RUNS: usize = 16;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::EventKind;
 use serde::{Deserialize, Serialize};
 
 use super::forgotten::Forgotten;
@@ -16,7 +17,6 @@ use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::kv::record::{self, HistoryHead, KeyRecord, RawBytes, RecordError};
 use crate::kv::value::Value;
 use crate::kv::value::stored::{Decoded, Form, Loader};
-use crate::wire::client::EventKind;
 
 /// The stored form of a change: revision, delete flag, ended lease, key and replaced item. Three
 /// optional fields follow: its second (with a retention), its stamp's position, and the stamp (at

@@ -7,10 +7,10 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::{EventKind, Range, Success};
 
 use super::past::Past;
 use crate::kv::allowance::Allowance;
-use crate::wire::client::{EventKind, Range, Success};
 
 /// The most counts that are remembered.
 const MOST: usize = 128;

@@ -1,11 +1,11 @@
 //! The result of a read, before any file is read for it.
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::{KeyValue, Success};
 
 use crate::kv::item::Item;
 use crate::kv::value::files::LargeValues;
 use crate::kv::value::{Lost, Value};
-use crate::wire::client::{KeyValue, Success};
 
 /// A result whose entries may lack their values. Values that are in files are left out. So are all
 /// large values of a selection, because it may cover the whole store. They take memory only once

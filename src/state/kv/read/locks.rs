@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::rights::Rights;
+use quorate_protocol::wire::client::{EventKind, KeyValue, is_line_key};
 
 use crate::kv::StateMachine;
 use crate::kv::item::Item;
 use crate::kv::keyed::small_bytes::SmallBytes;
-use crate::wire::client::is_line_key;
-use crate::wire::client::rights::Rights;
-use crate::wire::client::{EventKind, KeyValue};
 
 /// The most waiters that are listed for one line.
 const WAITERS: usize = 20;

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_protocol::types::Index;
+use quorate_protocol::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
 
 use super::account::Account;
 use super::command::write::Scan;
@@ -12,8 +14,6 @@ use super::keyed::PREFETCH_MIN_KEYS;
 use super::pacemaker::Timed;
 use super::state::StateMachine;
 use super::value::Lost;
-use crate::types::Index;
-use crate::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
 
 pub(super) mod counts;
 pub(super) mod found;

@@ -1,10 +1,10 @@
 //! What a client can read.
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::{Consistency, Get, Range};
 
 use super::selection::Selection;
 use crate::kv::data::ranges::Page;
-use crate::wire::client::{Consistency, Get, Range};
 
 /// A client's read. Reads do not go through the log.
 #[derive(Clone, Debug, PartialEq, Eq)]

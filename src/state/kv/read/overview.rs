@@ -1,6 +1,6 @@
 //! Lists sessions and leases for display to an operator.
 
-use crate::wire::client::Lease;
+use quorate_protocol::wire::client::Lease;
 
 use crate::kv::StateMachine;
 

@@ -4,6 +4,7 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::KeyValue;
 
 use crate::kv::allowance::Allowance;
 use crate::kv::command::write::Scan;
@@ -12,7 +13,6 @@ use crate::kv::data::ranges::{Page, Scanned};
 use crate::kv::digest::Tally;
 use crate::kv::history::History;
 use crate::kv::item::Item;
-use crate::wire::client::KeyValue;
 
 /// A view of the data at the current revision, or at one that the history still covers.
 pub(in crate::kv) struct Past<'a> {

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::{KeyValue, Range};
 
 use super::counts::KnownCount;
 use super::past::{Entry, Past};
@@ -11,7 +12,6 @@ use crate::kv::allowance::Allowance;
 use crate::kv::data::ranges::Scanned;
 use crate::kv::item::Item;
 use crate::kv::value::{Lost, Value};
-use crate::wire::client::{KeyValue, Range};
 
 /// Sorting by value costs one extra step per this many bytes of a value.
 const STEP_BYTES: u64 = 256;

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::rights::Rights;
 
 use crate::kv::account::key_bytes;
 use crate::kv::data::leases::LEASE_BYTES;
 use crate::kv::{Quota, StateMachine};
-use crate::wire::client::rights::Rights;
 
 /// The size of the keys with one prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -16,6 +16,9 @@
 use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use quorate_protocol::types::{Membership, Position, StoreId};
+use quorate_protocol::wire::client::KeyValue;
+use quorate_protocol::wire::whole::whole;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::access::Access;
@@ -23,9 +26,6 @@ use super::command::write::is_zero;
 use super::copy::CopyState;
 use super::history::stored::RetainedHead;
 use super::history::times::Timeline;
-use crate::types::{Membership, Position, StoreId};
-use crate::wire::client::KeyValue;
-use crate::wire::whole::whole;
 
 mod replies;
 

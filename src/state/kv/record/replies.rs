@@ -1,13 +1,15 @@
 //! The stored form of a reply, as sessions keep it and as a leader sends it to a follower.
 
 use bytes::{Bytes, BytesMut};
+use quorate_protocol::types::NodeId;
+use quorate_protocol::wire::client::{
+    ErrorCode, Failure, KeyValue, Leader, Lease, OpResult, Success,
+};
+use quorate_protocol::wire::pack;
+use quorate_protocol::wire::scan::{Reader, Token};
 use serde::{Deserialize, Serialize};
 
 use super::{RecordError, decode, encode};
-use crate::types::NodeId;
-use crate::wire::client::{ErrorCode, Failure, KeyValue, Leader, Lease, OpResult, Success};
-use crate::wire::pack;
-use crate::wire::scan::{Reader, Token};
 
 /// A cached reply. Names and order are part of the format.
 #[derive(Serialize, Deserialize)]

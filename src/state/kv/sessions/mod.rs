@@ -9,11 +9,11 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
+use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Resolved, Success};
 
 use super::changes::Changes;
 use super::digest::Tally;
 use super::record::{self, Record, RecordError, SessionRecord};
-use crate::wire::client::{ErrorCode, Failure, OpResult, Resolved, Success};
 use replies::Reply;
 use request_hash::RequestHash;
 use session::{BARRED, Request, Session, reply_tally};

@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::OpResult;
 
 use super::request_hash::RequestHash;
 use crate::kv::digest::Tally;
 use crate::kv::record;
-use crate::wire::client::OpResult;
 
 /// A queue with room for this many replies is not made smaller.
 const SPARE: usize = 8;
@@ -106,7 +106,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::wire::client::Success;
+    use quorate_protocol::wire::client::Success;
 
     fn reply(id: u64, period: u64) -> Reply {
         let request = RequestHash::UNKNOWN;

@@ -5,11 +5,11 @@
 //! reply from such a replica. They still stay equal to the others, because neither a repeat nor its
 //! refusal changes the data. For the same reason the hashes are not part of the state hash.
 
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::kv::command::write::{Step, Transaction, WriteOp};
 use crate::kv::command::{drawn, is_drawn};
-use crate::wire::client::{ErrorCode, Failure};
 
 /// The suffix of the message of a refused write. It is part of the peer protocol.
 const REUSED: &str =

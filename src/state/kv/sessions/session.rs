@@ -15,6 +15,7 @@
 //! under the id of a cached reply is refused too.
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::{ErrorCode, Failure, KeyValue, OpResult, Success};
 
 use super::replies::{Replies, Reply};
 use super::request_hash::{RequestHash, reused_id};
@@ -22,7 +23,6 @@ use crate::kv::changes::Changes;
 use crate::kv::data::reply_size::success_bytes;
 use crate::kv::digest::{self, Tally};
 use crate::kv::record::{self, SessionRecord};
-use crate::wire::client::{ErrorCode, Failure, KeyValue, OpResult, Success};
 
 /// The estimated memory of a session, including its share of the maps.
 pub(super) const SESSION_OVERHEAD_BYTES: u64 = 256;

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::types::{Index, Position, Term};
+
 use super::outline::Outline;
 use crate::kv::access::Access;
 use crate::kv::copy::Version;
 use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::kv::record::LeaseRecord;
 use crate::kv::state::StateMachine;
-use crate::types::{Index, Position, Term};
 
 /// Collects an outline. It keeps the history and the leases in memory, but no key.
 #[derive(Debug)]

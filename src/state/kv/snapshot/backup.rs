@@ -8,13 +8,13 @@
 //! zero length, so a truncated file is detected.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use quorate_protocol::types::{ClusterId, Position};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::builder::read_chunk;
 use crate::kv::record::KEY;
 use crate::kv::{Builder, Outline, Record, RecordError, StateMachine};
-use crate::types::{ClusterId, Position};
 
 /// The first bytes of a backup.
 pub const MAGIC: &[u8; 8] = b"QRTE-BKP";

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::types::Position;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::kv::changes::Changes;
@@ -18,7 +19,6 @@ use crate::kv::sessions::Sessions;
 use crate::kv::state::StateMachine;
 use crate::kv::value::files::ValueStore;
 use crate::kv::value::stored::Loader;
-use crate::types::Position;
 
 /// How many keys are added to the map at once.
 const BATCH: usize = 1_024;

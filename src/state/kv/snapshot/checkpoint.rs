@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_protocol::store::StoreError;
 
 use crate::kv::changes::Changes;
 use crate::kv::history::History;
@@ -19,7 +20,6 @@ use crate::kv::sessions::replies::Reply;
 use crate::kv::state::StateMachine;
 use crate::kv::value::files::LargeValues;
 use crate::kv::value::stored::Form;
-use crate::store::StoreError;
 
 /// Stores a node's single checkpoint: its state as of one log entry.
 pub trait CheckpointStore: Send {

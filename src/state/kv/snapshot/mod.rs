@@ -16,6 +16,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use quorate_protocol::types::{Membership, Position, StoreId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::access::Access;
@@ -24,7 +25,6 @@ use super::history::History;
 use super::record::{self, FORMAT, Header, HeaderExtension, LimitsRecord, Name, Record};
 use super::state::StateMachine;
 use super::value::stored::Form;
-use crate::types::{Membership, Position, StoreId};
 
 /// A piece of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,12 +1,13 @@
 //! A verified state whose keys are not in memory, for backups of any size.
 
+use quorate_protocol::types::{Membership, Position};
+
 use super::builder::Builder;
 use super::restored::Jump;
 use crate::kv::access::Access;
 use crate::kv::account::{Account, REMOVAL_BYTES};
 use crate::kv::record::{self, Record, RecordError};
 use crate::kv::state::StateMachine;
-use crate::types::{Membership, Position};
 
 /// A state without its keys. Only their count, size and hash are kept.
 #[derive(Debug)]

@@ -10,12 +10,13 @@
 //! only marks the state. The first leader reads its clock, and puts the revision into
 //! [`Command::NameStore`]. Until that is applied, the state refuses every other command.
 
+use quorate_protocol::types::{Index, Membership, StoreId};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
+
 use crate::kv::changes::Changes;
 use crate::kv::command::Command;
 use crate::kv::sessions::Sessions;
 use crate::kv::state::StateMachine;
-use crate::types::{Index, Membership, StoreId};
-use crate::wire::client::{ErrorCode, Failure};
 
 /// The first integer that JavaScript cannot distinguish from the next one.
 const INEXACT: u64 = 1 << 53;

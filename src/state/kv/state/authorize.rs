@@ -3,14 +3,15 @@
 //! The node that received the request has already checked the token, but a log entry may have
 //! revoked the token, or changed a user's rights, since then.
 
+use quorate_protocol::types::{Entry, Index, Payload, Position};
+use quorate_protocol::wire::client::rights::{Need, Rights};
+use quorate_protocol::wire::client::{ErrorCode, Failure, Grant, Mode, OpResult, Role};
+
 use super::StateMachine;
 use crate::kv::command::Command;
 use crate::kv::command::write::WriteOp;
 use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::levels::{V0_3, of_write};
-use crate::types::{Entry, Index, Payload, Position};
-use crate::wire::client::rights::{Need, Rights};
-use crate::wire::client::{ErrorCode, Failure, Grant, Mode, OpResult, Role};
 
 impl StateMachine {
     /// Checks that the token still exists, and may use the command's session and leases.

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::types::{Entry, Index, Membership, Payload, Position, StoreId, WriteId};
+use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Success};
+
 use super::access::Access;
 use super::account::{Account, REMOVAL_BYTES};
 use super::changes::Changes;
@@ -16,8 +19,6 @@ use super::sessions::request_hash::RequestHash;
 use super::sessions::session::Request;
 use super::value::spill::Replaced;
 use crate::levels::{V0_2, V0_3, V0_4, V0_5, of_command};
-use crate::types::{Entry, Index, Membership, Payload, Position, StoreId, WriteId};
-use crate::wire::client::{ErrorCode, Failure, OpResult, Success};
 
 pub(super) mod authorize;
 mod recall;

@@ -1,12 +1,12 @@
 //! Examines a write without a log entry: finds the cached reply of a retry, or the bytes it would add.
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult};
 
 use super::StateMachine;
 use crate::kv::sessions::request_hash::RequestHash;
 use crate::kv::sessions::session_expired;
 use crate::kv::{Command, Growth};
-use crate::wire::client::{ErrorCode, Failure, OpResult};
 
 impl StateMachine {
     /// The answer to a repeated write whose first attempt is applied; `None` if the repeat needs a

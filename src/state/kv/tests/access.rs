@@ -1,10 +1,11 @@
 //! Tests of token revocation, and of who owns sessions and leases.
 
+use quorate_protocol::types::Membership;
+use quorate_protocol::wire::client::{AccessOp, Grant, Mode, Resolved, Role, Token};
+
 use super::*;
 use crate::kv::users::{Keys, Permission, Refusal, RoleChange, UserOp};
 use crate::kv::{Step, Transaction};
-use crate::types::Membership;
-use crate::wire::client::{AccessOp, Grant, Mode, Resolved, Role, Token};
 
 fn token(name: &str, role: Role, prefix: &str) -> AccessOp {
     let prefixes = if prefix.is_empty() { vec![] } else { vec![bytes(prefix)] };

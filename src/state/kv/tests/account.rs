@@ -1,9 +1,10 @@
 //! What counts towards the quota, what a write would add, and the limit on replies.
 
+use quorate_protocol::wire::client::rights::Rights;
+use quorate_protocol::wire::client::{AccessOp, Grant, KeyRange, Resolved, Token};
+
 use super::*;
 use crate::kv::{Account, Growth};
-use crate::wire::client::rights::Rights;
-use crate::wire::client::{AccessOp, Grant, KeyRange, Resolved, Token};
 
 fn with_previous(key: &str, length: usize) -> WriteOp {
     WriteOp::Put { key: bytes(key), value: vec![7; length].into(), return_previous: true, lease: 0 }

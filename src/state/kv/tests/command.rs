@@ -1,10 +1,10 @@
 use bytes::BytesMut;
 use proptest::prelude::*;
+use quorate_protocol::wire::client::{Op, Put};
 
 use super::hash::any_asked_command;
 use super::*;
 use crate::kv::{CommandError, drawn};
-use crate::wire::client::{Op, Put};
 
 fn all_commands() -> Vec<Command> {
     let mut commands = vec![

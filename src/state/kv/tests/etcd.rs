@@ -1,11 +1,12 @@
 //! The writes that only etcd's API has. The simulator also compares them with its own model.
 
-use super::*;
-use crate::kv::{RangeCompare, Scan, Step, Transaction};
-use crate::types::Position;
-use crate::wire::client::{
+use quorate_protocol::types::Position;
+use quorate_protocol::wire::client::{
     AccessOp, Compare, Grant, KeyRange, Range, Relation, Role, Target, Token,
 };
+
+use super::*;
+use crate::kv::{RangeCompare, Scan, Step, Transaction};
 
 fn update(key: &str, value: Option<&str>, lease: Option<u64>) -> WriteOp {
     WriteOp::Update { key: bytes(key), value: value.map(bytes), lease, return_previous: false }

@@ -1,8 +1,9 @@
 //! Tests of the watch events for changes to several keys.
 
+use quorate_protocol::wire::client::{DeleteRange, Event, EventKind, KeyRange, Op};
+
 use super::transactions::{add, doing, set};
 use super::*;
-use crate::wire::client::{DeleteRange, Event, EventKind, KeyRange, Op};
 
 /// The events since `from`, as (revision, key, new value, previous value).
 fn events(replica: &Replica, from: u64) -> Vec<(u64, String, Option<String>, Option<String>)> {

@@ -1,8 +1,8 @@
 use proptest::prelude::*;
+use quorate_protocol::wire::client::{Compare, KeyRange, Relation, Target};
 
 use super::*;
 use crate::kv::{Scan, Step, Transaction};
-use crate::wire::client::{Compare, KeyRange, Relation, Target};
 
 /// Generates commands over few keys, sessions and ids, so that they collide. A session is either
 /// opened by one of the log's first entries, or does not exist.
@@ -246,7 +246,7 @@ fn the_hash_sees_sessions_marks_and_cached_replies() {
 #[test]
 fn the_hash_does_not_depend_on_the_wording_of_failures() {
     use crate::kv::digest::reply;
-    use crate::wire::client::Failure;
+    use quorate_protocol::wire::client::Failure;
     let failed = |text: &str| Err(Failure::new(ErrorCode::BadRequest, text));
     assert_eq!(reply(1, 1, &failed("a")), reply(1, 1, &failed("b")));
     let other = Err(Failure::new(ErrorCode::TooLarge, "a"));

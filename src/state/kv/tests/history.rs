@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use quorate_protocol::wire::client::{Get, KeyRange, Range};
 
 use super::hash::any_log;
 use super::*;
 use crate::kv::{Builder, Change, Record};
-use crate::wire::client::{Get, KeyRange, Range};
 
 /// Reads a range with an unlimited page.
 fn all(state: &StateMachine, range: &Range) -> OpResult {

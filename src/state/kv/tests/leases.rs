@@ -1,9 +1,10 @@
 //! Tests of when leases expire, and which keys are deleted with them.
 
+use quorate_protocol::wire::client::{Event, Lease, Op, Put};
+
 use super::transactions::{add, doing, set};
 use super::*;
 use crate::kv::{Builder, ReadOp};
-use crate::wire::client::{Event, Lease, Op, Put};
 
 /// The time to live of the tests.
 const TTL_MS: u64 = 1_000;
@@ -165,7 +166,7 @@ fn a_marked_lease_outlasts_a_transaction_that_fails_or_refills_it() {
 #[test]
 fn a_marked_lease_outlasts_the_delete_of_a_range() {
     let mut replica = with_a_lease_that_ends_when_empty();
-    let keys = crate::wire::client::KeyRange::all();
+    let keys = quorate_protocol::wire::client::KeyRange::all();
     replica.write(WriteOp::DeleteRange { keys, return_previous: false }).unwrap();
     replica.write(lend("other", 0)).unwrap();
     assert_eq!(replica.lease(7).unwrap().keys, Some(vec![]));

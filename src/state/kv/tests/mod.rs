@@ -25,10 +25,10 @@ mod times;
 mod transactions;
 
 use bytes::Bytes;
+use quorate_protocol::types::{Entry, Index, Payload, Term};
+use quorate_protocol::wire::client::{ErrorCode, Expect, KeyValue, OpResult, Success};
 
 use super::{Command, Page, StateMachine, WriteOp};
-use crate::types::{Entry, Index, Payload, Term};
-use crate::wire::client::{ErrorCode, Expect, KeyValue, OpResult, Success};
 
 /// The value limit of the tests.
 const VALUE_BYTES: u64 = 64;
@@ -134,7 +134,7 @@ fn swap(key: &str, expect: Expect, value: Option<&str>) -> WriteOp {
 
 /// A transaction that runs `success` if the key `a` exists, and otherwise `failure`.
 fn if_a_exists(success: Vec<WriteOp>, failure: Vec<WriteOp>) -> WriteOp {
-    use crate::wire::client::{Compare, Relation, Target};
+    use quorate_protocol::wire::client::{Compare, Relation, Target};
     let steps = |ops: Vec<WriteOp>| ops.into_iter().map(super::Step::Write).collect();
     let exists =
         Compare { key: bytes("a"), relation: Relation::Greater, target: Target::Version(0) };
@@ -210,9 +210,9 @@ struct Listing {
 
 impl Replica {
     fn list(&self, prefix: &[u8], after: Option<&[u8]>, page: Page) -> Listing {
-        let all = crate::wire::client::KeyRange::from(prefix);
+        let all = quorate_protocol::wire::client::KeyRange::from(prefix);
         let keys = after.map_or(all.clone(), |key| all.after(key));
-        match self.state.range(&crate::wire::client::Range::of(keys), page) {
+        match self.state.range(&quorate_protocol::wire::client::Range::of(keys), page) {
             Ok(Success::Range { revision, index, entries, more, .. }) => {
                 Listing { revision, index: Index(index), entries, more }
             }

@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use quorate_protocol::wire::client::{
+    Compare, Failure, KeyRange, Lease, Relation, Resolved, Target,
+};
 
 use super::hash::any_log;
 use super::*;
 use crate::kv::{Scan, Step, Transaction};
-use crate::wire::client::{Compare, Failure, KeyRange, Lease, Relation, Resolved, Target};
 
 #[derive(Default)]
 struct Model {

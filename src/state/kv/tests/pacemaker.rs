@@ -1,7 +1,8 @@
 use std::time::Duration;
 
+use quorate_protocol::types::{Moment, Term};
+
 use crate::kv::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
-use crate::types::{Moment, Term};
 
 const EARLIER: Term = Term(2);
 const OWN: Term = Term(3);

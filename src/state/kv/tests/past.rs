@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use quorate_protocol::random::Random;
+use quorate_protocol::wire::client::{EventKind, Get, KeyRange, Range};
+
 use super::history::{Node, entries, keeping};
 use super::*;
 use crate::kv::{Builder, Counts, Found, Order, Selection, Step, Transaction};
-use crate::wire::client::{EventKind, Get, KeyRange, Range};
-use quorate_protocol::random::Random;
 
 fn whole(selected: Found) -> Success {
     selected.whole().unwrap()

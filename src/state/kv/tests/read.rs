@@ -1,5 +1,6 @@
+use quorate_protocol::wire::client::Get;
+
 use super::*;
-use crate::wire::client::Get;
 
 fn get(key: &str, revision: u64) -> Get {
     Get { key: bytes(key), revision, ..Get::default() }

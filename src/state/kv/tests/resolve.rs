@@ -1,7 +1,8 @@
 //! Tests of `resolve`: its answer is true, and stays true.
 
+use quorate_protocol::wire::client::Resolved;
+
 use super::*;
-use crate::wire::client::Resolved;
 
 impl Replica {
     fn resolve(&mut self, session: u64, id: u64) -> Resolved {

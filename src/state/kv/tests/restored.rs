@@ -1,8 +1,9 @@
 //! Tests that a restored store never reuses a revision of the store that it replaces.
 
+use quorate_protocol::types::{Membership, StoreId};
+
 use super::*;
 use crate::kv::{Builder, Jump, first_revision, longest_jump};
-use crate::types::{Membership, StoreId};
 
 /// A moment in 2026, in microseconds.
 const NOW: u64 = 1_790_000_000_000_000;

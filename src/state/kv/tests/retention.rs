@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::random::Random;
+use quorate_protocol::wire::client::{Get, KeyRange, Range};
+
 use super::history::{entries, keeping};
 use super::*;
 use crate::kv::{
     Builder, MemoryFiles, Order, ReadOp, Retention, Selection, Spill, Step, Transaction, Writer,
 };
-use crate::wire::client::{Get, KeyRange, Range};
-use quorate_protocol::random::Random;
 
 const MINUTE: u64 = 60_000;
 const ROOMY: Retention = Retention {

@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use proptest::test_runner::FileFailurePersistence::WithSource;
+use quorate_protocol::types::{ClusterId, Member, Membership, NodeId, StoreId};
 
 use super::hash::any_log;
 use super::*;
-use crate::kv::Jump;
 use crate::kv::snapshot::backup::{Reader, Writer};
-use crate::kv::{Builder, Change, Changes, Record, drawn};
-use crate::types::{ClusterId, Member, Membership, NodeId, StoreId};
+use crate::kv::{Builder, Change, Changes, Jump, Record, drawn};
 
 /// A store of records as a checkpoint keeps them.
 type Stored = std::collections::BTreeMap<Bytes, Bytes>;

@@ -1,10 +1,11 @@
 //! Tests of ranges and transactions. The [model](super::model) also tests them with random input.
 
-use super::*;
-use crate::kv::{Builder, Change, Record, Transaction};
-use crate::wire::client::{
+use quorate_protocol::wire::client::{
     self, Compare, DeleteRange, Get, Increment, KeyRange, Op, Put, Range, Relation, Target,
 };
+
+use super::*;
+use crate::kv::{Builder, Change, Record, Transaction};
 
 pub(super) fn set(key: &str, value: &str) -> Op {
     Op::Put(Put { key: bytes(key), value: bytes(value), ..Put::default() })
@@ -214,7 +215,7 @@ fn a_range_is_read_in_pages_both_ways() {
 /// The deepest accepted request must produce a command and a cached reply that can be decoded.
 #[test]
 fn the_deepest_transaction_is_executed_and_its_reply_survives_a_snapshot() {
-    use crate::wire::client::{Decoded, Limits, Requests, encode_request};
+    use quorate_protocol::wire::client::{Decoded, Limits, Requests, encode_request};
     let decoded = |depth: u32| {
         let nest = |inner, _| {
             Op::Transaction(client::Transaction { success: vec![inner], ..Default::default() })

@@ -5,10 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_protocol::wire::client::rights::{KeySet, Rights, RoleKeys};
+use quorate_protocol::wire::client::{Grant, TokenHash};
 use serde::{Deserialize, Serialize};
-
-use crate::wire::client::rights::{KeySet, Rights, RoleKeys};
-use crate::wire::client::{Grant, TokenHash};
 
 mod change;
 mod op;

@@ -3,9 +3,8 @@
 use std::fmt;
 
 use bytes::Bytes;
+use quorate_protocol::wire::client::{KeyRange, TokenHash};
 use serde::{Deserialize, Serialize};
-
-use crate::wire::client::{KeyRange, TokenHash};
 
 /// A change to the users or roles.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

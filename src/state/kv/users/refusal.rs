@@ -1,6 +1,6 @@
 //! The reasons for refusing a change to users or roles.
 
-use crate::wire::client::{ErrorCode, Failure};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 /// Why a [`UserOp`](super::UserOp) was refused. It travels as a `bad_request` with a fixed message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

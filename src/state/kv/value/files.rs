@@ -6,10 +6,10 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use quorate_protocol::store::StoreError;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Large, Value};
-use crate::store::StoreError;
 
 /// Values are written in batches of about this size.
 pub(super) const BATCH_BYTES: usize = 1 << 20;

@@ -3,8 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use quorate_protocol::store::StoreError;
+
 use super::files::{Place, Usage, ValueFile, ValueStore, Writer};
-use crate::store::StoreError;
 
 /// Keeps each batch as one file, and never removes any.
 #[derive(Debug, Default)]

@@ -17,10 +17,10 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
+use quorate_protocol::store::StoreError;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::keyed::small_bytes::Inline;
-use crate::store::StoreError;
 
 pub(super) mod files;
 pub(super) mod loan;

@@ -4,9 +4,10 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
+use quorate_protocol::store::StoreError;
+
 use super::files::{LargeValues, ValueStore, Writer};
 use super::{Large, Value};
-use crate::store::StoreError;
 
 /// The large values that were replaced since they were last taken. Only the original state tracks
 /// them, so a clone of this list is empty.

@@ -134,7 +134,7 @@ fn streams_that_replay_a_large_delete_at_different_times_share_its_events() {
             WriteOp::Put { key, value: "v".into(), return_previous: false, lease: 0 },
         );
     }
-    let keys = crate::wire::client::KeyRange::prefix("a");
+    let keys = quorate_protocol::wire::client::KeyRange::prefix("a");
     write(&mut state, WriteOp::DeleteRange { keys, return_previous: false });
     drop(publisher.publish(&state, || true));
     let [one, other] = [1, 2].map(|connection| {

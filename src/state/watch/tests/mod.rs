@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
+use quorate_protocol::types::{Entry, Payload, Term};
+use quorate_protocol::wire::client::{
+    Events, Replies, Watch as Wanted, Watched, decode_event, encode_event, encode_reply,
+};
 
 use super::*;
 use crate::kv::{Builder, Command, StateMachine, WriteOp};
-use crate::types::{Entry, Payload, Term};
-use crate::wire::client::{
-    Events, Replies, Watch as Wanted, Watched, decode_event, encode_event, encode_reply,
-};
 
 mod cases;
 mod crowds;

@@ -1,8 +1,9 @@
 //! Checks that no call does work in proportion to the number of watches times the number of
 //! changes.
 
+use quorate_protocol::wire::client::KeyRange;
+
 use super::*;
-use crate::wire::client::KeyRange;
 
 const STREAM: u64 = 1;
 

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use quorate_client::Consistency;
 use quorate_client::download::{Download, Request, exact_reader};
-use quorate_core::capacity::in_words;
 use quorate_state::kv::backup::{Head, Reader};
+use quorate_state::kv::in_words;
 
 use super::super::catalog::Catalog;
 use super::super::label::{self, Label};
