@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, PoisonError};
 
-use quorate_core::excerpt::{Excerpt, FORMAT, Found, Head, Mark};
 use quorate_core::health::{ArchiveReport, Archives};
+use quorate_core::log_feed::{Excerpt, FORMAT, Found, Head, Mark};
 use quorate_core::replica::refusals::leaving;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, StoreId};

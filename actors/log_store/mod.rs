@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use actix::prelude::*;
 use bytes::{Bytes, BytesMut};
-use quorate_core::excerpt::{self, Found};
+use quorate_core::log_feed::{self, Found};
 use quorate_core::wire::peer::encode_message;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, NodeId};
@@ -243,7 +243,7 @@ impl Handler<ReadLog> for LogStoreActor {
     type Result = Result<Found, StoreError>;
     fn handle(&mut self, read: ReadLog, ctx: &mut Self::Context) -> Self::Result {
         self.sync(ctx);
-        excerpt::read(&mut *self.store, read.after, read.applied)
+        log_feed::read(&mut *self.store, read.after, read.applied)
     }
 }
 

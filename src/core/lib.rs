@@ -14,6 +14,7 @@
 //! * [`forward`]: how any node executes a write exactly once, through the leader.
 //! * [`tunnel`]: how a follower serves a client's connection in the leader's place.
 //! * [`levels`]: which commands may enter the log while members run different versions.
+//! * [`log_feed`]: the committed entries that a node serves to `quorate backup follow`.
 //! * [`order`]: keeps a connection's writes in order when some are refused.
 //!
 //! It builds on [`quorate_protocol`], [`quorate_raft`] and [`quorate_state`]. Like them, it uses no
@@ -23,7 +24,6 @@
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 
 pub mod capacity;
-pub mod excerpt;
 pub mod floor;
 pub mod forward;
 pub mod founding;
@@ -31,6 +31,7 @@ pub mod fs;
 pub mod gateway;
 pub mod health;
 pub mod levels;
+pub mod log_feed;
 pub mod order;
 pub mod replica;
 pub mod space;

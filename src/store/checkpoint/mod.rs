@@ -1,4 +1,5 @@
-//! Checkpoints: the durable copy of the state, stored in sled.
+//! Checkpoints: the durable copy of the state, stored in sled. Raft decides when one is due, in
+//! `src/raft/log/compaction.rs`.
 //!
 //! A *run* is a sequence of records ([`quorate_state::kv::Record`]), stored in pieces in its own
 //! sled trees (`pieces.rs`). A *generation* is one run with the whole state, followed by one run of

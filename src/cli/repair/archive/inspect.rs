@@ -1,6 +1,6 @@
 //! `backup show` and `backup verify` for an archive.
 
-use quorate_core::excerpt::Mark;
+use quorate_core::log_feed::Mark;
 use quorate_state::kv::in_words;
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use std::fmt;
 
 use jiff::Timestamp;
 use jiff::fmt::strtime;
-use quorate_core::excerpt::Mark;
+use quorate_core::log_feed::Mark;
 use quorate_protocol::types::{Index, StoreId};
 
 use crate::cli::shared::times;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_client::download::exact_reader;
-use quorate_core::excerpt::Excerpt;
+use quorate_core::log_feed::Excerpt;
 use quorate_state::kv::StateMachine;
 use quorate_state::kv::backup::{self, Head};
 

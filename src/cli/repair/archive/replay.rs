@@ -1,6 +1,6 @@
 //! Computes the state of a moment: it loads a base, and applies the log as a node would.
 
-use quorate_core::excerpt::{Excerpt, Mark};
+use quorate_core::log_feed::{Excerpt, Mark};
 use quorate_protocol::types::{Entry, Index, Payload};
 use quorate_state::kv::backup::Head;
 use quorate_state::kv::{Command, StateMachine};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::excerpt::{Excerpt, FORMAT, Head, Mark};
+use quorate_core::log_feed::{Excerpt, FORMAT, Head, Mark};
 use quorate_protocol::types::{ClusterId, Entry, Index, Payload, StoreId, Term};
 use quorate_raft::Random;
 use quorate_state::kv::backup::Writer;

@@ -182,7 +182,7 @@ proptest! {
 
 #[test]
 fn an_archive_gets_no_entry_that_the_state_has_replaced() {
-    use crate::excerpt::{Found, fingerprint, read};
+    use crate::log_feed::{Found, fingerprint, read};
     let (mut wal, _) = open(&MemoryFs::default(), 1 << 20).unwrap();
     let entries = [entry(1, 1, 9), entry(2, 1, 9), entry(3, 1, 9)];
     wal.save_hard_state(hard(2, 0)).unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::excerpt::Mark;
+use quorate_core::log_feed::Mark;
 use quorate_protocol::types::{Index, StoreId};
 use quorate_protocol::wire::client::Status;
 

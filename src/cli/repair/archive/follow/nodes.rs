@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::excerpt::{Excerpt, Mark};
+use quorate_core::log_feed::{Excerpt, Mark};
 use quorate_protocol::types::{Index, StoreId};
 use ureq::Agent;
 

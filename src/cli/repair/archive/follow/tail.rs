@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate_core::excerpt::{Excerpt, FORMAT, Head, Mark, fingerprint};
+use quorate_core::log_feed::{Excerpt, FORMAT, Head, Mark, fingerprint};
 use quorate_protocol::types::{Entry, Index, Payload};
 use quorate_state::kv::Command;
 use ureq::Agent;

@@ -1,5 +1,5 @@
-//! A run of committed entries. A node sends them to `quorate backup follow` in this format, and an
-//! archive stores them in it.
+//! How a node serves its committed entries to `quorate backup follow`: what it reads from its log,
+//! and the encoding of its answer. An archive (`src/backup`) stores its logs in the same encoding.
 //!
 //! ```text
 //!   "QRTE-LOG" │ length 4 │ head (MessagePack) │ length 4 │ entry │ ... │ checksum 8
