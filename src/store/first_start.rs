@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use quorate_core::founding::Record;
 use quorate_protocol::types::NodeId;
 
-use super::data_dir::write;
+use super::data_dir::files::write;
 
 const NAME: &str = "first-start";
 

@@ -60,7 +60,7 @@ pub fn take(dir: &Path) -> Option<(TokenRequest, u32)> {
 /// If the directory cannot be written.
 pub fn answer(dir: &Path, request: &TokenRequest, result: Result<(), String>) -> io::Result<()> {
     let answer = Answer { hash: request.hash, error: result.err() };
-    super::data_dir::write(dir, ANSWER, &toml::to_string(&answer).map_err(io::Error::other)?)
+    super::data_dir::files::write(dir, ANSWER, &toml::to_string(&answer).map_err(io::Error::other)?)
 }
 
 /// Removes and returns the answer to a request, if it is there.

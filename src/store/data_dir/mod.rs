@@ -13,20 +13,23 @@
 //! data/n1/log/            the log: segments, or sled and its watermark
 //! ```
 
+pub(crate) mod files;
+mod peers;
+
 use std::collections::BTreeMap;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_core::wal;
 use quorate_protocol::store::DeferredWrite;
-use quorate_protocol::types::{ClusterId, Index, NodeId};
+use quorate_protocol::types::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 
+use self::files::{parse, read, toml_of, write};
+use self::peers::read_peers;
 pub use super::dir_error::DataDirError;
 use super::dir_error::failed;
-use super::inodes::with_reserve;
 use super::locks::{self, lock_to_read, take};
 use super::restoring::{self, Restoring};
 
@@ -37,8 +40,6 @@ const FIRST_FORMAT: u64 = 1;
 const FORMAT: u64 = quorate_state::levels::LEVEL;
 /// Ids stay below 2^53, so that every client can represent them exactly.
 const MOST: u64 = (1 << 53) - 1;
-/// Begins the comment on the first line of `peers.toml`.
-const CHECKSUM: &str = "# checksum ";
 const UNKNOWN_OWNER: wal::Identity =
     wal::Identity { cluster: ClusterId(0), node: NodeId(0), incarnation: 0 };
 
@@ -204,31 +205,6 @@ impl DataDir {
         self.identity.joined
     }
 
-    /// The incarnation that a member had at first contact. `added` is the index of the entry that
-    /// added the member, or 0 for a founding member.
-    #[must_use]
-    pub fn known_incarnation(&self, node: NodeId, added: Index) -> Option<u64> {
-        self.peers.get(&peer_key(node, added)).copied()
-    }
-
-    /// Whether this node has ever seen `node` with this incarnation.
-    #[must_use]
-    pub fn met(&self, node: NodeId, incarnation: u64) -> bool {
-        let plain = node.to_string();
-        let again = format!("{node}@");
-        let of_node = |key: &String| *key == plain || key.starts_with(&again);
-        self.peers.iter().any(|(key, known)| of_node(key) && *known == incarnation)
-    }
-
-    /// Remembers a member's incarnation, durably.
-    ///
-    /// # Errors
-    /// Any I/O error.
-    pub fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()> {
-        self.peers.insert(peer_key(node, added), incarnation);
-        write(&self.path, "peers.toml", &with_checksum(&toml_of(&self.peers)))
-    }
-
     /// The members' [common level](quorate_core::levels::Levels::common). If it cannot be read it
     /// is 0, which is always safe.
     #[must_use]
@@ -315,14 +291,6 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), identity, peers: BTreeMap::new(), _lock: lock })
     }
 
-    /// Reads the other members' incarnations, which [`look`](Self::look) does not.
-    ///
-    /// # Errors
-    /// If a node could not read them.
-    pub fn check_peers(&self) -> Result<(), DataDirError> {
-        read_peers(&self.path).map(drop)
-    }
-
     /// The cluster's name.
     #[must_use]
     pub fn cluster(&self) -> &str {
@@ -388,11 +356,6 @@ pub fn refuse_unfinished(path: &Path) -> Result<(), DataDirError> {
     }
 }
 
-/// The key in `peers.toml`. A member that was removed and added again gets a new key.
-fn peer_key(node: NodeId, added: Index) -> String {
-    if added == Index(0) { node.to_string() } else { format!("{node}@{added}") }
-}
-
 fn first_identity(path: &Path, wanted: &Wanted) -> Result<Identity, DataDirError> {
     if path.join("log").exists() || path.join("peers.toml").exists() || super::floor::is_used(path)
     {
@@ -440,67 +403,9 @@ fn check(path: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), DataDi
     Ok(())
 }
 
-fn read_peers(path: &Path) -> Result<BTreeMap<String, u64>, DataDirError> {
-    let text = read(&path.join("peers.toml"))?.unwrap_or_default();
-    let peers = parse(path, "peers.toml", &text)?;
-    let is_cut = !text.is_empty() && !text.ends_with('\n');
-    if is_cut || text.contains(CHECKSUM) && with_checksum(&toml_of(&peers)) != text {
-        let what = "peers.toml is cut short, or its checksum is wrong".to_owned();
-        return Err(DataDirError::Damaged { path: path.display().to_string(), what });
-    }
-    Ok(peers)
-}
-
-/// With one wrong digit, a node would tell a healthy member that it has lost its disk. The checksum
-/// is a comment, which versions before 0.6.0 neither read nor write.
-fn with_checksum(lines: &str) -> String {
-    let checksum = xxhash_rust::xxh3::xxh3_64(lines.as_bytes());
-    lines.replacen('\n', &format!(" {CHECKSUM}{checksum:016x}\n"), 1)
-}
-
-fn read(path: &Path) -> Result<Option<String>, DataDirError> {
-    match std::fs::read_to_string(path) {
-        Ok(text) => Ok(Some(text)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(DataDirError::Damaged {
-            path: path.parent().unwrap_or(path).display().to_string(),
-            what: format!("{} is not text", path.file_name().unwrap_or_default().display()),
-        }),
-        Err(error) => Err(failed("read", path, error)),
-    }
-}
-
-fn parse<T: for<'a> Deserialize<'a>>(
-    dir: &Path,
-    name: &str,
-    text: &str,
-) -> Result<T, DataDirError> {
-    toml::from_str(text).map_err(|error| DataDirError::Damaged {
-        path: dir.display().to_string(),
-        what: format!("{name} cannot be read: {}", error.message()),
-    })
-}
-
 fn unless_missing(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
     }
-}
-
-fn toml_of<T: Serialize>(value: &T) -> String {
-    toml::to_string(value).unwrap_or_default()
-}
-
-/// Replaces a small file atomically: a crash leaves either the old or the new content.
-pub(super) fn write(dir: &Path, name: &str, text: &str) -> io::Result<()> {
-    let new = dir.join(format!("{name}.new"));
-    let path = dir.join(name);
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true).mode(0o600);
-    let mut file = with_reserve(&new, || options.open(&new))?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&new, &path)?;
-    File::open(dir)?.sync_all()
 }

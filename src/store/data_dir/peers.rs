@@ -1,0 +1,71 @@
+//! `peers.toml`: the incarnation that each other member had at first contact.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use quorate_protocol::types::{Index, NodeId};
+
+use super::files::{parse, read, toml_of, write};
+use super::{DataDir, DataDirError};
+
+/// Begins the comment on the first line of `peers.toml`.
+const CHECKSUM: &str = "# checksum ";
+
+impl DataDir {
+    /// The incarnation that a member had at first contact. `added` is the index of the entry that
+    /// added the member, or 0 for a founding member.
+    #[must_use]
+    pub fn known_incarnation(&self, node: NodeId, added: Index) -> Option<u64> {
+        self.peers.get(&peer_key(node, added)).copied()
+    }
+
+    /// Whether this node has ever seen `node` with this incarnation.
+    #[must_use]
+    pub fn met(&self, node: NodeId, incarnation: u64) -> bool {
+        let plain = node.to_string();
+        let again = format!("{node}@");
+        let of_node = |key: &String| *key == plain || key.starts_with(&again);
+        self.peers.iter().any(|(key, known)| of_node(key) && *known == incarnation)
+    }
+
+    /// Remembers a member's incarnation, durably.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()> {
+        self.peers.insert(peer_key(node, added), incarnation);
+        write(&self.path, "peers.toml", &with_checksum(&toml_of(&self.peers)))
+    }
+
+    /// Reads the other members' incarnations, which [`look`](Self::look) does not.
+    ///
+    /// # Errors
+    /// If a node could not read them.
+    pub fn check_peers(&self) -> Result<(), DataDirError> {
+        read_peers(&self.path).map(drop)
+    }
+}
+
+/// The key in `peers.toml`. A member that was removed and added again gets a new key.
+fn peer_key(node: NodeId, added: Index) -> String {
+    if added == Index(0) { node.to_string() } else { format!("{node}@{added}") }
+}
+
+pub(super) fn read_peers(path: &Path) -> Result<BTreeMap<String, u64>, DataDirError> {
+    let text = read(&path.join("peers.toml"))?.unwrap_or_default();
+    let peers = parse(path, "peers.toml", &text)?;
+    let is_cut = !text.is_empty() && !text.ends_with('\n');
+    if is_cut || text.contains(CHECKSUM) && with_checksum(&toml_of(&peers)) != text {
+        let what = "peers.toml is cut short, or its checksum is wrong".to_owned();
+        return Err(DataDirError::Damaged { path: path.display().to_string(), what });
+    }
+    Ok(peers)
+}
+
+/// With one wrong digit, a node would tell a healthy member that it has lost its disk. The checksum
+/// is a comment, which versions before 0.6.0 neither read nor write.
+fn with_checksum(lines: &str) -> String {
+    let checksum = xxhash_rust::xxh3::xxh3_64(lines.as_bytes());
+    lines.replacen('\n', &format!(" {CHECKSUM}{checksum:016x}\n"), 1)
+}
