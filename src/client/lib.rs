@@ -78,8 +78,8 @@
 //! * [`Error::Unknown`]: a write was sent, but no reply came before the deadline, its session
 //!   expired, or a sessionless connection was lost. It may have been executed, or may still be.
 //!
-//! The rules for ids, retries and failover are in [`quorate_protocol::client`]. This crate adds the
-//! socket, the clock and the result types.
+//! The rules for ids, retries, backoff and failover are in [`quorate_protocol::client`]. This crate
+//! adds the socket, the clock and the result types.
 
 mod access;
 mod admission;

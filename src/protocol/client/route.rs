@@ -1,8 +1,9 @@
-//! The addresses that a client knows, which of them it tries next, and how long it pauses.
+//! The addresses that a client knows, and which of them it tries next.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::backoff::Backoff;
 use super::{Config, Learning};
 
 /// The client stops learning addresses once it knows this many.
@@ -25,16 +26,12 @@ pub(super) struct Route {
     tried: Vec<String>,
     /// The redirects followed without a pause since the last success.
     followed: Vec<String>,
-    /// The number of pauses since the last success.
-    pauses: u32,
-    /// The state of the jitter's random generator (splitmix64).
-    chance: u64,
+    backoff: Backoff,
 }
 
 impl Route {
     pub(super) fn new(config: &Config) -> Self {
         let endpoints = config.endpoints.clone();
-        let chance = config.seed;
         Self {
             given: endpoints.len(),
             learns: config.learns(Learning::WhenAsked),
@@ -43,8 +40,7 @@ impl Route {
             hint: None,
             tried: vec![],
             followed: vec![],
-            pauses: 0,
-            chance,
+            backoff: Backoff::new(config.seed),
         }
     }
 
@@ -78,7 +74,7 @@ impl Route {
 
     pub(super) fn succeeded(&mut self) {
         self.followed.clear();
-        self.pauses = 0;
+        self.backoff.reset();
     }
 
     /// Whether to follow a redirect without a pause. Each address gets one such attempt, because
@@ -126,18 +122,10 @@ impl Route {
         (0..self.endpoints.len()).any(|place| !self.was_tried(place))
     }
 
-    /// The next backoff: a random time between half and all of a limit that doubles with each call.
+    /// The next backoff, after which every endpoint may be tried again.
     pub(super) fn pause(&mut self, config: &Config) -> Duration {
         self.tried.clear();
-        let full = config.backoff_min * (1 << self.pauses.min(16));
-        let full = full.min(config.backoff_max);
-        self.pauses = self.pauses.saturating_add(1);
-        self.chance = self.chance.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.chance;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        let share = u32::try_from((mixed ^ (mixed >> 31)) % 512).unwrap_or(0);
-        full * (512 + share) / 1024
+        self.backoff.pause(config)
     }
 }
 

@@ -10,7 +10,7 @@
 
 pub(super) mod compaction;
 pub(super) mod disk;
-pub(crate) mod store;
+pub(super) mod store;
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,6 +1,7 @@
 //! Races, probes and patience: the choice of a node when nodes are far, slow or out of reach.
 
 use super::*;
+use crate::wire::client::Relay;
 
 fn near(config: &mut Config) {
     config.relay = Some(Relay::Near);
