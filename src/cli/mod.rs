@@ -3,9 +3,11 @@
 //! Standard output carries only data. A failure is reported by a message on standard error and an
 //! exit code ([`output::exit`]).
 //!
-//! The commands are grouped as in `--help`. They use [`shared`], which uses [`args`].
+//! The commands are grouped as in `--help`, except for [`mod@bench`]. They use [`shared`], which
+//! uses [`args`].
 
 pub mod args;
+pub mod bench;
 pub mod cluster;
 pub mod data;
 pub mod locks;
@@ -20,7 +22,7 @@ use cluster::{
 };
 use data::{bulk, export, history, keys, range, txn, watch};
 use locks::{lease, lock};
-use repair::{backup, bench, doctor, du, fsync, migrate, quota, recover, restore, rollback};
+use repair::{backup, doctor, du, fsync, migrate, quota, recover, restore, rollback};
 use shared::connect::{self, run as block_on};
 use shared::output::{self, Failed, print_line};
 use shared::{access, client_log, config_file, panics, signals};

@@ -2,7 +2,6 @@
 
 pub(crate) mod archive;
 pub mod backup;
-pub mod bench;
 pub mod doctor;
 pub mod du;
 pub mod fsync;
