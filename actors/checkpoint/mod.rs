@@ -14,7 +14,7 @@ use quorate_state::kv::{Changes, CheckpointStore, StateMachine};
 use crate::messages::{Captured, Discard, Reload, Save, Saved, Tidy};
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{disk_failed, exit, fatal, unwind_if_halted};
-use crate::runtime::tasks;
+use crate::runtime::{tasks, vitals};
 use crate::view::View;
 
 /// How often free space is measured while there is too little for a checkpoint.
@@ -108,6 +108,8 @@ impl CheckpointActor {
     /// Never returns if the node has halted.
     fn is_ending(&self) -> bool {
         unwind_if_halted();
+        // A wait for free space may last for ever, and a restart would not end it.
+        vitals::progress();
         self.view.departure.is_stopping()
     }
 }

@@ -26,8 +26,8 @@ use crate::messages::{
     Answered, CatchUp, Deliver, Dispatch, Drain, Flush, Notify, Question, Read, Submit,
 };
 use crate::runtime::slice::Slice;
-use crate::runtime::tasks;
-use crate::state_machine::reads::answer;
+use crate::runtime::{supervisor, tasks};
+use crate::state_machine::reads::{answer, answer_probes};
 
 mod notices;
 
@@ -120,6 +120,9 @@ impl DispatchActor {
     }
 
     fn route(&mut self, route: ReadRoute, questions: Vec<Question>, ctx: &mut Context<Self>) {
+        if let Some(refusal) = supervisor::refusal().filter(|_| route != ReadRoute::Here) {
+            return Question::refuse_all(questions, &refusal);
+        }
         let op = ReadOp::catch_up();
         match route {
             ReadRoute::Here => self.answer_if_applied(questions, ctx),
@@ -162,13 +165,15 @@ impl DispatchActor {
 
     /// Answers single-key questions at once, and the others as time allows.
     fn answer(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
-        self.ranges.extend(questions.extract_if(.., |question| question.key().is_none()));
         let view = &self.local.view;
         let mut answers = Answers::default();
-        let state = view.state.read();
-        state.fetch(questions.iter().filter_map(Question::key));
-        questions.into_iter().for_each(|question| answer(view, &state, question, &mut answers));
-        drop(state);
+        answer_probes(view, &mut questions, &mut answers);
+        self.ranges.extend(questions.extract_if(.., |question| question.key().is_none()));
+        if !questions.is_empty() {
+            let state = view.state.read();
+            state.fetch(questions.iter().filter_map(Question::key));
+            questions.into_iter().for_each(|question| answer(view, &state, question, &mut answers));
+        }
         answers.send();
         self.work_unless_scheduled(ctx);
     }

@@ -16,6 +16,7 @@ use quorate_state::kv::ReadOp;
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, CountWaiting, Drain, Question, Read, Returned, Submit};
 use crate::peer::dial::Dialler;
+use crate::runtime::supervisor;
 use crate::view::levels::{draw, session_number};
 use quorate_core::replica::refusals::leaving;
 
@@ -186,7 +187,11 @@ impl Handler<Submit> for ForwardActor {
         }
         let now = self.gather(calls.len(), ctx);
         for (call, reply) in calls {
-            self.forwarder.submit(now, call, reply);
+            // An operator's command may be the remedy.
+            match supervisor::refusal().filter(|_| !matches!(call, Call::Admin(_))) {
+                Some(refusal) => reply.fail(refusal),
+                None => self.forwarder.submit(now, call, reply),
+            }
         }
     }
 }

@@ -35,7 +35,7 @@ use crate::dispatch::DispatchActor;
 use crate::forward::local::Local;
 use crate::forward::{Call, ForwardActor, lane};
 use crate::messages::reply::{ClientThread, Outcome, Reply};
-use crate::messages::{CountWaiting, Dispatch, Holdings, ListHoldings, Load, Question, Submit};
+use crate::messages::{Dispatch, Holdings, ListHoldings, Load, Question, Submit};
 use crate::metrics::Metrics;
 use crate::peer::dial::Dialler;
 use crate::runtime::logging::Repeated;
@@ -183,11 +183,6 @@ impl Gateway {
             return Ok(mark.summary.revision);
         }
         self.revision_by(ReadRoute::Here).await
-    }
-
-    /// Whether the Raft loop answers. It never returns while that loop is stuck.
-    pub async fn is_running(&self) -> bool {
-        self.local.raft.send(CountWaiting).await.is_ok()
     }
 
     /// The revision on this node, for a client that has just had an answer from its state.

@@ -24,6 +24,7 @@ use crate::messages::{
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::logging::trace;
+use crate::runtime::vitals;
 use crate::settings::Settings;
 use crate::view::View;
 
@@ -118,6 +119,7 @@ impl LogStoreActor {
             return;
         }
         self.staged = 0;
+        vitals::progress();
         let started = Instant::now();
         let syncs = self.store.syncs();
         self.store.make_durable().unwrap_or_else(|error| fail(&error));

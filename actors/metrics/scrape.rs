@@ -103,7 +103,8 @@ impl Scrape<'_> {
         self.one("store_quota_bytes", help, self.status.quota_bytes);
         let parts = self.status.size_parts.iter().map(|(part, bytes)| (part, *bytes as f64));
         self.each("store_part_bytes", "The parts of that size", "part", parts);
-        let quotas = self.view.state.read().quotas().map(named).collect::<Vec<_>>();
+        let quotas = self.view.state.read_soon().map(|it| it.quotas().map(named).collect());
+        let quotas: Vec<_> = quotas.unwrap_or_default();
         let sizes = quotas.iter().map(|(prefix, quota)| (prefix, quota.size_bytes as f64));
         self.each("prefix_size_bytes", "The size under a prefix with a quota", "prefix", sizes);
         let limits = quotas.iter().map(|(prefix, quota)| (prefix, quota.quota_bytes as f64));

@@ -8,6 +8,7 @@ use quorate_core::replica::{self, Conditions, Observation, Yielding};
 
 use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
+use crate::runtime::supervisor;
 use crate::view::{View, levels};
 
 pub(super) struct Host {
@@ -59,7 +60,10 @@ impl replica::Host for Host {
             is_short_of_space: space.is_short(log_bytes),
             wants_checkpoint: space.wants_checkpoint.swap(false, Ordering::Relaxed),
             is_stopping: self.view.departure.is_stopping(),
-            trouble: findings.lock().trouble(self.view.clock.now(), is_low),
+            trouble: findings
+                .lock()
+                .trouble(self.view.clock.now(), is_low)
+                .max(supervisor::trouble()),
             yielding: if self.steps_aside { Yielding::ToHealth } else { Yielding::ToPriority },
             distant: ids.filter(|peer| peers.round_trips.is_distant(*peer)).collect(),
             round_trips: round_trips.into_iter().collect(),

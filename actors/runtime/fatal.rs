@@ -27,6 +27,7 @@ use actix_web::dev::ServerHandle;
 use quorate_protocol::store::StoreError;
 
 use super::threads::{Threads, name_thread};
+use super::vitals::Vitals;
 
 /// The node's exit codes.
 pub mod exit {
@@ -62,6 +63,7 @@ pub struct Halted {
 pub struct Fate(Arc<Inner>);
 
 struct Inner {
+    vitals: Vitals,
     has_halted: AtomicBool,
     report: Box<dyn Fn(Halted) + Send + Sync>,
     reported: OnceLock<()>,
@@ -82,6 +84,7 @@ impl Fate {
     #[must_use]
     pub fn begin(report: impl Fn(Halted) + Send + Sync + 'static) -> Self {
         let fate = Self(Arc::new(Inner {
+            vitals: Vitals::new(),
             has_halted: AtomicBool::new(false),
             report: Box::new(report),
             reported: OnceLock::new(),
@@ -131,6 +134,10 @@ impl Fate {
 
     pub(crate) fn threads(&self) -> &Threads {
         &self.0.threads
+    }
+
+    pub(super) fn vitals(&self) -> &Vitals {
+        &self.0.vitals
     }
 
     /// Ends the other threads of a node that has stopped or halted, and waits for them. That
@@ -227,6 +234,11 @@ pub(crate) fn diverged(conflict: impl Display) -> ! {
 pub(crate) fn has_halted() -> bool {
     // Use `try_with`, because a task may be dropped after its thread's locals are destroyed.
     CURRENT.try_with(|fate| fate.get().is_some_and(Fate::has_halted)).unwrap_or(false)
+}
+
+/// Asks about the vital threads of the calling thread's node, if it belongs to one.
+pub(super) fn with_vitals<T>(ask: impl FnOnce(&Vitals) -> T) -> Option<T> {
+    CURRENT.try_with(|fate| fate.get().map(|fate| ask(fate.vitals()))).ok().flatten()
 }
 
 /// Never returns if the calling thread's node has halted.

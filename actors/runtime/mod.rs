@@ -2,9 +2,12 @@
 
 pub mod clock;
 pub mod fatal;
+mod kernel;
 pub mod logging;
 pub mod pace;
 pub mod slice;
+pub mod supervisor;
 pub mod tasks;
 mod threads;
 pub mod values;
+pub(crate) mod vitals;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_protocol::types::Moment;
 
 use super::clock::Clock;
-use super::tasks;
+use super::{supervisor, tasks, vitals};
 
 /// The tick interval of a busy node.
 const TICK: Duration = Duration::from_millis(10);
@@ -82,12 +82,16 @@ impl Rests {
     }
 
     pub(crate) fn ticked(&mut self, now: Moment) {
+        vitals::progress();
         (self.has_ticked, self.last_tick) = (true, now);
     }
 
     /// Whether an idle node that a heartbeat has woken should tick now, to save a wake-up soon after.
+    /// A node whose clock thread is stuck also needs these ticks, to hand over its leadership.
     pub(crate) fn should_tick(&self, clock: &Clock) -> bool {
-        self.is_resting && !self.has_ticked && clock.now().since(self.last_tick) > LONGEST_REST / 2
+        (self.is_resting || supervisor::is_any_stuck())
+            && !self.has_ticked
+            && clock.now().since(self.last_tick) > LONGEST_REST / 2
     }
 
     /// After a drain, delays the next tick for as long as the replica allows.

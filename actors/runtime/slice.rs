@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 pub struct Slice(Instant);
 
 impl Slice {
-    /// Starts a slice.
+    /// Starts a slice. That is progress, even on a thread whose mailbox is never empty.
     #[must_use]
     pub fn start() -> Self {
+        super::vitals::progress();
         Self(Instant::now() + Duration::from_millis(2))
     }
 

@@ -11,10 +11,12 @@ use actix::dev::ContextFut;
 use actix::dev::channel::channel;
 use actix::prelude::*;
 use actix_rt::ArbiterHandle;
+use quorate_core::health::threads::ROUND;
 use tokio::task::JoinHandle;
 
 use super::fatal::{Fate, attempt, exit, fatal, guard, has_halted, unwind_if_halted};
 use super::threads::{Thread, name_thread};
+use super::vitals::progress;
 
 /// actix's default (`actix:src/mailbox.rs`). `do_send` ignores it.
 const MAILBOX: usize = 16;
@@ -28,6 +30,17 @@ pub fn guarded<F: Future>(future: F) -> impl Future<Output = F::Output> {
 /// Starts a task on the calling thread.
 pub fn spawn<F: Future + 'static>(future: F) -> JoinHandle<F::Output> {
     actix_rt::spawn(guarded(future))
+}
+
+/// Has the supervisor watch the calling thread, for as long as that thread runs tasks.
+pub fn supervise(name: &'static str) {
+    spawn(async move {
+        let _supervised = Fate::current().vitals().add_current(name);
+        loop {
+            tokio::time::sleep(ROUND).await;
+            progress();
+        }
+    });
 }
 
 /// Sends an actor a message after the thread's other tasks and sockets have had a turn. A message
@@ -102,6 +115,7 @@ impl OwnThread {
         handle.spawn_fn(move || {
             own.adopt_thread();
             name_thread(name);
+            supervise(name);
         });
         fate.threads().add(Thread::Arbiter(arbiter));
         Self(handle)
@@ -137,11 +151,13 @@ pub(crate) fn lower_priority(nice: i32) {
 }
 
 /// Starts a thread of the calling thread's node. `work` must return once [`goes_on`] is false.
-pub(crate) fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) {
+/// It must ask about once a second, which shows its progress to the supervisor.
+pub(crate) fn spawn_thread(name: &'static str, work: impl FnOnce() + Send + 'static) {
     let fate = Fate::current();
     let own = fate.clone();
     let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
         own.adopt_thread();
+        let _supervised = own.vitals().add_current(name);
         attempt(work);
     });
     let handle = spawned.unwrap_or_else(|error| {
@@ -153,6 +169,7 @@ pub(crate) fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) {
 /// Whether the node still needs the calling thread. Never returns if the node has halted.
 pub(crate) fn goes_on() -> bool {
     unwind_if_halted();
+    progress();
     !Fate::current().threads().are_ending()
 }
 

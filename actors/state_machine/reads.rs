@@ -80,6 +80,28 @@ async fn answer_from_disk(view: Arc<View>, op: ReadOp, found: Found, index: Inde
     reply.send(Outcome { index, result });
 }
 
+/// Takes out and answers the questions of probes and of `status`. They must not wait for the
+/// state's lock, which a stuck thread may hold. The state must be new enough for them.
+pub(crate) fn answer_probes(view: &View, questions: &mut Vec<Question>, answers: &mut Answers) {
+    let catch_up = ReadOp::catch_up();
+    let is_probe = |it: &mut Question| match it {
+        Question::Read { op, asked, .. } => *op == catch_up && asked.is_none(),
+        Question::Status { .. } => true,
+        Question::NextId { .. } => false,
+    };
+    for question in questions.extract_if(.., is_probe) {
+        let summary = view.shared.mark().summary;
+        let index = summary.applied;
+        let (reply, found) = match question {
+            Question::Status { reply } => (reply, Success::Status(Box::new(view.status()))),
+            Question::Read { reply, .. } | Question::NextId { reply, .. } => {
+                (reply, Success::Get { revision: summary.revision, index: index.0, entry: None })
+            }
+        };
+        answers.add(reply, Outcome { index, result: Ok(found) });
+    }
+}
+
 fn too_old(view: &View, here: u64, wanted: u64) -> Failure {
     let node = view.node();
     if view.leads() {

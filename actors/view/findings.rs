@@ -6,6 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use quorate_core::health::{Findings, Signs};
 
 use super::View;
+use crate::runtime::supervisor;
 use crate::sockets::tls::ends_soon;
 
 /// The latest findings.
@@ -50,6 +51,7 @@ impl View {
             inode_shortage: self.space.inode_shortage(log_bytes),
             is_full: self.shared.mark().summary.size_bytes >= self.shared.quota_bytes(),
             certificate_ends: ends_soon(&self.tls),
+            stuck: supervisor::stuck(),
             duplicate: self.peers.duplicates.find(now),
             findings: &self.findings.lock(),
         })

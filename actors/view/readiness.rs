@@ -5,10 +5,14 @@ use std::sync::atomic::Ordering;
 use quorate_raft::{Inability, RoleKind};
 
 use super::View;
+use crate::runtime::supervisor;
 
 impl View {
     /// Why this node is not ready; `None` when it knows a leader and has caught up.
     pub fn not_ready(&self) -> Option<String> {
+        if let Some(stuck) = supervisor::stuck() {
+            return Some(stuck.reason());
+        }
         if let Some(why) = self.first_start.why_waiting() {
             return Some(why);
         }

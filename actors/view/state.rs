@@ -30,6 +30,18 @@ impl SharedState {
         self.state.read().expect(WHOLE)
     }
 
+    /// Like [`Self::read`], but gives up after a quarter of a second. The thread that serves the
+    /// metrics also serves the probes, so it must not wait for a stuck thread.
+    pub(crate) fn read_soon(&self) -> Option<RwLockReadGuard<'_, StateMachine>> {
+        for _ in 0..250 {
+            if let Ok(state) = self.state.try_read() {
+                return Some(state);
+            }
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
+        None
+    }
+
     /// Only StateMachineActor calls this.
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, StateMachine> {
         self.state.write().expect(WHOLE)

@@ -171,7 +171,7 @@ spec:
             httpGet: {path: /healthz, port: probes}
             periodSeconds: 2
             failureThreshold: 900
-          # Does not depend on a leader, because restarts would not bring back a lost quorum.
+          # Fails if a thread stays stuck. It needs no leader: restarts would not bring back a lost quorum.
           livenessProbe:
             httpGet: {path: /healthz, port: probes}
             timeoutSeconds: 5

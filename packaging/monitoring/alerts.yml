@@ -171,6 +171,13 @@ groups:
           summary: 'The disk of {{ $labels.instance }} does not respond'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratediskhangs'
 
+      - alert: QuorateThreadStuck
+        expr: quorate_alarm_active{alarm=~"thread_stuck|upkeep_stuck"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has a stuck thread: restart it'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratethreadstuck'
+
       - alert: QuorateDirectoryLost
         expr: quorate_alarm_active{alarm="directory_lost"} == 1
         labels: {severity: critical}

@@ -751,6 +751,20 @@ tests:
         eval_time: 20m
         exp_samples: []
 
+  - name: 'QuorateThreadStuck: at once'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="thread_stuck"}
+        values: 0 0 1x9
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateThreadStuck",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateThreadStuck",alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{severity="critical"}', value: 1}
+
   - name: 'QuorateDirectoryLost: at once'
     interval: 1m
     input_series:

@@ -55,10 +55,7 @@ async fn send<T>(mut to: oneshot::Sender<T>, answer: impl Future<Output = Option
 pub(crate) async fn await_ready(probe: &Probe, deadline: Option<Instant>) -> Result<(), Error> {
     let mut pause = FIRST_PAUSE;
     loop {
-        let why = match tokio::time::timeout(Duration::from_secs(1), probe.check()).await {
-            Ok(Some(alive)) => alive.not_ready,
-            Ok(None) | Err(_) => Some("its Raft loop does not answer".to_owned()),
-        };
+        let why = probe.check().map_or(Some("it is starting".to_owned()), |it| it.not_ready);
         let Some(why) = why else { return Ok(()) };
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             let text = format!("the node is not ready: {why}");

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use quorate_actors::runtime::supervisor;
 use quorate_actors::view::leadership::KnownLeader;
 use quorate_protocol::types::{ClusterId, Index, Membership};
 use quorate_protocol::wire::client::{Failure, Status};
@@ -16,11 +17,13 @@ use crate::routes::Parts;
 #[derive(Clone, Default)]
 pub struct Probe(pub(crate) Arc<OnceLock<Parts>>);
 
-/// The state of a node whose Raft loop has just answered.
+/// The state of a running node.
 #[derive(Debug)]
 pub struct Alive {
     /// Why the node is not ready, as `/readyz` reports it.
     pub not_ready: Option<String>,
+    /// Whether one of its threads is stuck.
+    pub is_stuck: bool,
     /// Whether the node leads.
     pub leads: bool,
     /// Whether the node knows a leader.
@@ -28,13 +31,14 @@ pub struct Alive {
 }
 
 impl Probe {
-    /// Waits for an answer from the Raft loop, so it never returns while that loop is stuck.
-    /// Returns `None` if the actors are not running.
-    pub async fn check(&self) -> Option<Alive> {
-        let actors = &self.0.get()?.actors;
-        let view = &actors.gateway.view;
-        actors.gateway.is_running().await.then(|| Alive {
-            not_ready: view.not_ready(),
+    /// The node's state. Call it on a thread of the node.
+    #[must_use]
+    pub fn check(&self) -> Option<Alive> {
+        let view = &self.0.get()?.actors.gateway.view;
+        let not_ready = view.not_ready();
+        Some(Alive {
+            is_stuck: not_ready.is_some() && supervisor::stuck().is_some(),
+            not_ready,
             leads: view.leads(),
             has_leader: view.leader().is_some(),
         })

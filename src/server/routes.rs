@@ -10,6 +10,7 @@ use actix_web::http::header::ORIGIN;
 use actix_web::middleware::{Next, from_fn};
 use actix_web::{Error, HttpResponse, web};
 use quorate_actors::lifecycle::Actors;
+use quorate_actors::runtime::supervisor;
 use quorate_actors::settings::Settings;
 use quorate_actors::sockets::guard::Arriving;
 use quorate_core::wire::forward::FORWARD_PATH;
@@ -115,6 +116,11 @@ async fn not_for_clients() -> actix_web::HttpResponse {
         .json(serde_json::json!({"code": "not_found", "message": message}))
 }
 
+/// Names the stuck threads for `status`, when no thread that serves clients can.
+async fn stuck_threads() -> HttpResponse {
+    HttpResponse::Ok().json(serde_json::json!({"stuck": supervisor::stuck().map(|it| it.cause())}))
+}
+
 impl HttpServiceFactory for Routes {
     fn register(self, config: &mut AppService) {
         if self.address == Address::Peers {
@@ -124,6 +130,7 @@ impl HttpServiceFactory for Routes {
                 .route(PICTURE_PATH, peers::lane(Lane::Picture))
                 .route(FORWARD_PATH, peers::lane(Lane::Forward))
                 .route("/v1/members", web::get().to(peers::members::list))
+                .route("/v1/threads", web::get().to(stuck_threads))
                 .default_service(web::to(not_for_clients));
             return peers.wrap(from_fn(no_pages)).register(config);
         }

@@ -11,6 +11,7 @@ use actix_web::dev::{Server, ServerHandle};
 use futures_util::future::{join_all, try_join_all};
 use quorate_actors::lifecycle::{self, Start};
 use quorate_actors::runtime::fatal::{Fate, guard};
+use quorate_actors::runtime::{supervisor, tasks};
 use quorate_actors::view::first_start::FirstStart;
 use tokio::time::{sleep, timeout};
 
@@ -70,6 +71,7 @@ pub async fn run(
         move || {
             let start_actors = || {
                 fate.adopt_worker("raft");
+                tasks::supervise("raft");
                 let start = starting.lock().unwrap_or_else(PoisonError::into_inner).take();
                 let (start, first_start, thread) = start.expect("the one worker starts once");
                 guard(|| {
@@ -94,8 +96,9 @@ pub async fn run(
         settings.peer_address
     );
     let stopping = async {
+        supervisor::start();
         stop.await;
-        end(&running, &handles, settings.close_wait).await;
+        supervisor::bound_stop(end(&running, &handles, settings.close_wait)).await;
     };
     // The servers do not run inside `guard`, because they must close the listeners of a node that
     // has halted.
@@ -120,6 +123,7 @@ fn client_worker(running: Arc<OnceLock<Parts>>, fate: Fate) -> Worker {
             return parts.clone();
         }
         fate.adopt_worker("clients");
+        tasks::supervise("clients");
         let parts = guard(|| running.wait().for_this_thread());
         lock().push((own, parts.clone()));
         parts

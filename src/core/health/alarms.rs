@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::findings::{Findings, SLOW_ALARM};
+use super::threads::{Loss, Stuck};
 use super::{differing_clocks, election_timeout, names, too_far};
 use crate::space::way_out;
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_protocol::wire::client::{
     ARCHIVE_LAGS, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER,
     DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE, LOW_MEMORY, LOW_SPACE, NOT_MEMBERS,
-    QUOTA_REACHED, SLOW_DISK, Status, VALUES_DAMAGED,
+    QUOTA_REACHED, SLOW_DISK, Status, THREAD_STUCK, UPKEEP_STUCK, VALUES_DAMAGED,
 };
 use quorate_raft as raft;
 use quorate_state::kv::in_words;
@@ -39,6 +40,8 @@ pub struct Signs<'a> {
     pub is_full: bool,
     /// Whether one of its certificates expires soon.
     pub certificate_ends: bool,
+    /// Its stuck threads.
+    pub stuck: Option<Stuck>,
     /// A member that is connected twice, and from where.
     pub duplicate: Option<(NodeId, [String; 2])>,
 }
@@ -61,7 +64,7 @@ impl Alarm {
     }
 }
 
-const TABLE: [Alarm; 15] = [
+const TABLE: [Alarm; 17] = [
     Alarm {
         is_raised: |it| it.lacks_bytes,
         explain: low_space,
@@ -164,6 +167,15 @@ const TABLE: [Alarm; 15] = [
         ..Alarm::named(DUPLICATE_MEMBER)
     },
     Alarm { cause: |it| it.findings.archives.cause(it.unix_ms), ..Alarm::named(ARCHIVE_LAGS) },
+    Alarm {
+        disables: true,
+        cause: |it| it.stuck.as_ref().filter(|it| it.loss > Loss::Upkeep).map(Stuck::cause),
+        ..Alarm::named(THREAD_STUCK)
+    },
+    Alarm {
+        cause: |it| it.stuck.as_ref().filter(|it| it.loss == Loss::Upkeep).map(Stuck::cause),
+        ..Alarm::named(UPKEEP_STUCK)
+    },
 ];
 
 impl Signs<'_> {

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
-    DIRECTORY_LOST, DISK_HANGS, LACKS_STATE, MemberInfo, PeerStatus, Status,
+    DIRECTORY_LOST, DISK_HANGS, LACKS_STATE, MemberInfo, PeerStatus, Status, THREAD_STUCK,
 };
 
 mod alarms;
@@ -25,6 +25,7 @@ mod split;
 mod stopping;
 #[cfg(test)]
 mod tests;
+pub mod threads;
 mod words;
 
 pub use alarms::{Signs, alarms, disables_node, explained};
@@ -55,6 +56,9 @@ pub struct Health {
     pub members: Vec<MemberHealth>,
     /// Pairs of healthy voters that cannot reach each other, which matters in an election.
     pub broken_links: Vec<[NodeId; 2]>,
+    /// The members that are [behind](Condition::Behind) because a thread is stuck.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stuck: Vec<NodeId>,
 }
 
 /// A one-word summary of a cluster's health.
@@ -100,7 +104,8 @@ pub enum Condition {
     Unreachable,
     /// The member is running, but has no contact with the leader.
     CutOff,
-    /// The member answers the leader, but lacks entries that it should have by now.
+    /// The member answers the leader, but lacks entries that it should have by now. Or a thread
+    /// that its requests need is stuck.
     Behind,
     /// The member's disk does not respond.
     DiskHangs,
@@ -115,6 +120,13 @@ pub enum Condition {
 /// Assesses a cluster from reports that some of its nodes made at about the same time.
 #[must_use]
 pub fn assess(reports: &[&Status]) -> Health {
+    assess_with_stuck(reports, Vec::new())
+}
+
+/// Like [`assess`], given the members that cannot report because a thread is stuck.
+#[must_use]
+pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health {
+    stuck.extend(reports.iter().filter(|it| it.has_alarm(THREAD_STUCK)).map(|it| NodeId(it.node)));
     let split = split::find(reports);
     let nobody = Status::default();
     let best = best_informed(reports).unwrap_or(&nobody);
@@ -126,7 +138,11 @@ pub fn assess(reports: &[&Status]) -> Health {
     let judged = best.members.iter().map(|member| MemberHealth {
         member: member.clone(),
         votes: sides.contains(member.id),
-        condition: condition(member.id, report_of(member.id), leader),
+        condition: match condition(member.id, report_of(member.id), leader) {
+            lost @ Condition::DirectoryLost => lost,
+            _ if stuck.contains(&member.id) => Condition::Behind,
+            other => other,
+        },
     });
     let members: Vec<MemberHealth> = judged.collect();
     let voters = members.iter().filter(|it| it.votes).count();
@@ -150,7 +166,8 @@ pub fn assess(reports: &[&Status]) -> Health {
         Verdict::Unknown | Verdict::NoLeader | Verdict::NoQuorum | Verdict::Split => None,
     };
     let leader = known_leader(best);
-    Health { verdict, split, leader, voters, voters_up: up.len(), may_lose, members, broken_links }
+    let voters_up = up.len();
+    Health { verdict, split, leader, voters, voters_up, may_lose, members, broken_links, stuck }
 }
 
 /// The size of a quorum for this number of voters.

@@ -3,7 +3,9 @@
 
 use super::{Condition, Health, MemberHealth, Sides, Verdict, best_informed};
 use quorate_protocol::types::NodeId;
-use quorate_protocol::wire::client::{CANNOT_RECONNECT, CANNOT_RESTART, LOW_SPACE, Status};
+use quorate_protocol::wire::client::{
+    CANNOT_RECONNECT, CANNOT_RESTART, LOW_SPACE, Status, THREAD_STUCK,
+};
 
 impl Health {
     /// Why member `id` must not be stopped now, or `None` if that is safe. `reports` are those
@@ -68,7 +70,7 @@ fn fault(voter: &MemberHealth, reports: &[&Status]) -> Option<String> {
     let Some(own) = reports.iter().find(|it| it.node == voter.member.id.0) else {
         return Some(Condition::Unreachable.words().into());
     };
-    if voter.condition != Condition::Well {
+    if voter.condition != Condition::Well && !own.has_alarm(THREAD_STUCK) {
         return Some(voter.condition.words().into());
     }
     own.not_ready.as_ref().map(|why| format!("is not ready: {why}"))

@@ -1,6 +1,6 @@
 //! Describes health in text, for both the commands and the web UI.
 
-use super::{Condition, Health, Verdict};
+use super::{Condition, Health, MemberHealth, Verdict};
 use quorate_protocol::types::NodeId;
 
 impl Health {
@@ -22,11 +22,15 @@ impl Health {
         }
     }
 
+    fn words(&self, it: &MemberHealth) -> &'static str {
+        if self.stuck.contains(&it.member.id) { "is stuck" } else { it.condition.words() }
+    }
+
     /// A sentence for each unhealthy member and each broken link.
     #[must_use]
     pub fn faults(&self) -> Vec<String> {
         let unwell = self.members.iter().filter(|it| it.condition != Condition::Well);
-        let members = unwell.map(|it| format!("n{} {}", it.member.id, it.condition.words()));
+        let members = unwell.map(|it| format!("n{} {}", it.member.id, self.words(it)));
         let link = |[a, b]: &[NodeId; 2]| format!("n{a} and n{b} do not reach each other");
         members.chain(self.broken_links.iter().map(link)).collect()
     }

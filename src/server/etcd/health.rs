@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_actors::runtime::supervisor;
 use quorate_core::health::disables_node;
 use quorate_core::health::{Verdict, assess};
 use quorate_protocol::wire::client::{Failure, Status};
@@ -35,6 +36,7 @@ impl Check {
         if view.departure.is_announced() {
             return Err("the node is stopping".to_owned());
         }
+        no_thread_is_stuck()?;
         let own = api.gateway.figures();
         self.alarms(api, &own)?;
         if self.serializable {
@@ -67,10 +69,14 @@ impl Check {
     }
 }
 
+fn no_thread_is_stuck() -> Result<(), String> {
+    supervisor::stuck().map_or(Ok(()), |stuck| Err(stuck.reason()))
+}
+
 /// One check of `/livez` or `/readyz`.
 #[derive(Clone, Copy)]
 pub(super) enum Probe {
-    /// The Raft loop answers. No read is tried: it could wait for the log or a leader, and
+    /// No thread stays stuck. No read is tried: it could wait for the log or a leader, and
     /// restarting the node would not help with that.
     Answers,
     DataCorruption,
@@ -111,8 +117,11 @@ impl Probe {
         let gateway = &api.gateway;
         let unless = |fails: bool, why: &str| if fails { Err(why.to_owned()) } else { Ok(()) };
         match self {
-            Self::Answers => unless(!gateway.is_running().await, "the Raft loop has ended"),
-            Self::SerializableRead => gateway.revision().await.map(drop).map_err(|it| it.message),
+            Self::Answers => supervisor::not_alive().map_or(Ok(()), Err),
+            Self::SerializableRead => {
+                no_thread_is_stuck()?;
+                gateway.revision().await.map(drop).map_err(|it| it.message)
+            }
             Self::LinearizableRead => gateway.catch_up().await.map(drop).map_err(|it| it.message),
             Self::DataCorruption => {
                 unless(gateway.view.lock().lacks_state, "the state was lost, and needs a snapshot")

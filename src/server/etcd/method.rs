@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use quorate_actors::metrics::Timer;
 use quorate_actors::runtime::logging::or_unknown;
+use quorate_actors::runtime::supervisor;
 use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::ErrorCode;
 use quorate_raft::Inability;
@@ -163,10 +164,14 @@ impl Method {
     /// allowed, as in etcd.
     fn would_wait_in_vain(&self, api: &Api) -> bool {
         let inability = || api.gateway.view.lock().inability;
+        let is_stuck = || supervisor::refusal().is_some();
         match self.handler {
-            Handler::Unary(_) => self.waits && !self.is_open && inability().is_some(),
+            Handler::Unary(_) => {
+                self.waits && !self.is_open && (is_stuck() || inability().is_some())
+            }
             Handler::Stream(_) => {
-                self.grpc_path == WATCH_PATH && inability() == Some(Inability::DiskHangs)
+                self.grpc_path == WATCH_PATH
+                    && (is_stuck() || inability() == Some(Inability::DiskHangs))
             }
         }
     }

@@ -2,13 +2,18 @@
 
 use actix_web::http::header::RETRY_AFTER;
 use actix_web::{HttpRequest, HttpResponse, web};
+use quorate_actors::runtime::supervisor;
 
 use super::body::nothing;
 use super::{Web, respond};
 
 pub(super) async fn healthz(request: HttpRequest, body: web::Payload) -> HttpResponse {
     let asked = nothing(&request, body).await;
-    respond(&request, asked.map(|()| HttpResponse::Ok().body("ok\n")))
+    let answer = match supervisor::not_alive() {
+        None => HttpResponse::Ok().body("ok\n"),
+        Some(why) => HttpResponse::ServiceUnavailable().body(format!("not alive: {why}\n")),
+    };
+    respond(&request, asked.map(|()| answer))
 }
 
 pub(super) async fn readyz(

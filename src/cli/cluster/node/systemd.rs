@@ -41,7 +41,7 @@ async fn report(probe: &Probe) {
     let mut shown = String::new();
     loop {
         tokio::time::sleep(if started { interval } else { STARTING_INTERVAL }).await;
-        let Some(alive) = probe.check().await else { continue };
+        let Some(alive) = probe.check() else { continue };
         let text = describe(&alive);
         if text != shown {
             status(&text);
@@ -52,7 +52,8 @@ async fn report(probe: &Probe) {
             notify(NotifyState::Ready);
             started = true;
         }
-        if started && watchdog.is_some() {
+        // The watchdog's own limit is the time that a stuck thread has to recover.
+        if started && watchdog.is_some() && !alive.is_stuck {
             notify(NotifyState::Watchdog);
         }
     }

@@ -5,9 +5,11 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use comfy_table::{CellAlignment, Table, presets::NOTHING};
-use quorate_core::health::{Health, Verdict, alarms};
+use quorate_core::health::{Health, Verdict};
 use quorate_protocol::types::NodeId;
-use quorate_protocol::wire::client::{ArchiveStatus, ErrorCode, Op, PeerStatus, Status, Success};
+use quorate_protocol::wire::client::{
+    ArchiveStatus, ErrorCode, Op, PeerStatus, Status, Success, THREAD_STUCK,
+};
 use quorate_state::kv::in_words;
 use serde_json::{Value, json};
 
@@ -20,6 +22,7 @@ mod level;
 mod lifesign;
 mod placement;
 mod stopping;
+mod stuck;
 mod survey;
 mod way_back;
 
@@ -346,6 +349,10 @@ fn nodes(ids: &[NodeId]) -> String {
 /// A node's role. A standby is called "standby" rather than "learner", as in `quorate members`.
 #[must_use]
 pub fn role(status: &Status) -> &str {
+    // Its last known role may be out of date.
+    if status.has_alarm(THREAD_STUCK) {
+        return "stuck";
+    }
     let listed = status.members.iter().find(|member| member.id.0 == status.node);
     listed.filter(|_| status.role == "learner").map_or(&status.role, |member| &member.role)
 }
@@ -444,7 +451,7 @@ fn warnings(survey: &Survey) -> Vec<String> {
         warnings.push(format!("{voters_up} of {voters} voters up: the next failure stops writes"));
     }
     warnings.extend(survey.health.faults());
-    warnings.extend(survey.reports().flat_map(alarms));
+    warnings.extend(survey.alarms());
     let full = survey.answers.iter().filter(|answer| answer.is_full);
     warnings
         .extend(full.map(|it| format!("{} refuses new clients (limits.connections)", it.address)));

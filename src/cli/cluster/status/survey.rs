@@ -3,12 +3,14 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout};
+use quorate_core::health::{
+    Condition, Health, Verdict, alarms, assess, assess_with_stuck, election_timeout,
+};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Status;
 use quorate_raft::longest_lag;
 
-use super::{Answer, ClosedPort, ask_each, filter_by_name, filter_by_store, leader};
+use super::{Answer, ClosedPort, ask_each, filter_by_name, filter_by_store, leader, stuck};
 use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::output::{Failed, exit};
@@ -26,6 +28,8 @@ pub struct Survey {
     pub answers: Vec<Answer>,
     /// The cluster's health.
     pub health: Health,
+    /// The members that are too stuck to report, each with the cause.
+    stuck: Vec<(NodeId, String)>,
 }
 
 impl Survey {
@@ -50,7 +54,7 @@ impl Survey {
         let (mut answers, timeout) = ask_patiently(common, &filter.endpoints, closed).await;
         let mut filter = Filtering { by_name: filters_by_name(common, &filter, &answers), filter };
         filter.apply(&mut answers)?;
-        let mut survey = Self { answers, health: assess(&[]) };
+        let mut survey = Self { answers, health: assess(&[]), stuck: Vec::new() };
         survey.ask(survey.not_asked(), timeout, closed, &mut filter).await?;
         let started = Instant::now();
         let first = leader(&survey.answers).cloned();
@@ -61,6 +65,7 @@ impl Survey {
             survey.health = assess(&survey.reports().collect::<Vec<_>>());
             let patience = if waits_for_entries { longest_lag(election) } else { election * 2 };
             if survey.is_settled() || started.elapsed() > patience.min(most) {
+                survey.find_stuck().await;
                 survey.mark_running();
                 return Ok(survey);
             }
@@ -84,6 +89,31 @@ impl Survey {
     #[must_use]
     pub fn runs_at(&self, address: &str) -> Option<&String> {
         self.answers.iter().find(|it| it.address == address)?.runs.as_ref()
+    }
+
+    /// Explains the alarms of all nodes.
+    pub fn alarms(&self) -> impl Iterator<Item = String> {
+        let stuck = self.stuck.iter().map(|(id, cause)| format!("n{id} {cause}"));
+        self.reports().flat_map(alarms).chain(stuck)
+    }
+
+    /// Examines the members that take part in Raft, but leave their clients without an answer.
+    async fn find_stuck(&mut self) {
+        for it in &self.health.members {
+            let member = &it.member;
+            let is_heard =
+                it.condition != Condition::Unreachable || self.health.leader == Some(member.id);
+            let mut own = self.answers.iter_mut().filter(|it| it.address == member.client);
+            if is_heard
+                && let Some(answer) = own.find(|it| it.status.is_err())
+                && let Some(cause) = stuck::cause(&member.peer).await
+            {
+                answer.runs = Some("it is stuck".to_owned());
+                self.stuck.push((member.id, cause));
+            }
+        }
+        let stuck = self.stuck.iter().map(|(id, _)| *id).collect();
+        self.health = assess_with_stuck(&self.reports().collect::<Vec<_>>(), stuck);
     }
 
     fn mark_running(&mut self) {

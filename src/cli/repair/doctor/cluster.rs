@@ -1,6 +1,8 @@
 //! `doctor` for a cluster: its health, with what to do about each fault.
 
-use quorate_core::health::{Condition, MemberHealth, Verdict, alarms, quorum};
+use std::time::Duration;
+
+use quorate_core::health::{Condition, MemberHealth, Verdict, quorum};
 use quorate_protocol::client::OTHER_STORE;
 use quorate_protocol::wire::client::{MemberInfo, Status};
 
@@ -10,7 +12,7 @@ use super::{moved, strangers};
 use crate::cli::args::Common;
 use crate::cli::cluster::status::{Answer, Survey, admitted, as_json, role};
 use crate::cli::shared::config_file::found_config;
-use crate::cli::shared::connect::endpoints;
+use crate::cli::shared::connect::{client, endpoints};
 use crate::cli::shared::output::{Failed, exit};
 
 const NO_LEADER: &str =
@@ -22,8 +24,7 @@ const RECOVER: &str = "If a majority of the disks is lost for good, and not just
     here: stop the node with the longest log, keep its directory, and run quorate recover --from \
     DIRECTORY --out FILE, then quorate restore FILE";
 
-const WARNED: &str =
-    "nothing is wrong at this moment, but see the warnings above: docs/monitoring.md explains them";
+const WARNED: &str = "see the warnings above: docs/monitoring.md explains them";
 
 const MTU: &str = "if small messages arrive and large ones do not, check the MTU";
 
@@ -45,14 +46,21 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
     notes(&survey).iter().try_for_each(|line| findings.note(line))?;
     let scrapes = Scrapes::take(&survey).await;
     scrapes.unchecked().try_for_each(|line| findings.note(line))?;
-    let warnings = scrapes.warnings();
-    warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;
+    let mut warnings = scrapes.warnings();
     findings.problems = match &survey.health.split {
         // After a split, report only that: any other advice could destroy the only copy of the
         // data.
         Some(split) => vec![split.clone()],
         None => problems(common, &survey, &scrapes).await?,
     };
+    if findings.problems.is_empty() {
+        if survey.answers.iter().any(|answer| answer.is_full) {
+            warnings.push("no request was tried, because a node refuses new clients".to_owned());
+        } else {
+            findings.problems.extend(try_request(common, &survey).await.err());
+        }
+    }
+    warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;
     let code = match survey.health.verdict {
         Verdict::Healthy | Verdict::Degraded | Verdict::Unknown | Verdict::Split => exit::NO,
         Verdict::Stalled | Verdict::NoLeader | Verdict::NoQuorum => exit::UNREACHABLE,
@@ -61,6 +69,19 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
     let mut details = as_json(&survey);
     details["warnings"] = warnings.into();
     findings.finish(details, fine, code)
+}
+
+/// Opens and closes a session. That is committed and applied like any write, but changes no key
+/// and no revision, and any token may do it.
+async fn try_request(common: &Common, survey: &Survey) -> Result<(), String> {
+    let answered = survey.answers.iter().filter(|answer| answer.status.is_ok());
+    let builder = client().endpoints(answered.map(|answer| &answer.address)).short_lived(true);
+    let opened = builder.deadline(Duration::from_millis(common.timeout_ms)).connect().await;
+    let session = opened.map_err(|error| {
+        format!("the nodes report no fault, but a request failed ({error}): read the leader's log")
+    })?;
+    drop(session.close().await);
+    Ok(())
 }
 
 fn notes(survey: &Survey) -> Vec<String> {
@@ -104,7 +125,7 @@ async fn problems(
             "n{a} and n{b} do not reach each other: check the network between their peer addresses"
         )
     }));
-    problems.extend(survey.reports().flat_map(alarms));
+    problems.extend(survey.alarms());
     problems.extend(different_states(survey, scrapes));
     problems.extend(of_quorum(survey));
     problems.extend(moves(common, survey).await);
@@ -160,6 +181,8 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
             "the leader cannot reach n{id} at {peer}: check that address and its network{}",
             compare_logs(own?, survey.leader()?)
         )),
+        // Its alarm names the thread.
+        Condition::Behind if survey.health.stuck.contains(id) => None,
         Condition::Behind => {
             let leader = survey.leader()?;
             let stored = leader.peers.iter().find(|peer| peer.id == id.0)?.match_index;

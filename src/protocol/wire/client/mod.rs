@@ -42,7 +42,7 @@ pub use status::{
     ALARMS, ARCHIVE_LAGS, ArchiveStatus, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS,
     CLOCKS_DIFFER, Conflict, CopyStatus, DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE,
     LOW_MEMORY, LOW_SPACE, MemberInfo, MemberLevel, NOT_MEMBERS, PeerStatus, QUOTA_REACHED,
-    RoundTrip, SLOW_DISK, StateHash, Status, Successor, VALUES_DAMAGED,
+    RoundTrip, SLOW_DISK, StateHash, Status, Successor, THREAD_STUCK, UPKEEP_STUCK, VALUES_DAMAGED,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};

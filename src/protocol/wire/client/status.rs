@@ -64,8 +64,14 @@ pub const DUPLICATE_MEMBER: &str = "duplicate_member";
 /// Alarm: the archive of `quorate backup follow` lacks writes that it should have by now.
 pub const ARCHIVE_LAGS: &str = "archive_lags";
 
+/// Alarm: a thread that requests need makes no progress.
+pub const THREAD_STUCK: &str = "thread_stuck";
+
+/// Alarm: a thread that works in the background makes no progress. The node still serves.
+pub const UPKEEP_STUCK: &str = "upkeep_stuck";
+
 /// Every alarm.
-pub const ALARMS: [&str; 15] = [
+pub const ALARMS: [&str; 17] = [
     LOW_SPACE,
     QUOTA_REACHED,
     LOW_MEMORY,
@@ -81,6 +87,8 @@ pub const ALARMS: [&str; 15] = [
     NOT_MEMBERS,
     DUPLICATE_MEMBER,
     ARCHIVE_LAGS,
+    THREAD_STUCK,
+    UPKEEP_STUCK,
 ];
 
 /// A node's status, as returned by `status` and `GET /v1/status`. The field names are used on the
@@ -278,7 +286,8 @@ impl Status {
     /// Whether the node appears to receive and apply new entries.
     #[must_use]
     pub fn is_kept_up(&self) -> bool {
-        let left_behind = |alarm: &String| [DISK_HANGS, LACKS_STATE].contains(&alarm.as_str());
+        let left_behind =
+            |alarm: &String| [DISK_HANGS, LACKS_STATE, THREAD_STUCK].contains(&alarm.as_str());
         self.leader.is_some() && !self.alarms.iter().any(left_behind)
     }
 }

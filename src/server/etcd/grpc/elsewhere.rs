@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::time::Duration;
 
+use quorate_actors::runtime::supervisor;
 use quorate_actors::view::View;
 use quorate_etcd::{Code, Error};
 use tokio::time::{Instant, sleep};
@@ -51,7 +52,7 @@ impl Elsewhere {
         let is_sent_on = if requires_leader && !has_leader {
             view.others_may_serve() && !(is_stream && self.insists(Instant::now()))
         } else {
-            is_unable
+            is_unable || supervisor::refusal().is_some()
         };
         if !is_sent_on {
             return Error::NO_LEADER;

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_actors::runtime::tasks;
+use quorate_actors::runtime::{supervisor, tasks};
 use quorate_raft::Inability;
 use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::{Instant, sleep};
@@ -20,6 +20,7 @@ pub(super) struct Conditions {
     /// No write has reached this node for a long time.
     pub(super) lacks_leader: bool,
     /// The cause of `lacks_leader` is this node's disk, and other nodes are known to make progress.
+    /// Or a thread that every write needs is stuck.
     pub(super) is_left_behind: bool,
     token_changes: u64,
 }
@@ -60,7 +61,7 @@ async fn run(api: Rc<Api>) {
         let now = Conditions {
             is_stopping: view.departure.is_leaving(),
             lacks_leader,
-            is_left_behind,
+            is_left_behind: is_left_behind || supervisor::refusal().is_some(),
             token_changes: view.access.changes(),
         };
         monitor.sender.send_if_modified(|known| std::mem::replace(known, now) != now);

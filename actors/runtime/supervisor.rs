@@ -1,0 +1,96 @@
+//! The thread that notices when another is stuck, by the rules of
+//! [`threads`](quorate_core::health::threads). Any thread of the node can ask for its verdict.
+//!
+//! It restarts nothing, because a stuck thread may go on. That is left to the program that asks
+//! the liveness probe or runs the watchdog.
+
+use std::time::Duration;
+
+use quorate_core::health::threads::{Loss, ROUND, Stuck, Watch};
+use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_raft::Trouble;
+use tokio::time::{sleep, timeout};
+
+use super::fatal::{Fate, exit, fatal, with_vitals};
+use super::vitals::{SUPERVISOR, Vitals, progress};
+use super::{kernel, tasks};
+
+/// How long a stuck node tries to stop in order.
+const STOP_TIME: Duration = Duration::from_secs(5);
+
+/// Starts the supervisor. Call it on the node's first thread, once the actors have started.
+pub fn start() {
+    tasks::spawn_thread(SUPERVISOR, || {
+        let fate = Fate::current();
+        let mut watch = Watch::default();
+        loop {
+            fate.vitals().publish(watch.round(&fate.vitals().take_signs(), kernel::samples));
+            if !tasks::pause(ROUND) {
+                return;
+            }
+        }
+    });
+    tasks::spawn(log_verdicts());
+}
+
+/// The logger has locks, so the supervisor leaves this to the node's first thread.
+async fn log_verdicts() {
+    let _supervised = Fate::current().vitals().add_current("main");
+    let mut logged = None;
+    loop {
+        sleep(ROUND).await;
+        progress();
+        let cause = stuck().map(|stuck| stuck.cause());
+        match &cause {
+            _ if cause == logged => {}
+            Some(cause) => log::warn!("supervisor: this node {cause}"),
+            None => log::info!("supervisor: all threads make progress again"),
+        }
+        logged = cause;
+    }
+}
+
+/// The stuck threads of the calling thread's node. With any, the node is not ready.
+#[must_use]
+pub fn stuck() -> Option<Stuck> {
+    with_vitals(|vitals| vitals.verdict(vitals.clock.now())).flatten()
+}
+
+/// Why the node fails its liveness probes.
+#[must_use]
+pub fn not_alive() -> Option<String> {
+    stuck().filter(|stuck| stuck.needs_restart).map(|stuck| stuck.reason())
+}
+
+/// How poor a leader its stuck threads make the node.
+pub(crate) fn trouble() -> Trouble {
+    stuck().map_or(Trouble::None, |stuck| stuck.trouble())
+}
+
+/// Whether the supervisor has found a stuck thread. It is cheap enough for each request.
+pub(super) fn is_any_stuck() -> bool {
+    with_vitals(Vitals::is_any_stuck) == Some(true)
+}
+
+/// The error that sends a client to another node, if a write or a linearizable read would wait
+/// for a stuck thread.
+#[must_use]
+pub fn refusal() -> Option<Failure> {
+    let stuck = is_any_stuck().then(stuck)?.filter(|it| it.loss == Loss::AllRequests)?;
+    let text = format!("this node has {stuck}: nothing was done, use another node");
+    Some(Failure::new(ErrorCode::NoLeader, text))
+}
+
+/// Runs the node's orderly stop. Halts a stuck node, whose threads would be awaited for ever.
+pub async fn bound_stop(stop: impl Future<Output = ()>) {
+    let mut stop = std::pin::pin!(stop);
+    loop {
+        let has_stopped = timeout(STOP_TIME, &mut stop).await.is_ok();
+        if let Some(stuck) = stuck() {
+            fatal(exit::INTERNAL, format_args!("this node stops without waiting for {stuck}"));
+        }
+        if has_stopped {
+            return;
+        }
+    }
+}
