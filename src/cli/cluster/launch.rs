@@ -118,10 +118,9 @@ async fn watch(id: u64, mut child: Child) -> (u64, Option<i32>) {
 async fn prefix(id: u64, lines: impl AsyncRead + Unpin) {
     // Keep reading even after invalid UTF-8, or the node could not log anything more.
     let mut lines = BufReader::new(lines).split(b'\n');
-    let mut stderr = Lines::default();
     while let Ok(Some(line)) = lines.next_segment().await {
         let line = format!("n{id} | {}\n", String::from_utf8_lossy(&line));
-        let _ = stderr.write_all(line.as_bytes());
+        let _ = Lines.write_all(line.as_bytes());
     }
 }
 

@@ -15,7 +15,7 @@ struct ClientLog {
 
 pub(crate) fn start(common: &Common) {
     let level = if common.verbose { "debug" } else { "error" };
-    let lines = env_logger::Target::Pipe(Box::new(say::Lines::default()));
+    let lines = env_logger::Target::Pipe(Box::new(say::Lines));
     let mut builder = env_logger::Builder::new();
     let rest = builder.parse_filters(level).target(lines).write_style(say::style()).build();
     log::set_max_level(rest.filter().max(Level::Warn.to_level_filter()));

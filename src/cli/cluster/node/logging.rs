@@ -1,29 +1,44 @@
 //! A node's logger, whose settings can change while the node runs.
+//!
+//! A logger of `env_logger` holds a lock while it writes. So the threads share only the filter, and
+//! each writes through a logger of its own.
 
 use std::io::{self, Write};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
 use env_logger::fmt::Formatter;
 use env_logger::{Logger, Target};
-use log::{Log, Metadata, Record};
+use log::{LevelFilter, Log, Metadata, Record};
 use quorate_net::secrets::redact;
+use quorate_sync::Published;
 use serde_json::json;
 
 use crate::cli::shared::private;
 use crate::cli::shared::say::{self, Lines};
 use crate::config::Config;
 
+thread_local! {
+    static TEXT: Logger = writer(false);
+    static JSON: Logger = writer(true);
+}
+
 /// A handle to the logger of this process.
 #[derive(Clone)]
-pub(in crate::cli::cluster) struct NodeLog(Arc<RwLock<Logger>>);
+pub(in crate::cli::cluster) struct NodeLog(Arc<Published<Settings>>);
+
+struct Settings {
+    /// Decides what is logged. It never writes.
+    filter: Logger,
+    is_json: bool,
+}
 
 impl NodeLog {
     /// Installs the logger. Call it once.
     pub(in crate::cli::cluster) fn install(config: &Config, verbose: bool) -> Self {
         private::restrict_log();
-        let logger = build(config, verbose);
-        log::set_max_level(logger.filter());
-        let handle = Self(Arc::new(RwLock::new(logger)));
+        let settings = settings(config, verbose);
+        log::set_max_level(settings.filter.filter());
+        let handle = Self(Arc::new(Published::new(settings)));
         log::set_boxed_logger(Box::new(handle.clone())).expect("a node has no other logger");
         if chosen_filters().is_none() {
             super::libraries::log_only_warnings();
@@ -33,28 +48,29 @@ impl NodeLog {
 
     /// Applies new settings.
     pub(super) fn configure(&self, config: &Config, verbose: bool) {
-        let logger = build(config, verbose);
-        log::set_max_level(logger.filter());
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = logger;
-    }
-
-    fn current(&self) -> RwLockReadGuard<'_, Logger> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        let settings = settings(config, verbose);
+        log::set_max_level(settings.filter.filter());
+        self.0.set(settings);
     }
 }
 
 impl Log for NodeLog {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        self.current().enabled(metadata)
+        self.0.get().filter.enabled(metadata)
     }
 
     fn log(&self, record: &Record<'_>) {
-        self.current().log(record);
+        let settings = self.0.get();
+        if settings.filter.matches(record) {
+            let own = if settings.is_json { &JSON } else { &TEXT };
+            // A thread may still log after its locals are destroyed.
+            if own.try_with(|writer| writer.log(record)).is_err() {
+                writer(settings.is_json).log(record);
+            }
+        }
     }
 
-    fn flush(&self) {
-        self.current().flush();
-    }
+    fn flush(&self) {}
 }
 
 /// Many containers pass an unset variable as an empty string.
@@ -62,16 +78,21 @@ fn chosen_filters() -> Option<String> {
     std::env::var("RUST_LOG").ok().filter(|filters| !filters.trim().is_empty())
 }
 
-fn build(config: &Config, verbose: bool) -> Logger {
+fn settings(config: &Config, verbose: bool) -> Settings {
     let level = if verbose { "debug" } else { config.log.level.as_str() };
     let quiet = "actix_server=warn,actix_web=warn,actix_http=warn,tungstenite=warn";
     let env = chosen_filters().unwrap_or_else(|| format!("{quiet},{level}"));
     let mut builder = env_logger::Builder::new();
     // h2 logs every frame, and headers carry tokens.
     builder.parse_filters("h2=warn,tracing::span=warn");
-    builder.parse_filters(&env).format_timestamp_millis().format_target(false);
-    builder.target(Target::Pipe(Box::new(Lines::default()))).write_style(say::style());
-    if config.log.format == "json" {
+    Settings { filter: builder.parse_filters(&env).build(), is_json: config.log.format == "json" }
+}
+
+fn writer(is_json: bool) -> Logger {
+    let mut builder = env_logger::Builder::new();
+    builder.filter_level(LevelFilter::Trace).format_timestamp_millis().format_target(false);
+    builder.target(Target::Pipe(Box::new(Lines))).write_style(say::style());
+    if is_json {
         builder.format(write_json);
     }
     builder.build()
