@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_protocol::types::Moment;
+use quorate_sync::Mutex;
 
 use crate::runtime::logging::Repeated;
 use crate::sockets::tls::complain;
@@ -20,7 +21,7 @@ const KNOWN: usize = 1_000;
 #[derive(Clone, Debug, Default)]
 pub struct Strangers {
     lately: Arc<Mutex<BTreeMap<Option<IpAddr>, Lately>>>,
-    said: Arc<Mutex<Repeated>>,
+    said: Arc<Repeated>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +33,7 @@ struct Lately {
 impl Strangers {
     /// Counts a wrong token.
     pub fn failed(&self, from: Option<IpAddr>, now: Moment) {
-        let mut all = self.lately.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.lately.lock();
         if all.len() >= KNOWN {
             all.retain(|_, lately| now.since(lately.since) < SPAN);
         }
@@ -41,7 +42,9 @@ impl Strangers {
             *lately = Lately { since: now, count: 0 };
         }
         lately.count += 1;
-        if lately.count == 1 {
+        let is_first = lately.count == 1;
+        drop(all);
+        if is_first {
             let from = from.map_or("?".to_owned(), |from| from.to_string());
             complain(
                 &self.said,
@@ -62,7 +65,7 @@ impl Strangers {
     /// How long the address must wait: until the end of the second in which it sent too many wrong
     /// tokens.
     fn pause(&self, from: Option<IpAddr>, now: Moment) -> Option<Duration> {
-        let all = self.lately.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.lately.lock();
         let lately = all.get(&from).filter(|lately| lately.count >= MOST)?;
         SPAN.checked_sub(now.since(lately.since)).filter(|rest| !rest.is_zero())
     }

@@ -4,11 +4,14 @@
 
 mod accounts;
 mod queue;
+mod shares;
 #[cfg(test)]
 mod tests;
 
 pub use accounts::Owner;
 pub use queue::{Budget, Turn};
+pub use shares::Share;
+use shares::Shares;
 
 use std::sync::atomic::AtomicUsize;
 
@@ -50,7 +53,7 @@ pub struct Budgets {
     /// The bytes of large responses of etcd's API, until they are sent.
     pub responses: Budget,
     /// The bytes of events that are encoded once for many streams. Nobody waits for it.
-    shared_events: Budget,
+    shared_events: Shares,
     /// The bytes of replies that wait for websockets.
     pub(crate) unsent_replies: AtomicUsize,
 }
@@ -81,15 +84,14 @@ impl Budgets {
             readers: of(LARGE_READS, "limits.http_requests"),
             long_writes: of(4 * LONG_WRITE_KEYS, "limits.http_requests"),
             responses: of(bytes, "limits.arriving_bytes"),
-            // This budget has a single owner, which can take only half of it.
-            shared_events: of(bytes / 2, "limits.arriving_bytes"),
+            shared_events: Shares::of(bytes / 4),
             unsent_replies: AtomicUsize::new(0),
         }
     }
 
-    /// A turn to keep this many bytes of encoded events for several streams, if there is room.
+    /// The right to keep this many bytes of encoded events for several streams, if there is room.
     #[must_use]
-    pub fn share_events(&self, bytes: usize) -> Option<Turn> {
-        self.shared_events.take_whole(Owner { token: 0, connection: 0 }, bytes)
+    pub fn share_events(&self, bytes: usize) -> Option<Share> {
+        self.shared_events.take(bytes)
     }
 }

@@ -1,9 +1,10 @@
 //! A semaphore that no single client can use up.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_protocol::wire::client::{ErrorCode, Failure};
+use quorate_sync::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 use super::accounts::{Accounts, Owner};
@@ -21,7 +22,7 @@ struct Inner {
     /// The key of config.toml that a refusal names.
     setting: &'static str,
     accounts: Mutex<Accounts<Turn>>,
-    refusals: Mutex<Repeated>,
+    refusals: Repeated,
 }
 
 /// A part of a budget, which is held until this value is dropped.
@@ -52,7 +53,7 @@ impl Budget {
             most_waiting,
             setting,
             accounts,
-            refusals: Mutex::default(),
+            refusals: Repeated::default(),
         }))
     }
 
@@ -78,11 +79,6 @@ impl Budget {
         let amount = self.counted(amount);
         let is_taken = self.accounts().take_now(owner, amount);
         is_taken.then(|| Turn { budget: self.clone(), owner, amount })
-    }
-
-    /// Like [`Self::take_now`], but never counts less than `amount`.
-    pub(super) fn take_whole(&self, owner: Owner, amount: usize) -> Option<Turn> {
-        (self.counted(amount) == amount).then(|| self.take_now(owner, amount))?
     }
 
     fn counted(&self, amount: usize) -> usize {
@@ -113,7 +109,7 @@ impl Budget {
     /// clients must get etcd's exact error text, which cannot name it.
     pub fn refusal(&self) -> Failure {
         let setting = self.0.setting;
-        if self.0.refusals.lock().unwrap_or_else(PoisonError::into_inner).is_due(setting) {
+        if self.0.refusals.is_due(setting) {
             log::warn!("client: a request was refused, because too many are waiting ({setting})");
         }
         self.overloaded()
@@ -128,7 +124,7 @@ impl Budget {
     }
 
     fn accounts(&self) -> MutexGuard<'_, Accounts<Turn>> {
-        self.0.accounts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.accounts.lock()
     }
 }
 

@@ -4,21 +4,22 @@
 //! for a sample, and when something about the client changes.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use quorate_core::gateway::Way;
 use quorate_protocol::types::Moment;
+use quorate_sync::{Mutex, MutexGuard};
 
 use super::activity::Activity;
 use super::report::Scope;
 use super::samples::Samples;
 use super::tally::{Counts, Identity, Owner, Slow, Tally};
-use super::{Register, lock, text};
+use super::{Register, text};
 
 /// Up to this many leases are kept without checking whether they have ended.
 const FEW_LEASES: usize = 32;
@@ -36,8 +37,7 @@ pub struct Meter {
     /// The numbers of the last sampled request, and of the next request to sample.
     sampled: AtomicU64,
     next_sample: AtomicU64,
-    /// The state machine's thread counts these.
-    pub(super) watches: AtomicUsize,
+    pub(crate) watches: WatchCount,
     /// These four fields are copies of values in the tally, so that the tally is locked only when
     /// one of them changes.
     slowest_us: AtomicU64,
@@ -65,7 +65,7 @@ impl Meter {
             waited_us: AtomicU64::new(0),
             sampled: AtomicU64::new(0),
             next_sample: AtomicU64::new(0),
-            watches: AtomicUsize::new(0),
+            watches: WatchCount::default(),
             slowest_us: AtomicU64::new(0),
             way: AtomicU8::new(u8::MAX),
             token: AtomicU64::new(u64::MAX),
@@ -170,11 +170,6 @@ impl Meter {
         self.tally().watched = Some(watch.kept());
     }
 
-    /// Counts the watches that have begun and ended.
-    pub(crate) fn change_watches(&self, change: isize) {
-        self.watches.store(self.watches.load(Relaxed).saturating_add_signed(change), Relaxed);
-    }
-
     /// Whether an operator has closed the connection. The socket must then fail.
     pub fn is_closed(&self) -> bool {
         self.is_closed.load(SeqCst)
@@ -249,7 +244,7 @@ impl Meter {
     }
 
     fn tally(&self) -> MutexGuard<'_, Tally> {
-        lock(&self.tally)
+        self.tally.lock()
     }
 }
 
@@ -261,6 +256,22 @@ impl Drop for Meter {
             self.register.connections.dec();
         }
         self.register.depart(self.from, tally);
+    }
+}
+
+/// How many watches a connection has. The state's thread counts them. It must not hold the whole
+/// meter, because dropping that takes a lock of a client thread.
+#[derive(Clone, Default)]
+pub(crate) struct WatchCount(Arc<AtomicUsize>);
+
+impl WatchCount {
+    /// Counts the watches that have begun and ended.
+    pub(crate) fn change(&self, change: isize) {
+        self.0.store(self.get().saturating_add_signed(change), Relaxed);
+    }
+
+    pub(super) fn get(&self) -> usize {
+        self.0.load(Relaxed)
     }
 }
 

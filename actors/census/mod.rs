@@ -15,12 +15,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use prometheus_client::metrics::gauge::Gauge;
 use quorate_protocol::types::Moment;
 use quorate_state::kv::ReadOp;
+use quorate_sync::{Mutex, Published};
 
 use crate::runtime::tasks;
 use crate::view::View;
@@ -41,6 +42,7 @@ mod text;
 
 pub(crate) use activity::Activity;
 pub use meter::Meter;
+pub(crate) use meter::WatchCount;
 pub use report::{
     Busy, ClientRow, Habit, Holder, Order, Question, Rates, Scope, SlowRow, Top, Who,
 };
@@ -64,7 +66,7 @@ const METERS_PER_TURN: usize = 64;
 #[derive(Clone)]
 pub struct Census {
     own: Arc<Register>,
-    all: Arc<Mutex<Vec<Arc<Register>>>>,
+    all: Arc<Published<Vec<Arc<Register>>>>,
 }
 
 /// The connections of one thread. Other threads lock it only to make a report.
@@ -92,7 +94,7 @@ impl Census {
     /// Starts the census of the calling thread, which serves clients.
     pub(crate) fn for_this_thread(&self) -> Self {
         let own = Register::new(&self.own.view, &self.own.connections);
-        lock(&self.all).push(Arc::clone(&own));
+        self.all.update(|all| all.push(Arc::clone(&own)));
         tasks::spawn(Arc::clone(&own).keep_time());
         Self { own, all: Arc::clone(&self.all) }
     }
@@ -101,27 +103,31 @@ impl Census {
     #[must_use]
     pub fn accept(&self, from: SocketAddr) -> Arc<Meter> {
         let meter = Arc::new(Meter::new(from, Arc::clone(&self.own)));
-        lock(&self.own.entries).open.insert(from, Arc::downgrade(&meter));
+        self.own.entries.lock().open.insert(from, Arc::downgrade(&meter));
         meter
     }
 
     /// The meter of this thread's connection from an address.
     #[must_use]
     pub fn meter(&self, from: Option<SocketAddr>) -> Option<Arc<Meter>> {
-        lock(&self.own.entries).open.get(&from?)?.upgrade()
+        self.own.entries.lock().open.get(&from?)?.upgrade()
     }
 
     /// Closes the connection from an address, on any thread. Returns whether such a connection
     /// exists in `scope`. The caller has checked the rights.
-    #[must_use]
-    pub fn close(&self, address: &str, scope: Scope) -> bool {
-        let meters = self.registers().into_iter().flat_map(|register| register.meters());
-        let mut named = meters.filter(|meter| meter.address() == address && meter.is_in(scope));
-        named.next().inspect(|meter| meter.close()).is_some()
+    pub async fn close(&self, address: String, scope: Scope) -> bool {
+        let registers = self.registers();
+        let close = move || {
+            let meters = registers.iter().flat_map(|register| register.meters());
+            let mut named = meters.filter(|meter| meter.address() == address && meter.is_in(scope));
+            named.next().inspect(|meter| meter.close()).is_some()
+        };
+        // The caller may be Raft's thread, which must not wait for the locks of client threads.
+        tasks::spawn_blocking(close).await.unwrap_or(false)
     }
 
     fn registers(&self) -> Vec<Arc<Register>> {
-        lock(&self.all).clone()
+        self.all.copy()
     }
 }
 
@@ -136,12 +142,12 @@ impl Register {
 
     /// The open connections. Dropping a meter locks `entries`, so never drop one under that lock.
     fn meters(&self) -> Vec<Arc<Meter>> {
-        lock(&self.entries).open.values().filter_map(Weak::upgrade).collect()
+        self.entries.lock().open.values().filter_map(Weak::upgrade).collect()
     }
 
     /// Takes over what a closed connection has counted.
     fn depart(&self, from: SocketAddr, tally: Tally) {
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         // A new connection may have the address already.
         if entries.open.get(&from).is_some_and(|meter| meter.strong_count() == 0) {
             entries.open.remove(&from);
@@ -171,7 +177,7 @@ impl Register {
 
     /// Begins a new period. Returns the slowest request of each group of closed connections.
     fn end_period_of_closed(&self) -> Vec<Slow> {
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         entries.began = [entries.began[1], self.view.clock.now()];
         let slow = entries.closed.values_mut().filter_map(Tally::end_period).collect();
         entries.closed.retain(|_, tally| !tally.is_idle());
@@ -182,7 +188,7 @@ impl Register {
         slow.sort_by_key(|it| std::cmp::Reverse(it.took));
         slow.truncate(SLOW_PER_PERIOD);
         let now = self.view.clock.now();
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         entries.slow.retain(|it| now.since(it.ended) < SLOW_TIME);
         entries.slow.extend(slow);
     }
@@ -190,8 +196,4 @@ impl Register {
     fn has_lease(&self, lease: u64) -> bool {
         self.view.state.read().read(&ReadOp::Lease(lease, false)).is_ok()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

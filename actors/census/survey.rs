@@ -1,7 +1,6 @@
 //! Makes a node's report from its meters, on a thread that serves no client.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_protocol::wire::client::{KeyRange, Range, Success};
@@ -14,7 +13,7 @@ use super::ranking::{rank, slowest};
 use super::report::{Busy, ClientRow, Habit, Holder, Question, Rates, Scope, SlowRow, Top, Who};
 use super::samples::Sample;
 use super::tally::{Identity, Slow, Tally};
-use super::{Census, lock, programs, text};
+use super::{Census, programs, text};
 use crate::runtime::tasks;
 
 /// The most keys and prefixes in a node's report. The cluster's report shows fewer of them.
@@ -79,13 +78,13 @@ impl Census {
         let mut all = Vec::new();
         for register in self.registers() {
             for meter in register.meters() {
-                let began = lock(&register.entries).began[0].max(meter.opened);
+                let began = register.entries.lock().began[0].max(meter.opened);
                 let tally = meter.read();
                 if tally.who.is_in(scope) {
                     let time = register.view.clock.now().since(began);
                     let mut found = self.found(meter.address(), tally, time);
                     found.row.rates.connections = 1;
-                    found.row.rates.watches = meter.watches.load(Ordering::Relaxed) as u64;
+                    found.row.rates.watches = meter.watches.get() as u64;
                     all.push(found);
                 }
             }
@@ -98,7 +97,7 @@ impl Census {
         let mut groups: BTreeMap<Identity, Tally> = BTreeMap::new();
         let mut time = Duration::ZERO;
         for register in self.registers() {
-            let entries = lock(&register.entries);
+            let entries = register.entries.lock();
             time = time.max(register.view.clock.now().since(entries.began[0]));
             for (who, tally) in entries.closed.iter().filter(|(who, _)| who.is_in(scope)) {
                 let group = groups.entry(who.clone()).or_insert_with(|| Tally::of(who.clone()));
@@ -168,7 +167,7 @@ impl Census {
     fn slowest(&self, clients: &[Found], scope: Scope) -> Vec<SlowRow> {
         let mut all: Vec<Slow> = clients.iter().filter_map(|it| it.tally.slowest.clone()).collect();
         for register in self.registers() {
-            all.extend(lock(&register.entries).slow.iter().cloned());
+            all.extend(register.entries.lock().slow.iter().cloned());
         }
         let now = self.own.view.clock.now();
         let rows = all.iter().filter(|slow| slow.who.is_in(scope)).map(|slow| SlowRow {

@@ -114,14 +114,14 @@ fn a_client_with_most_watches_comes_before_busier_ones_and_the_rest_is_counted()
 fn thousands_of_program_names_fill_a_bounded_table_and_all_are_counted() {
     // No task ends this census's periods, so it forgets nothing, however slow the machine is.
     let census = Census::new(&fixture::view(u64::MAX, 0), &Gauge::default());
-    lock(&census.all).push(Arc::clone(&census.own));
+    census.all.set(vec![Arc::clone(&census.own)]);
     for number in 0..3_000 {
         let meter = census.accept(SocketAddr::from(([127, 0, 0, 1], number)));
         meter.speaks(Way::Http);
         meter.rename(format!("job-{number}").as_bytes());
         meter.count(|| get("key".into()));
     }
-    assert!(lock(&census.own.entries).open.is_empty());
+    assert!(census.own.entries.lock().open.is_empty());
     let question = Question { scope: Scope::All, order: Order::Requests };
     let top = census.report(question, Page { entries: 1, bytes: 1 });
     assert_eq!(top.clients.len() + top.more_clients, GROUPS + 1);

@@ -1,10 +1,9 @@
 //! Tests of which checkpoints reach the disk, and in which order.
 
-use std::sync::Mutex;
-
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index, Payload, Position, Term};
 use quorate_state::kv::{Changes, StateMachine};
+use quorate_sync::Mutex;
 
 use super::*;
 use crate::view::fixture;
@@ -15,7 +14,7 @@ struct Recording(SavedPositions);
 
 impl CheckpointStore for Recording {
     fn save(&mut self, state: StateMachine, _: Option<Changes>) -> Result<(), StoreError> {
-        self.0.lock().unwrap().push(state.position());
+        self.0.lock().push(state.position());
         Ok(())
     }
 
@@ -107,7 +106,7 @@ async fn a_checkpoint_that_was_captured_before_a_snapshot_is_not_written_over_it
         actor.send(Save { state: state_at(index), changes, install }).await.unwrap();
     }
     let at = |index| Position { term: Term(1), index: Index(index) };
-    assert_eq!(*written.lock().unwrap(), [at(3), at(9), at(12)]);
+    assert_eq!(*written.lock(), [at(3), at(9), at(12)]);
     let (captured, saved, _) = observer.send(GetObserved).await.unwrap();
     assert_eq!((captured, saved), (vec![at(3), at(5), at(9), at(12)], 1), "all are answered");
 }

@@ -1,7 +1,7 @@
 //! The calls of `quorate backup`: the whole state, the committed log, and the reports of
 //! `backup follow`.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use quorate_core::health::{ArchiveReport, Archives};
 use quorate_core::log_feed::{Excerpt, FORMAT, Found, Head, Mark};
@@ -100,8 +100,7 @@ impl Client {
     /// every second.
     fn audit_now_and_then(&self, what: &str, result: &Result<(), Failure>) {
         let name = self.caller().map(|caller| caller.name().to_owned()).unwrap_or_default();
-        let mut named = self.gateway.log_readers.lock().unwrap_or_else(PoisonError::into_inner);
-        if named.is_due(&format!("{what} {name} {}", result.is_ok())) {
+        if self.gateway.log_readers.is_due(&format!("{what} {name} {}", result.is_ok())) {
             self.audit(what, result.as_ref().copied());
         }
     }

@@ -15,8 +15,8 @@
 
 #![expect(clippy::missing_errors_doc, reason = "each error is the failure that the client gets")]
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use actix::{Addr, AsyncContext, Context};
 use actix_ws::{AggregatedMessageStream, Session};
@@ -26,6 +26,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure, Limits, Status, Success
 use quorate_state::kv::{
     Command, DEFAULT_CLOCK_INTERVAL, ReadOp, StateMachine, session_lifetime_ms,
 };
+use quorate_sync::Published;
 use tokio::sync::Semaphore;
 
 use crate::access::strangers::Strangers;
@@ -90,10 +91,11 @@ pub struct Gateway {
     pub(crate) tunnel_load: Load,
     backups: Arc<Semaphore>,
     /// The callers that the audit log has lately named as readers of the log.
-    log_readers: Arc<Mutex<Repeated>>,
+    log_readers: Arc<Repeated>,
     last_number: Arc<AtomicU64>,
     own: ThreadActors,
-    all: Arc<Mutex<Vec<ThreadActors>>>,
+    last_thread: Arc<AtomicUsize>,
+    all: Arc<Published<Vec<ThreadActors>>>,
 }
 
 /// The actors that each thread with a gateway has.
@@ -135,7 +137,8 @@ impl Gateway {
             backups: Arc::new(Semaphore::new(BACKUPS)),
             log_readers: Arc::default(),
             last_number: Arc::default(),
-            all: Arc::new(Mutex::new(vec![own.clone()])),
+            last_thread: Arc::default(),
+            all: Arc::new(Published::new(vec![own.clone()])),
             own,
             metrics,
             settings,
@@ -146,15 +149,15 @@ impl Gateway {
 
     /// Creates another gateway of this node, for the calling thread.
     pub(crate) fn for_this_thread(&self, dialler: &Dialler) -> Self {
-        let mut all = self.threads();
-        let own = ThreadActors::start(all.len(), &self.local, dialler);
-        all.push(own.clone());
+        let number = self.last_thread.fetch_add(1, Ordering::Relaxed) + 1;
+        let own = ThreadActors::start(number, &self.local, dialler);
+        self.all.update(|all| all.push(own.clone()));
         Self { own, census: self.census.for_this_thread(), ..self.clone() }
     }
 
     /// The actors of all the node's gateways.
-    pub(crate) fn threads(&self) -> MutexGuard<'_, Vec<ThreadActors>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn threads(&self) -> Vec<ThreadActors> {
+        self.all.copy()
     }
 
     /// A new number for a socket or a stream, unique on this node.
@@ -221,7 +224,11 @@ impl Gateway {
     /// The sessions, leases and watches for the web UI. Each list is cut to its first items.
     pub async fn holdings(&self) -> Result<Holdings, Failure> {
         self.revision().await?;
-        self.local.state_machine.send(ListHoldings).await.map_err(|_| leaving())
+        let mut held = self.local.state_machine.send(ListHoldings).await.map_err(|_| leaving())?;
+        for (connection, meter) in &held.meters {
+            held.owners.extend(meter.upgrade().map(|meter| (*connection, meter.describe())));
+        }
+        Ok(held)
     }
 
     /// Executes the requests that another member forwards. Returns why its connection ended.

@@ -6,7 +6,7 @@ use quorate_protocol::wire::client::{Failure, Op, Watch, WatchOp};
 use quorate_state::watch::StreamOp;
 
 use super::{Client, Gateway};
-use crate::census::Activity;
+use crate::census::{Activity, Meter};
 use crate::messages::{Attention, Inbox, Listener, WatchEnd, Watching};
 
 /// The watches of one websocket or stream. They end when it is dropped.
@@ -17,6 +17,7 @@ pub struct Watches {
     gateway: Arc<Gateway>,
     connection: u64,
     listener: Arc<Listener>,
+    meter: Option<Arc<Meter>>,
     /// The number and size of the sent events that still count as queued.
     events: usize,
     bytes: usize,
@@ -31,8 +32,15 @@ impl Client {
         let thread = Arc::clone(&gateway.own.thread);
         let meter = self.meter().cloned();
         self.count_no_more();
-        let listener = Arc::new(Listener { thread, socket: self.socket, meter, inbox });
-        Watches { gateway, connection, listener, events: 0, bytes: 0, end: WatchEnd::Closed }
+        let count = meter.as_ref().map(|meter| meter.watches.clone());
+        let listener = Arc::new(Listener {
+            thread,
+            socket: self.socket,
+            meter: meter.as_ref().map(Arc::downgrade).unwrap_or_default(),
+            count,
+            inbox,
+        });
+        Watches { gateway, connection, listener, meter, events: 0, bytes: 0, end: WatchEnd::Closed }
     }
 
     /// Checks that the caller has the right to a new watch.
@@ -69,7 +77,7 @@ impl Watches {
 
     /// Counts the request that begins this watch, or one that ends a watch.
     fn count(&self, watch: Option<&Watch>) {
-        let Some(meter) = &self.listener.meter else { return };
+        let Some(meter) = &self.meter else { return };
         let activity = watch.map(|watch| Activity::of_watch(&watch.keys));
         activity.iter().for_each(|activity| meter.asks_for_watch(activity));
         meter.count(|| activity.unwrap_or_else(|| Activity::named("unwatch")));

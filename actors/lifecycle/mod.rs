@@ -102,7 +102,7 @@ impl Actors {
         self.gateway.view.departure.stop();
         // Raft must still run: these calls need to find the leader, and to see their writes applied.
         let Gateway { tunnel, local, .. } = &*self.gateway;
-        let threads = self.gateway.threads().clone();
+        let threads = self.gateway.threads();
         let forwarders = threads.iter().map(|thread| thread.forward.clone().recipient());
         let waiting: Vec<_> = forwarders.chain([tunnel.clone().recipient()]).collect();
         // They may have to wait for an election.

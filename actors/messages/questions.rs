@@ -1,6 +1,7 @@
 //! The questions that a node answers from its state.
 
 use std::collections::BTreeMap;
+use std::sync::Weak;
 
 use actix::Message;
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use quorate_protocol::wire::client::{Failure, Lease};
 use quorate_state::kv::{Holder, ReadOp, StateMachine};
 
 use super::reply::Reply;
+use crate::census::Meter;
 
 /// For each watch, its connection's number and a description of its keys.
 pub type Watches = Vec<(u64, String)>;
@@ -30,6 +32,8 @@ pub struct Holdings {
     pub watches: Watches,
     /// The client behind each connection that has one of these watches.
     pub owners: BTreeMap<u64, String>,
+    /// The gateway fills `owners` from these, because that takes the locks of client threads.
+    pub(crate) meters: BTreeMap<u64, Weak<Meter>>,
 }
 
 impl Holdings {
@@ -43,6 +47,7 @@ impl Holdings {
             leases: state.held(Self::MOST),
             watches: watches(Self::MOST),
             owners: BTreeMap::new(),
+            meters: BTreeMap::new(),
         }
     }
 }

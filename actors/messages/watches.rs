@@ -1,6 +1,6 @@
 //! Messages about watches.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use actix::{Message, Recipient};
 use quorate_protocol::wire::client::WatchOp;
@@ -9,7 +9,7 @@ use quorate_state::watch::{Notice, StreamOp};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::reply::ClientThread;
-use crate::census::Meter;
+use crate::census::{Meter, WatchCount};
 
 /// A message from a connection about its watches.
 #[derive(Message)]
@@ -43,7 +43,9 @@ pub(crate) struct Listener {
     pub(crate) thread: Arc<ClientThread>,
     /// The socket's number. All streams of a gRPC connection have the same number.
     pub(crate) socket: u64,
-    pub(crate) meter: Option<Arc<Meter>>,
+    /// Only a client thread may upgrade it; see [`WatchCount`].
+    pub(crate) meter: Weak<Meter>,
+    pub(crate) count: Option<WatchCount>,
     pub(crate) inbox: Inbox,
 }
 

@@ -18,13 +18,14 @@ use std::cell::OnceCell;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use actix_rt::{Arbiter, ArbiterHandle};
 use actix_web::dev::ServerHandle;
 use quorate_protocol::store::StoreError;
+use quorate_sync::Published;
 
 use super::threads::{Threads, name_thread};
 use super::vitals::Vitals;
@@ -67,11 +68,11 @@ struct Inner {
     has_halted: AtomicBool,
     report: Box<dyn Fn(Halted) + Send + Sync>,
     reported: OnceLock<()>,
-    serving: Mutex<Serving>,
+    serving: Published<Serving>,
     threads: Threads,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Serving {
     servers: Vec<ServerHandle>,
     /// The threads that serve connections.
@@ -88,7 +89,7 @@ impl Fate {
             has_halted: AtomicBool::new(false),
             report: Box::new(report),
             reported: OnceLock::new(),
-            serving: Mutex::default(),
+            serving: Published::default(),
             threads: Threads::default(),
         }));
         fate.adopt_thread();
@@ -114,22 +115,19 @@ impl Fate {
     pub fn adopt_worker(&self, name: &str) {
         self.adopt_thread();
         name_thread(name);
-        self.serving().workers.push((thread::current().id(), Arbiter::current()));
+        let worker = (thread::current().id(), Arbiter::current());
+        self.0.serving.update(|serving| serving.workers.push(worker.clone()));
         self.0.threads.add_current();
     }
 
     /// Adds a server whose listener closes if the node halts.
-    pub fn close_on_halt(&self, server: ServerHandle) {
-        self.serving().servers.push(server);
+    pub fn close_on_halt(&self, server: &ServerHandle) {
+        self.0.serving.update(|serving| serving.servers.push(server.clone()));
     }
 
     /// Drops the connections and the actors of the web servers' workers.
     pub fn stop_workers(&self) {
-        self.serving().workers.iter().for_each(|(_, worker)| _ = worker.stop());
-    }
-
-    fn serving(&self) -> MutexGuard<'_, Serving> {
-        self.0.serving.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.serving.get().workers.iter().for_each(|(_, worker)| _ = worker.stop());
     }
 
     pub(crate) fn threads(&self) -> &Threads {
@@ -167,7 +165,7 @@ impl Fate {
         // the owner.
         drop(catch_unwind(|| log::error!("{}", halted.why)));
         self.await_silent_workers();
-        for server in &self.serving().servers {
+        for server in &self.0.serving.get().servers {
             // The command is sent at once; the future only waits for it to be carried out.
             drop(server.stop(false));
         }
@@ -179,7 +177,7 @@ impl Fate {
     fn await_silent_workers(&self) {
         let (running, silent) = mpsc::channel::<()>();
         let own = thread::current().id();
-        for (_, worker) in self.serving().workers.iter().filter(|(id, _)| *id != own) {
+        for (_, worker) in self.0.serving.get().workers.iter().filter(|(id, _)| *id != own) {
             let running = running.clone();
             worker.spawn_fn(move || drop(running));
         }

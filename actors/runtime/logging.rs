@@ -5,30 +5,40 @@ use std::time::{Duration, Instant};
 
 use quorate_protocol::types::{Entry, Payload};
 use quorate_state::kv::Command;
+use quorate_sync::Published;
 
 /// The same line is logged again only after this time.
 const EVERY: Duration = Duration::from_secs(60);
 /// The most distinct lines that are logged within `EVERY`. This bounds the log and the memory.
 const MOST: usize = 100;
 
-/// The lines logged in the last minute.
+/// The lines logged in the last minute. Threads share it without a lock.
 #[derive(Debug, Default)]
-pub struct Repeated(BTreeMap<String, Instant>);
+pub struct Repeated(Published<BTreeMap<String, Instant>>);
 
 impl Repeated {
     /// Whether to log a line now; if so, it counts as logged. The line must not contain details
     /// that change with each attempt, such as a client's port.
-    pub fn is_due(&mut self, sentence: &str) -> bool {
+    pub fn is_due(&self, sentence: &str) -> bool {
         self.is_due_at(Instant::now(), sentence)
     }
 
-    fn is_due_at(&mut self, now: Instant, sentence: &str) -> bool {
-        self.0.retain(|_, logged| now.duration_since(*logged) < EVERY);
-        let is_due = self.0.len() < MOST && !self.0.contains_key(sentence);
-        if is_due {
-            self.0.insert(sentence.to_owned(), now);
-        }
-        is_due
+    fn is_due_at(&self, now: Instant, sentence: &str) -> bool {
+        let is_recent = |logged: &Instant| now.duration_since(*logged) < EVERY;
+        let allows = |lines: &BTreeMap<String, Instant>| {
+            !lines.get(sentence).is_some_and(is_recent)
+                && lines.values().filter(|logged| is_recent(logged)).count() < MOST
+        };
+        // Only a line that is due pays for a copy of the table.
+        allows(&self.0.get())
+            && self.0.update(|lines| {
+                let is_due = allows(lines);
+                if is_due {
+                    lines.retain(|_, logged| is_recent(logged));
+                    lines.insert(sentence.to_owned(), now);
+                }
+                is_due
+            })
     }
 }
 
@@ -54,7 +64,8 @@ mod tests {
 
     #[test]
     fn sentences_that_take_turns_are_each_logged_once_a_minute() {
-        let mut said = Repeated::default();
+        let said = Repeated::default();
+        quorate_sync::forbid_locks();
         let start = Instant::now();
         for now in [start, start + EVERY] {
             let due = ["a", "a", "b", "a", "b"].map(|sentence| said.is_due_at(now, sentence));
@@ -64,7 +75,7 @@ mod tests {
 
     #[test]
     fn different_sentences_are_bounded_too() {
-        let mut said = Repeated::default();
+        let said = Repeated::default();
         let now = Instant::now();
         let due = (0..3 * MOST).filter(|number| said.is_due_at(now, &number.to_string()));
         assert_eq!(due.count(), MOST);

@@ -2,10 +2,11 @@
 
 use std::cell::OnceCell;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError, mpsc};
+use std::sync::mpsc;
 use std::thread::JoinHandle;
 
 use actix_rt::Arbiter;
+use quorate_sync::Mutex;
 
 thread_local! {
     /// Dropped when its thread ends.
@@ -13,10 +14,11 @@ thread_local! {
 }
 
 /// The threads of one node.
-#[derive(Default)]
 pub(crate) struct Threads {
     are_ending: AtomicBool,
-    all: Mutex<Vec<Thread>>,
+    /// A channel, because Raft's thread starts other threads and may take no lock.
+    added: mpsc::Sender<Thread>,
+    all: Mutex<mpsc::Receiver<Thread>>,
 }
 
 pub(super) enum Thread {
@@ -24,6 +26,13 @@ pub(super) enum Thread {
     Arbiter(Arbiter),
     /// A thread that a library started, so there is no handle to join.
     Adopted(mpsc::Receiver<()>),
+}
+
+impl Default for Threads {
+    fn default() -> Self {
+        let (added, all) = mpsc::channel();
+        Self { are_ending: AtomicBool::new(false), added, all: Mutex::new(all) }
+    }
 }
 
 impl Threads {
@@ -39,14 +48,14 @@ impl Threads {
     }
 
     pub(super) fn add(&self, thread: Thread) {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner).push(thread);
+        drop(self.added.send(thread));
     }
 
     /// Ends the threads in the order in which they were started, so that each outlives the threads
     /// that send to it.
     pub(super) fn join(&self) {
         self.are_ending.store(true, Ordering::Release);
-        let all = std::mem::take(&mut *self.all.lock().unwrap_or_else(PoisonError::into_inner));
+        let all: Vec<Thread> = self.all.lock().try_iter().collect();
         for thread in all {
             match thread {
                 Thread::Plain(handle) => {

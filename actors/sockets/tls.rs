@@ -1,6 +1,6 @@
 //! A node's TLS settings, and when its certificates expire.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use prometheus_client::collector::Collector;
@@ -121,8 +121,7 @@ impl Collector for Ends {
 }
 
 /// Logs a warning about refused connections, at most once a minute.
-pub fn complain(said: &std::sync::Mutex<Repeated>, sentence: &str) {
-    let mut said = said.lock().unwrap_or_else(PoisonError::into_inner);
+pub fn complain(said: &Repeated, sentence: &str) {
     if said.is_due(sentence) {
         log::warn!("{sentence}");
     }

@@ -11,7 +11,7 @@ use quorate_state::kv::StateMachine;
 use quorate_state::watch::{Notice, Notices, Publisher, StreamOp};
 
 use super::StateMachineActor;
-use crate::census::Meter;
+use crate::census::WatchCount;
 use crate::messages::{
     Attention, CatchUp, Holdings, ListHoldings, Listener, Loaded, Noticed, Notify, SendProgress,
     WatchEnd, Watching,
@@ -81,8 +81,10 @@ impl Watchers {
                 self.publisher.request(connection, id, &op, now, &mut self.view.state.write())
             }
         };
-        if let Some(meter) = departed.as_ref().or(self.listeners.get(&connection)).and_then(meter) {
-            meter.change_watches(self.publisher.count().cast_signed() - before.cast_signed());
+        if let Some(count) =
+            departed.as_ref().or(self.listeners.get(&connection)).and_then(watch_count)
+        {
+            count.change(self.publisher.count().cast_signed() - before.cast_signed());
         }
         self.ended(connection, before.saturating_sub(self.publisher.count()), why);
         self.send(notices);
@@ -122,15 +124,15 @@ impl Watchers {
             }
         }
         if ends > 0 {
-            let meter = self.listeners.get(&connection).and_then(meter);
-            meter.inspect(|meter| meter.change_watches(-ends.cast_signed()));
+            let count = self.listeners.get(&connection).and_then(watch_count);
+            count.inspect(|count| count.change(-ends.cast_signed()));
             self.ended(connection, ends, WatchEnd::Compacted);
         }
     }
 }
 
-fn meter(listener: &Arc<Listener>) -> Option<&Meter> {
-    listener.meter.as_deref()
+fn watch_count(listener: &Arc<Listener>) -> Option<&WatchCount> {
+    listener.count.as_ref()
 }
 
 impl StateMachineActor {
@@ -247,8 +249,8 @@ impl Handler<ListHoldings> for StateMachineActor {
         let watches = |most| self.watchers.publisher.listed(most);
         let mut held = Holdings::of(&self.view.state.read(), watches);
         for (connection, _) in &held.watches {
-            let meter = self.watchers.listeners.get(connection).and_then(meter);
-            held.owners.extend(meter.map(|meter| (*connection, meter.describe())));
+            let listener = self.watchers.listeners.get(connection);
+            held.meters.extend(listener.map(|listener| (*connection, listener.meter.clone())));
         }
         MessageResult(held)
     }

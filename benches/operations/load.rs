@@ -1,12 +1,13 @@
 //! Background writers that run until stopped, and their statistics.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_client::Client;
 use quorate_protocol::wire::client::{Op, Put};
+use quorate_sync::Mutex;
 use tokio::task::JoinHandle;
 
 /// The shape of a load: clients, outstanding writes, and working set.
@@ -62,7 +63,7 @@ impl Writers {
                 let started = Instant::now();
                 match client.call(put, None).await {
                     Ok(_) => drop(done.fetch_add(1, Ordering::Relaxed)),
-                    Err(error) => failed.lock().expect("not poisoned").push(error.to_string()),
+                    Err(error) => failed.lock().push(error.to_string()),
                 }
                 note(&slowest, started.elapsed());
                 if !shape.pause.is_zero() {
@@ -78,7 +79,7 @@ impl Writers {
 
     /// The slowest write that ended since this was last called.
     pub(crate) fn slowest(&self) -> Duration {
-        std::mem::take(&mut *self.slowest.lock().expect("not poisoned"))
+        std::mem::take(&mut *self.slowest.lock())
     }
 
     /// Measures writes per second over `time`.
@@ -111,7 +112,7 @@ impl Writers {
         for writer in self.running {
             writer.await.expect("a writer ends by itself");
         }
-        std::mem::take(&mut *self.failed.lock().expect("not poisoned"))
+        std::mem::take(&mut *self.failed.lock())
     }
 }
 
@@ -144,7 +145,7 @@ fn processor() -> (u64, u64) {
 }
 
 fn note(slowest: &Mutex<Duration>, took: Duration) {
-    let mut slowest = slowest.lock().expect("not poisoned");
+    let mut slowest = slowest.lock();
     *slowest = took.max(*slowest);
 }
 

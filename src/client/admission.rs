@@ -1,7 +1,7 @@
 //! Makes the requests that [`Home`] needs to decide whether a node belongs to the client's cluster
 //! and store.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -10,6 +10,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_net::tls::Security;
 use quorate_protocol::client::{Dial, Home, Verdict};
 use quorate_protocol::wire::client::{Hello, Introduction, Op, encode_request};
+use quorate_sync::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::socket::{Event, Socket};
@@ -31,7 +32,7 @@ impl Admission {
     }
 
     fn home(&self) -> MutexGuard<'_, Home> {
-        self.home.lock().unwrap_or_else(PoisonError::into_inner)
+        self.home.lock()
     }
 
     /// See [`Home::thin_out`].

@@ -2,7 +2,7 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "a played node treats most alike")]
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -11,6 +11,7 @@ use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
     Decoded, Failure, OpResult, Request, Requests, Welcome, encode_reply, encode_result,
 };
+use quorate_sync::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::accept_async;
 use tokio_tungstenite::tungstenite::Message;
@@ -49,7 +50,7 @@ impl Node {
     }
 
     fn requests(&self) -> Vec<Request> {
-        self.messages.lock().expect("no panic").concat()
+        self.messages.lock().concat()
     }
 
     fn writes(&self) -> Vec<u64> {
@@ -73,7 +74,7 @@ async fn serve(
                 Decoded::Refused { failure, .. } => panic!("{failure}"),
             })
             .collect();
-        log.lock().expect("no panic").push(requests.clone());
+        log.lock().push(requests.clone());
         let mut out = BytesMut::new();
         for request in requests {
             let reaction = match &request.op {
@@ -150,7 +151,7 @@ async fn calls_submitted_together_are_sent_in_one_message() {
         let expected = Success::Put { revision: id + 1, index: id, previous: None };
         assert_eq!(pending.await, Ok(expected));
     }
-    let messages = node.messages.lock().expect("no panic");
+    let messages = node.messages.lock();
     assert_eq!(messages.last().map(Vec::len), Some(100), "one message, answered by one");
 }
 

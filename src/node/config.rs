@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use quorate_config::{Warning, this_machine};
 use quorate_protocol::types::NodeId;
 use quorate_server::run::Listeners;
+use quorate_sync::Mutex;
 use tempfile::TempDir;
 
 use crate::Error;
@@ -185,7 +186,7 @@ impl Config {
                 (Text { name, toml, folder, file: None }, Some(listeners), Layout::Alone)
             }
             Source::Reserved(text, listeners) => {
-                let listeners = listeners.lock().unwrap_or_else(PoisonError::into_inner).take();
+                let listeners = listeners.lock().take();
                 (text.clone(), listeners, Layout::TemporaryCluster)
             }
         };

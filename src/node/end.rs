@@ -2,11 +2,12 @@
 //!
 //! A failed node reports its reason at once, but is gone only when it has closed its files.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use quorate_actors::runtime::fatal::{Fate, attempt};
+use quorate_sync::{Mutex, Published};
 use tokio::sync::watch;
 
 use crate::life::{self, Owner};
@@ -23,7 +24,8 @@ pub(crate) struct End {
     stage: watch::Sender<Stage>,
     /// The thread, until it is joined.
     thread: Mutex<Option<JoinHandle<()>>>,
-    changed: Condvar,
+    /// Wakes the callers of [`Self::block`]. It has no lock, because Raft's thread may report a failure.
+    blocked: Published<Vec<mpsc::Sender<()>>>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,12 +56,8 @@ impl End {
         let thread = thread.map_err(|error| {
             Error::new(ErrorKind::Internal, "server", format!("cannot start a thread: {error}"))
         })?;
-        *end.thread() = Some(thread);
+        *end.thread.lock() = Some(thread);
         Ok(end)
-    }
-
-    fn thread(&self) -> MutexGuard<'_, Option<JoinHandle<()>>> {
-        self.thread.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the reason, and limits the wait for the node's threads. Any of them may hang.
@@ -78,10 +76,8 @@ impl End {
     }
 
     fn advance(&self, to: Stage) {
-        // Hold the lock, so that a blocked caller cannot miss the change.
-        let _thread = self.thread();
         self.stage.send_modify(|stage| *stage = to.max(*stage));
-        self.changed.notify_all();
+        self.blocked.get().iter().for_each(|caller| _ = caller.send(()));
     }
 
     /// Waits until the node has ended, even if it still has its files.
@@ -100,14 +96,18 @@ impl End {
 
     /// Blocks until the node is gone or stuck, for at most [`PATIENCE`]. Returns whether it is gone.
     pub(crate) fn block(&self) -> bool {
-        let is_present = |_: &mut _| *self.stage.borrow() == Stage::Present;
-        drop(self.changed.wait_timeout_while(self.thread(), PATIENCE, is_present));
+        let (wake, woken) = mpsc::channel();
+        // Register first, so that no change is missed.
+        self.blocked.update(|callers| callers.push(wake.clone()));
+        if *self.stage.borrow() == Stage::Present {
+            let _ = woken.recv_timeout(PATIENCE);
+        }
         self.join()
     }
 
     /// Takes only a moment, because reporting `Gone` is the last thing that the thread does.
     fn join(&self) -> bool {
-        let mut thread = self.thread();
+        let mut thread = self.thread.lock();
         let is_gone = *self.stage.borrow() == Stage::Gone;
         drop(thread.take_if(|_| is_gone).map(JoinHandle::join));
         is_gone

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
 use quorate_server::run::Listeners;
+use quorate_sync::Mutex;
 
 use crate::{Error, ErrorKind};
 
@@ -67,7 +67,7 @@ impl Addresses {
 
 /// Listens on the preferred addresses if they are free, and otherwise on any free ports.
 pub(crate) fn listen(preferred: Option<Addresses>) -> Result<(Listeners, Addresses), Error> {
-    let mut recent = RECENT_PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut recent = RECENT_PORTS.lock();
     let listeners = match preferred.map(Addresses::bind) {
         Some(Ok(listeners)) => listeners,
         Some(Err(_)) | None => listen_avoiding(&recent)?,

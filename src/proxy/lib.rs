@@ -14,9 +14,10 @@
 //! The proxies run on their own thread, so a test may block.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use quorate_sync::{Mutex, MutexGuard};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
@@ -98,7 +99,7 @@ struct NetState {
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, NetState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn rules(&self, way: Way) -> Rules {

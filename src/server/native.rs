@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use actix::prelude::*;
 use actix_web::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
@@ -20,6 +20,7 @@ use quorate_actors::runtime::tasks;
 use quorate_actors::settings::Settings;
 use quorate_actors::sockets::guard::{Arriving, FrameLimit, guarded};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Hello, Op, Relay, encode_request};
+use quorate_sync::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 use crate::http;
@@ -34,18 +35,18 @@ pub(crate) struct Clients {
     settings: Arc<Settings>,
     arriving: Arriving,
     open: Arc<Mutex<Open>>,
+    refusals: Arc<Repeated>,
 }
 
 #[derive(Default)]
 struct Open {
     next: u64,
-    refusals: Repeated,
     sessions: BTreeMap<u64, (Option<IpAddr>, Addr<ClientSessionActor>)>,
 }
 
 impl Clients {
     pub(crate) fn new(gateway: Arc<Gateway>, settings: Arc<Settings>, arriving: Arriving) -> Self {
-        Self { gateway, settings, arriving, open: Arc::default() }
+        Self { gateway, settings, arriving, open: Arc::default(), refusals: Arc::default() }
     }
 
     /// A handle to the same websockets for another thread, whose new websockets use `gateway`.
@@ -54,7 +55,7 @@ impl Clients {
     }
 
     fn open(&self) -> MutexGuard<'_, Open> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     /// Starts a connection's actor. The connection counts towards the limits until its slot drops.
@@ -66,8 +67,9 @@ impl Clients {
         let mut open = self.open();
         open.next += 1;
         let number = open.next;
+        drop(open);
         let session = start(number);
-        open.sessions.insert(number, (from, session.clone()));
+        self.open().sessions.insert(number, (from, session.clone()));
         log::debug!("client: connection {number} from {}", or_unknown(from));
         (Rc::new(Slot { clients: self.clone(), number }), session)
     }
@@ -93,7 +95,7 @@ impl Clients {
         let why: String = why.chars().take(LOGGED_CHARS).collect();
         // Ignore digits, because counts and ports change from one refusal to the next.
         let reason = why.replace(|character: char| character.is_ascii_digit(), "");
-        if self.open().refusals.is_due(&format!("{from} {reason}")) {
+        if self.refusals.is_due(&format!("{from} {reason}")) {
             log::warn!("client: refused a request from {from}: {why}");
         }
     }
@@ -115,7 +117,8 @@ struct Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.clients.open().sessions.remove(&self.number);
+        // The last address drops its mailbox, which must not happen under the lock.
+        let _session = self.clients.open().sessions.remove(&self.number);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::io;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::ThreadId;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use quorate_actors::lifecycle::{self, Start};
 use quorate_actors::runtime::fatal::{Fate, guard};
 use quorate_actors::runtime::{supervisor, tasks};
 use quorate_actors::view::first_start::FirstStart;
+use quorate_sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use crate::accept::Connections;
@@ -72,7 +73,7 @@ pub async fn run(
             let start_actors = || {
                 fate.adopt_worker("raft");
                 tasks::supervise("raft");
-                let start = starting.lock().unwrap_or_else(PoisonError::into_inner).take();
+                let start = starting.lock().take();
                 let (start, first_start, thread) = start.expect("the one worker starts once");
                 guard(|| {
                     Parts::of(lifecycle::start(start, first_start, thread), connections.clone())
@@ -88,7 +89,7 @@ pub async fn run(
     };
     let servers = servers.map_err(NodeError::Server)?;
     let handles: Vec<_> = servers.iter().map(Server::handle).collect();
-    handles.iter().for_each(|handle| fate.close_on_halt(handle.clone()));
+    handles.iter().for_each(|handle| fate.close_on_halt(handle));
     log::info!(
         "node: node {} serves clients at {} and peers at {}",
         settings.id,
@@ -118,14 +119,13 @@ fn client_worker(running: Arc<OnceLock<Parts>>, fate: Fate) -> Worker {
     let threads = Mutex::new(Vec::<(ThreadId, Parts)>::new());
     Arc::new(move || {
         let own = std::thread::current().id();
-        let lock = || threads.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, parts)) = lock().iter().find(|(thread, _)| *thread == own) {
+        if let Some((_, parts)) = threads.lock().iter().find(|(thread, _)| *thread == own) {
             return parts.clone();
         }
         fate.adopt_worker("clients");
         tasks::supervise("clients");
         let parts = guard(|| running.wait().for_this_thread());
-        lock().push((own, parts.clone()));
+        threads.lock().push((own, parts.clone()));
         parts
     })
 }

@@ -5,9 +5,9 @@ use std::fs::{DirBuilder, File as StdFile, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_core::fs::{File, Fs};
+use quorate_sync::{Mutex, MutexGuard};
 
 use crate::inodes::with_reserve;
 use crate::presence::{Inode, inode};
@@ -59,7 +59,7 @@ impl Disk {
     }
 
     fn known(&self) -> MutexGuard<'_, BTreeMap<String, Inode>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 }
 

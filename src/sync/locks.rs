@@ -45,28 +45,21 @@ impl<G: DerefMut> DerefMut for Guard<G> {
     }
 }
 
-/// A lock for one thread at a time.
+/// A lock for one thread at a time, under which no other is taken. It stores no rank, because each
+/// large value has one of these.
 #[derive(Debug, Default)]
-pub struct Mutex<T> {
-    rank: Rank,
-    inner: sync::Mutex<T>,
-}
+pub struct Mutex<T>(sync::Mutex<T>);
 
 impl<T> Mutex<T> {
-    /// A lock under which no other is taken.
+    /// A lock of [`Rank::Leaf`].
     pub const fn new(value: T) -> Self {
-        Self::ranked(Rank::Leaf, value)
-    }
-
-    /// A lock under which those of later ranks may be taken.
-    pub const fn ranked(rank: Rank, value: T) -> Self {
-        Self { rank, inner: sync::Mutex::new(value) }
+        Self(sync::Mutex::new(value))
     }
 
     /// Waits for the lock.
     #[track_caller]
     pub fn lock(&self) -> MutexGuard<'_, T> {
-        Guard::take(self.rank, || self.inner.lock())
+        Guard::take(Rank::Leaf, || self.0.lock())
     }
 }
 

@@ -3,12 +3,13 @@
 use std::cell::Cell;
 
 /// A thread may take a lock only if it comes later here than each lock that the thread holds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rank {
     /// The replicated state.
     State,
+    /// A sync of the files of large values.
+    ValueSync,
     /// Every other lock. No lock is taken under it.
-    #[default]
     Leaf,
 }
 

@@ -1,5 +1,6 @@
 //! An immutable value that is replaced as a whole.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -11,6 +12,10 @@ pub type Current<T> = arc_swap::Guard<Arc<T>>;
 /// is frozen (`arc_swap::docs::performance`).
 #[derive(Debug, Default)]
 pub struct Published<T>(ArcSwap<T>);
+
+// A panic cannot leave the value half replaced.
+impl<T> UnwindSafe for Published<T> {}
+impl<T> RefUnwindSafe for Published<T> {}
 
 impl<T> Published<T> {
     /// Publishes the first value.

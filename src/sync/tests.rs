@@ -44,6 +44,12 @@ mod order {
     }
 
     #[test]
+    #[should_panic = "wrong order of locks"]
+    fn no_mutex_is_locked_under_another() {
+        drop((Mutex::new(()).lock(), Mutex::new(()).lock()));
+    }
+
+    #[test]
     #[should_panic = "must not wait"]
     fn a_thread_that_must_not_wait_takes_no_lock() {
         forbid_locks();

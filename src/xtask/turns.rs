@@ -36,6 +36,7 @@ const RARE: [(&str, &[&str]); 3] = [
             "src/net/Cargo.toml",
             "src/protocol/Cargo.toml",
             "src/state/Cargo.toml",
+            "src/sync/Cargo.toml",
         ],
     ),
 ];

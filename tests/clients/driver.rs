@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_harness::{Cluster, PATIENCE};
+use quorate_sync::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
@@ -38,12 +39,12 @@ impl Driver {
                 let told: Value = serde_json::from_str(&line).unwrap();
                 let failed = told["fails"].as_str().map(str::to_owned);
                 let came = failed.map_or_else(|| Ok(told["ok"].clone()), Err);
-                let waits = answers.lock().unwrap().remove(&told["tag"].as_u64().unwrap());
+                let waits = answers.lock().remove(&told["tag"].as_u64().unwrap());
                 // The caller may have stopped waiting.
                 drop(waits.map(|waits| waits.send(came)));
             }
             // The process has exited, so fail all pending steps.
-            answers.lock().unwrap().clear();
+            answers.lock().clear();
         });
         Self { child, input, waiting, last: 0 }
     }
@@ -64,7 +65,7 @@ impl Driver {
     pub(crate) fn begin(&mut self, what: &Value) -> oneshot::Receiver<Came> {
         let (sender, came) = oneshot::channel();
         self.last += 1;
-        self.waiting.lock().unwrap().insert(self.last, sender);
+        self.waiting.lock().insert(self.last, sender);
         writeln!(self.input, "{}", json!({"tag": self.last, "do": what})).unwrap();
         came
     }

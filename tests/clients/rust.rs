@@ -220,7 +220,7 @@ impl Rust {
                 self.state.lock().await.client = Some(Builder::from_env().connect().await.unwrap());
                 Ok(Value::Null)
             }
-            "reconnects" => Ok(json!(std::mem::take(&mut *LOG.lock().unwrap()))),
+            "reconnects" => Ok(json!(LOG.update(std::mem::take))),
             "close" => {
                 let client = std::mem::take(&mut *self.state.lock().await).client?;
                 client.close().await.map(|()| Value::Null).map_err(|error| how(&error))

@@ -2,8 +2,9 @@
 //! paused like the other drivers.
 
 use std::process::Command;
-use std::sync::Mutex;
+use std::sync::LazyLock;
 
+use quorate_sync::Published;
 use serde_json::{Value, json};
 
 use super::rust::Rust;
@@ -12,7 +13,7 @@ use super::rust::Rust;
 const ROLE: &str = "QUORATE_RUST_DRIVER";
 
 /// The client's log lines that no step has taken yet.
-pub(crate) static LOG: Mutex<Vec<String>> = Mutex::new(Vec::new());
+pub(crate) static LOG: LazyLock<Published<Vec<String>>> = LazyLock::new(Published::default);
 
 struct Recorder;
 
@@ -22,7 +23,7 @@ impl log::Log for Recorder {
     }
 
     fn log(&self, record: &log::Record<'_>) {
-        LOG.lock().unwrap().push(record.args().to_string());
+        LOG.update(|lines| lines.push(record.args().to_string()));
     }
 
     fn flush(&self) {}

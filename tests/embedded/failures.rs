@@ -3,13 +3,14 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use quorate_client::{Admin, NodeId, Op, Put, Safety, Store};
 use quorate_harness::disk::{Disk, Shim};
 use quorate_harness::{Setup, wait_for, wait_until};
 use quorate_node::{Config, Ended, ErrorKind, Leadership, Node};
+use quorate_sync::Published;
 use tempfile::TempDir;
 
 use crate::process::{held, own_process, passes, wait_for_at_most};
@@ -178,15 +179,15 @@ async fn failures_and_restarts_of_a_busy_node_leave_no_thread_or_descriptor() {
 
 /// A logger that panics once, at the next message with the chosen words. The node logs on its own
 /// threads, so that is a panic inside the node.
-struct Trap(Mutex<Option<&'static str>>);
+struct Trap(LazyLock<Published<Option<&'static str>>>);
 
-static TRAP: Trap = Trap(Mutex::new(None));
+static TRAP: Trap = Trap(LazyLock::new(Published::default));
 
 impl Trap {
     fn set(&'static self, words: &'static str) {
         log::set_logger(self).unwrap();
         log::set_max_level(log::LevelFilter::Trace);
-        *self.0.lock().unwrap() = Some(words);
+        self.0.set(Some(words));
     }
 }
 
@@ -197,7 +198,7 @@ impl log::Log for Trap {
 
     fn log(&self, record: &log::Record<'_>) {
         let text = record.args().to_string();
-        let is_sprung = self.0.lock().unwrap().take_if(|words| text.contains(*words)).is_some();
+        let is_sprung = self.0.update(|set| set.take_if(|words| text.contains(*words))).is_some();
         assert!(!is_sprung, "the trap");
     }
 

@@ -3,7 +3,8 @@
 use std::hash::{BuildHasher, RandomState};
 use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
+
+use quorate_sync::Mutex;
 
 /// Ports below the ephemeral range. A proxy or an outgoing connection could take an ephemeral port
 /// before the node that it was chosen for has started.
@@ -30,14 +31,14 @@ static RESERVED: Mutex<Reserved> = Mutex::new(Reserved { markers: Vec::new(), un
 /// consecutive.
 #[must_use]
 pub fn free_addresses(count: u64) -> Vec<String> {
-    let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut reserved = RESERVED.lock();
     (0..count).map(|_| reserved.free_address()).collect()
 }
 
 /// At least `count` consecutive ports that no other test gets, for a program that computes its
 /// ports from the first one.
 pub(crate) fn consecutive_ports(count: u16) -> Range<u16> {
-    RESERVED.lock().unwrap_or_else(PoisonError::into_inner).reserve(count)
+    RESERVED.lock().reserve(count)
 }
 
 impl Reserved {

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -10,6 +9,7 @@ use quorate_client::{Client, Error};
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{ErrorCode, Events, Failure, Get, Op};
 use quorate_sim::history::Operation;
+use quorate_sync::{Mutex, MutexGuard};
 
 use crate::wait::wait_for;
 
@@ -139,7 +139,7 @@ impl Recorder {
 
     /// All that was recorded so far. Clients wait while it is held.
     pub fn record(&self) -> MutexGuard<'_, Record> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+        self.record.lock()
     }
 
     /// Reads every key that any call has used.

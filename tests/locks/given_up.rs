@@ -1,11 +1,12 @@
 //! A call that was given up undoes only what it did itself, whether its requests arrive before or
 //! after those of the retry.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures_util::{SinkExt, StreamExt};
 use quorate_client::{KeyRange, KeyValue};
 use quorate_protocol::wire::client::{Decoded, Limits, Replies, Requests};
+use quorate_sync::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, oneshot};
 use tokio_tungstenite::tungstenite::Message;
@@ -85,7 +86,7 @@ async fn relay(stream: TcpStream, url: String, state: Arc<State>) -> Option<()> 
 impl State {
     fn takes(&self, frame: &[u8]) -> bool {
         let is_in = |word: &mut &str| frame.windows(word.len()).any(|it| it == word.as_bytes());
-        let takes = self.word.lock().unwrap().take_if(is_in).is_some();
+        let takes = self.word.lock().take_if(is_in).is_some();
         if takes {
             self.is_holding.notify_one();
         }

@@ -1,13 +1,14 @@
 //! Writes through etcd's API at every node, while nodes stop and change their version.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use quorate_harness::Cluster;
 use quorate_harness::json::{Gateway, b64};
+use quorate_sync::Mutex;
 use serde_json::{Value, json};
 
 /// The pause between two writes at one node.
@@ -37,7 +38,7 @@ impl EtcdLoad {
 
     /// How many writes this node has acknowledged.
     pub(super) fn count(&self, id: u64) -> usize {
-        self.acknowledged.lock().unwrap().get(&id).map_or(0, Vec::len)
+        self.acknowledged.lock().get(&id).map_or(0, Vec::len)
     }
 
     /// Checks that every acknowledged write is stored at its revision, and that none ran twice.
@@ -51,7 +52,7 @@ impl EtcdLoad {
         assert_eq!(entries.iter().find(|entry| entry.version != 1), None);
         let stored: BTreeMap<_, _> =
             entries.iter().map(|it| (&it.key[..], it.mod_revision)).collect();
-        let acknowledged = self.acknowledged.lock().unwrap();
+        let acknowledged = self.acknowledged.lock();
         for (key, revision) in acknowledged.values().flatten() {
             assert_eq!(stored.get(key.as_bytes()), Some(revision), "{key}");
         }
@@ -72,7 +73,7 @@ fn write(id: u64, node: &Gateway, acknowledged: &Acknowledged, stop: &Receiver<(
         };
         if let Ok((200, response)) = node.send("POST", path, &request.to_string()) {
             let revision = response["header"]["revision"].as_str().unwrap().parse().unwrap();
-            acknowledged.lock().unwrap().entry(id).or_default().push((key, revision));
+            acknowledged.lock().entry(id).or_default().push((key, revision));
         }
     }
 }

@@ -60,7 +60,7 @@ fn the_core_has_no_clock_disk_socket_thread_or_unordered_map() {
     for (name, text) in all() {
         // The simulator's command line tool may use files, threads and a clock.
         let tool = name.starts_with("src/sim/bin/");
-        let is_pure = ["protocol", "raft", "state", "core", "sim"]
+        let is_pure = ["sync", "protocol", "raft", "state", "core", "sim"]
             .iter()
             .any(|it| name.starts_with(&format!("src/{it}/")));
         if !is_pure || name.contains("tests") || tool {
@@ -238,6 +238,7 @@ fn the_libraries_take_nothing_that_belongs_to_the_process() {
         "src/node/",
         "src/server/",
         "src/store/",
+        "src/sync/",
     ];
     for (name, text) in all() {
         if libraries.iter().any(|folder| name.starts_with(folder)) && !name.contains("tests") {

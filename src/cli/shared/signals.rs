@@ -7,8 +7,9 @@
 
 use std::future::Future;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use quorate_sync::Mutex;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
@@ -91,7 +92,7 @@ impl Stop {
         let (request_stop, stop_requested) = oneshot::channel();
         let state = Arc::clone(&is_starting);
         on_first(move |_| {
-            let is_starting = state.lock().unwrap_or_else(PoisonError::into_inner);
+            let is_starting = state.lock();
             if *is_starting {
                 log::info!("node: received a stop signal during startup");
                 std::process::exit(0);
@@ -103,7 +104,7 @@ impl Stop {
 
     /// Marks startup as finished. The returned future completes when the node should shut down.
     pub(crate) fn started(self) -> impl Future<Output = ()> {
-        *self.is_starting.lock().unwrap_or_else(PoisonError::into_inner) = false;
+        *self.is_starting.lock() = false;
         async { drop(self.stop_requested.await) }
     }
 }

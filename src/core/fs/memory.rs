@@ -5,7 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use quorate_sync::{Mutex, MutexGuard};
 
 use super::{File, Fs};
 
@@ -89,7 +91,7 @@ pub enum Crash {
 
 impl MemoryFs {
     fn disk(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Simulates a power loss or a killed process. Files that were open must not be used again.

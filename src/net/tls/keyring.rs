@@ -2,8 +2,9 @@
 //! and existing connections stay open.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use quorate_sync::Published;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
@@ -70,7 +71,7 @@ pub struct Keyring {
     files: Files,
     role: Role,
     rules: Rules,
-    loaded: RwLock<Loaded>,
+    loaded: Published<Arc<Loaded>>,
 }
 
 #[derive(Debug)]
@@ -110,8 +111,8 @@ impl Keyring {
     /// # Errors
     /// See [`Keyring::open`].
     pub fn with_rules(files: Files, role: Role, rules: Rules) -> Result<Self, String> {
-        let loaded = RwLock::new(Loaded::of(PemFiles::of(&files, &rules)?, &files, role, &rules)?);
-        Ok(Self { files, role, rules, loaded })
+        let loaded = Loaded::of(PemFiles::of(&files, &rules)?, &files, role, &rules)?;
+        Ok(Self { files, role, rules, loaded: Published::new(Arc::new(loaded)) })
     }
 
     /// Applies the rules to the certificates of a completed handshake.
@@ -142,12 +143,12 @@ impl Keyring {
         if self.loaded(|loaded| loaded.read == read) {
             return Ok(false);
         }
-        let loaded = RwLock::new(Loaded::of(read, &self.files, self.role, &self.rules)?);
+        let loaded =
+            Published::new(Arc::new(Loaded::of(read, &self.files, self.role, &self.rules)?));
         let new =
             Self { files: self.files.clone(), role: self.role, rules: self.rules.clone(), loaded };
         judge(&new)?;
-        let loaded = new.loaded.into_inner().unwrap_or_else(PoisonError::into_inner);
-        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
+        self.loaded.set(new.loaded.copy());
         Ok(true)
     }
 
@@ -208,7 +209,7 @@ impl Keyring {
     }
 
     fn loaded<T>(&self, inspect: impl FnOnce(&Loaded) -> T) -> T {
-        inspect(&self.loaded.read().unwrap_or_else(PoisonError::into_inner))
+        inspect(&self.loaded.get())
     }
 }
 

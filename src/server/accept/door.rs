@@ -3,7 +3,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix_rt::net::TcpStream;
@@ -34,7 +34,7 @@ pub(crate) struct Door {
     pub(crate) shows_certificate: bool,
     for_peers: bool,
     connections: Connections,
-    said: Arc<Mutex<Repeated>>,
+    said: Arc<Repeated>,
 }
 
 impl Door {

@@ -6,12 +6,12 @@
 //! deactivated there or the node restarts.
 
 use std::collections::BTreeSet;
-use std::sync::{MutexGuard, PoisonError};
 
 use quorate_etcd::messages::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
 use quorate_etcd::{Code, Error};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Status};
+use quorate_sync::MutexGuard;
 
 use super::{Api, Call};
 
@@ -35,7 +35,7 @@ pub(super) async fn alarm(call: &Call, request: AlarmRequest) -> Result<AlarmRes
 
 impl Api {
     fn raised_alarms(&self) -> MutexGuard<'_, BTreeSet<u64>> {
-        self.shared.raised_alarms.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.raised_alarms.lock()
     }
 
     /// Whether the node with this status has the alarm.

@@ -5,12 +5,13 @@
 //! `encoding` knows how a message is written.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
 use quorate_actors::gateway::Gateway;
 use quorate_actors::settings::Settings;
 use quorate_actors::sockets::guard::Arriving;
+use quorate_sync::Mutex;
 use tokio::sync::Semaphore;
 
 mod alarms;

@@ -1,7 +1,7 @@
 //! The accepting side of a peer connection. One task for each connection authenticates the peer,
 //! then forwards its messages to RaftActor.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::Addr;
@@ -51,7 +51,7 @@ pub(crate) struct Acceptor {
     /// Reports this node's state for the web UI.
     pub reporter: Reporter,
     /// The recently logged refusals.
-    pub complained: Arc<Mutex<Repeated>>,
+    pub complained: Arc<Repeated>,
 }
 
 /// How often to check that a silent peer is still a member.
@@ -261,9 +261,8 @@ impl Acceptor {
 
     /// Logs a refusal, at most once a minute for each host and reason.
     fn complain(&self, address: &str, reason: &str) {
-        let mut said = self.complained.lock().unwrap_or_else(PoisonError::into_inner);
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        if said.is_due(&format!("{host} {reason}")) {
+        if self.complained.is_due(&format!("{host} {reason}")) {
             log::warn!("peer: refused a connection from {address}: {reason}");
         }
     }

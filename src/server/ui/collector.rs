@@ -2,7 +2,7 @@
 //! second over a separate connection, and estimates the peer's clock offset from the replies.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
@@ -13,6 +13,7 @@ use quorate_actors::runtime::tasks;
 use quorate_actors::view::events::Event;
 use quorate_core::wire::peer::{decode_picture, encode_picture};
 use quorate_protocol::types::NodeId;
+use quorate_sync::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite::Message;
@@ -90,7 +91,7 @@ impl Collector {
     }
 
     fn lock(&self) -> MutexGuard<'_, Cache> {
-        self.0.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.cache.lock()
     }
 
     /// Registers a viewer. Returns `None` if too many pages are open.

@@ -108,7 +108,10 @@ impl Reporter {
             Some((lease, scope)) => Some(self.gateway.census.holders(lease, scope).await?),
             None => None,
         };
-        let has_closed = close.map(|(address, scope)| self.gateway.census.close(&address, scope));
+        let has_closed = match close {
+            Some((address, scope)) => Some(self.gateway.census.close(address, scope).await),
+            None => None,
+        };
         let top = match top {
             Some(question) => Some(Box::new(self.gateway.top(question).await?)),
             None => None,

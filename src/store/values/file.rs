@@ -6,12 +6,12 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use quorate_protocol::store::StoreError;
 use quorate_state::kv::{Damage, Usage, ValueFile};
+use quorate_sync::Published;
 
-use super::lock;
 use crate::presence::{Inode, inode};
 use crate::sled_db::io_error;
 
@@ -26,13 +26,18 @@ pub type Halt = fn(&StoreError) -> !;
 pub(super) struct Folder {
     pub(super) path: PathBuf,
     pub(super) halt: OnceLock<Halt>,
-    pub(super) damage: Mutex<Damage>,
-    open: Mutex<VecDeque<(u64, Arc<File>)>>,
+    pub(super) damage: Published<Damage>,
+    open: Published<VecDeque<(u64, Arc<File>)>>,
 }
 
 impl Folder {
     pub(super) fn new(path: PathBuf) -> Self {
-        Self { path, halt: OnceLock::new(), damage: Mutex::default(), open: Mutex::default() }
+        Self {
+            path,
+            halt: OnceLock::new(),
+            damage: Published::default(),
+            open: Published::default(),
+        }
     }
 
     pub(super) fn file(&self, number: u64) -> PathBuf {
@@ -40,18 +45,19 @@ impl Folder {
     }
 
     fn open(&self, number: u64) -> io::Result<Arc<File>> {
-        if let Some((_, file)) = lock(&self.open).iter().find(|(open, _)| *open == number) {
+        if let Some((_, file)) = self.open.get().iter().find(|(open, _)| *open == number) {
             return Ok(Arc::clone(file));
         }
         let file = Arc::new(File::open(self.file(number))?);
-        let mut open = lock(&self.open);
-        open.push_front((number, Arc::clone(&file)));
-        open.truncate(MOST_OPEN);
+        self.open.update(|open| {
+            open.push_front((number, Arc::clone(&file)));
+            open.truncate(MOST_OPEN);
+        });
         Ok(file)
     }
 
     pub(super) fn remove(&self, number: u64) -> Result<(), StoreError> {
-        lock(&self.open).retain(|(open, _)| *open != number);
+        self.open.update(|files| files.retain(|(open, _)| *open != number));
         let path = self.file(number);
         match std::fs::remove_file(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -109,14 +115,18 @@ impl StoredFile {
 
     /// Counts one case of damage, and makes the next checkpoint save what is left of the file.
     pub(super) fn give_up(&self, cause: &str) {
-        let mut damage = lock(&self.folder.damage);
-        damage.count += 1;
-        if !self.is_damaged.swap(true, Ordering::AcqRel) {
-            log::warn!("values: {cause}");
-            cause.clone_into(&mut damage.cause);
+        let is_first = !self.is_damaged.swap(true, Ordering::AcqRel);
+        if is_first {
             self.is_named.store(true, Ordering::Relaxed);
             self.usage.retire();
+            log::warn!("values: {cause}");
         }
+        self.folder.damage.update(|damage| {
+            damage.count += 1;
+            if is_first || damage.cause.is_empty() {
+                cause.clone_into(&mut damage.cause);
+            }
+        });
     }
 
     /// The bytes that no value uses. It is 0 while the file still grows: they cannot be freed yet.

@@ -10,11 +10,12 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_protocol::store::StoreError;
 use quorate_state::kv::{Damage, Place, ValueFile, ValueStore, Writer};
+use quorate_sync::{Mutex, Published, Rank, RwLock};
 
 use self::file::{Folder, StoredFile};
 use crate::disk::make_dir;
@@ -35,16 +36,17 @@ const MOST_UNSYNCED: usize = 12;
 #[derive(Debug)]
 pub struct ValueFiles {
     folder: Arc<Folder>,
-    files: Mutex<BTreeMap<u64, Arc<StoredFile>>>,
+    files: Published<BTreeMap<u64, Arc<StoredFile>>>,
     next_number: AtomicU64,
-    /// The file that each [`Writer`] appends to.
+    /// The file that each [`Writer`] appends to. The writer takes it out meanwhile, so that it
+    /// does not hold this lock while it waits for the disk.
     heads: [Mutex<Option<Head>>; 3],
     /// The files that were written since their last sync. They stay open, because Linux may report a
     /// failed write only to a descriptor that was open then.
     unsynced: Mutex<BTreeMap<u64, Arc<File>>>,
     has_new_names: AtomicBool,
     /// Held during a sync. A failure is final: a second sync may succeed although data was lost.
-    synced: Mutex<Result<(), StoreError>>,
+    synced: RwLock<Result<(), StoreError>>,
     /// The bytes that the state machine has appended since the last checkpoint.
     spilled: AtomicU64,
     /// How many bytes may be unused in the files before values are moved.
@@ -64,12 +66,12 @@ impl ValueFiles {
         let files = list(&folder).map_err(|error| io_error("read", &folder.path, &error))?;
         Ok(Self {
             next_number: AtomicU64::new(files.keys().next_back().map_or(1, |last| last + 1)),
-            files: Mutex::new(files),
+            files: Published::new(files),
             folder,
             heads: Default::default(),
             unsynced: Mutex::default(),
             has_new_names: AtomicBool::new(false),
-            synced: Mutex::new(Ok(())),
+            synced: RwLock::ranked(Rank::ValueSync, Ok(())),
             spilled: AtomicU64::new(0),
             allowed_waste: AtomicU64::new(u64::MAX),
         })
@@ -83,16 +85,16 @@ impl ValueFiles {
     /// Marks the files that another program has removed, replaced or truncated as damaged.
     pub(crate) fn check(&self) {
         for file in self.all().iter().filter(|file| !file.is_damaged.load(Ordering::Acquire)) {
-            let is_in_use = |_: &String| lock(&self.files).contains_key(&file.number());
+            let is_in_use = |_: &String| self.files.get().contains_key(&file.number());
             file.fault().filter(is_in_use).inspect(|fault| file.give_up(fault));
         }
     }
 
     /// Makes all that was appended durable.
     pub(crate) fn sync(&self) -> Result<(), StoreError> {
-        let mut synced = lock(&self.synced);
+        let mut synced = self.synced.write();
         synced.clone()?;
-        let files = std::mem::take(&mut *lock(&self.unsynced));
+        let files = std::mem::take(&mut *self.unsynced.lock());
         let path = &self.folder.path;
         let sync_all = || {
             files.values().try_for_each(|file| file.sync_data())?;
@@ -115,7 +117,7 @@ impl ValueFiles {
         self.has_new_names.store(true, Ordering::Release);
         let stored = Arc::new(StoredFile::new(&self.folder, number, 0));
         stored.is_head.store(true, Ordering::Release);
-        lock(&self.files).insert(number, Arc::clone(&stored));
+        self.files.update(|files| files.insert(number, Arc::clone(&stored)));
         Ok(Head { stored, file })
     }
 
@@ -124,7 +126,7 @@ impl ValueFiles {
         let bytes = values.concat();
         (&*head.file).write_all(&bytes)?;
         start_writeback(&head.file, start, bytes.len() as u64);
-        lock(&self.unsynced).insert(head.stored.number(), Arc::clone(&head.file));
+        self.unsynced.lock().insert(head.stored.number(), Arc::clone(&head.file));
         let mut end = start;
         let places = values.iter().map(|value| {
             let length = value.len() as u64;
@@ -146,17 +148,17 @@ impl Drop for Head {
 impl ValueStore for ValueFiles {
     fn append(&self, writer: Writer, values: &[Arc<[u8]>]) -> Result<Vec<Place>, StoreError> {
         let failed = |error| io_error("write", &self.folder.path, &error);
-        let mut slot = lock(&self.heads[writer as usize]);
+        let slot = &self.heads[writer as usize];
         // After a failure the file's length is unknown, so the file is not appended to again.
-        let head = slot.take().filter(|head| !head.stored.usage().is_retired());
+        let head = slot.lock().take().filter(|head| !head.stored.usage().is_retired());
         let head = head.map_or_else(|| self.create(), Ok).map_err(failed)?;
         let places = self.append_to(&head, values).map_err(failed)?;
-        *slot = Some(head).filter(|head| head.stored.length() < FILE_BYTES);
+        *slot.lock() = Some(head).filter(|head| head.stored.length() < FILE_BYTES);
         if writer == Writer::State {
             let bytes: usize = values.iter().map(|value| value.len()).sum();
             self.spilled.fetch_add(bytes as u64, Ordering::Relaxed);
         }
-        if lock(&self.unsynced).len() > MOST_UNSYNCED {
+        if self.unsynced.lock().len() > MOST_UNSYNCED {
             self.sync()?;
         }
         Ok(places)
@@ -166,13 +168,13 @@ impl ValueStore for ValueFiles {
         // A new file must not get the number of a missing file that the checkpoint still refers to.
         // The largest number is reserved to mean "no file".
         self.next_number.fetch_max(file.checked_add(1)?, Ordering::Relaxed);
-        let file = Arc::clone(lock(&self.files).get(&file)?);
+        let file = Arc::clone(self.files.get().get(&file)?);
         let is_within = offset.checked_add(length)? <= file.length();
         Place::new(file, offset, length).filter(|_| is_within)
     }
 
     fn bytes(&self) -> u64 {
-        lock(&self.files).values().map(|file| file.length()).sum()
+        self.files.get().values().map(|file| file.length()).sum()
     }
 
     fn wants_checkpoint(&self) -> bool {
@@ -184,7 +186,7 @@ impl ValueStore for ValueFiles {
             file.is_damaged.load(Ordering::Acquire) && file.is_named.load(Ordering::Relaxed)
         };
         let needs_checkpoint = self.all().iter().any(is_needed);
-        Damage { needs_checkpoint, ..lock(&self.folder.damage).clone() }
+        Damage { needs_checkpoint, ..self.folder.damage.copy() }
     }
 }
 
@@ -215,6 +217,19 @@ fn start_writeback(file: &File, offset: u64, length: u64) {
     let _ = (file, offset, length);
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// In a debug build, the order of locks also checks that the sync holds no head.
+    #[test]
+    fn a_writer_syncs_when_too_many_files_are_unsynced() {
+        let state = tempfile::tempdir().unwrap();
+        let files = ValueFiles::open(state.path()).unwrap();
+        for unsynced in (1..=MOST_UNSYNCED).chain([0]) {
+            files.append(Writer::State, &[Arc::from(*b"value")]).unwrap();
+            files.all().iter().for_each(|file| file.usage().retire());
+            assert_eq!(files.unsynced.lock().len(), unsynced);
+        }
+    }
 }

@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 use quorate_protocol::store::StoreError;
 use quorate_state::kv::ValueFile;
 
+use super::ValueFiles;
 use super::file::StoredFile;
-use super::{ValueFiles, lock};
 
 /// A checkpoint is due when it would free this much, or would have this much to sync.
 const MUCH_BYTES: u64 = 64 << 20;
@@ -28,7 +28,7 @@ impl Unnamed {
 
 impl ValueFiles {
     pub(super) fn all(&self) -> Vec<Arc<StoredFile>> {
-        lock(&self.files).values().cloned().collect()
+        self.files.get().values().cloned().collect()
     }
 
     /// The total size of the values in the files that are still in use.
@@ -102,8 +102,8 @@ impl ValueFiles {
     pub(crate) fn remove_unused(&self) -> Result<(), StoreError> {
         for file in self.all() {
             if file.is_unused() && !file.is_named.load(Ordering::Relaxed) {
-                lock(&self.unsynced).remove(&file.number());
-                lock(&self.files).remove(&file.number());
+                self.unsynced.lock().remove(&file.number());
+                self.files.update(|files| files.remove(&file.number()));
                 self.folder.remove(file.number())?;
             }
         }

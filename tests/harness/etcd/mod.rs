@@ -3,7 +3,7 @@
 
 #![expect(clippy::missing_errors_doc, reason = "every error is the outcome of the call")]
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
@@ -16,6 +16,7 @@ use quorate_etcd::messages::{
 };
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Lease, LeaseOp, Op, Success};
+use quorate_sync::Mutex;
 use tokio::time::timeout;
 
 use crate::grpc::{BROKEN, Call, Grpc, PUT, RANGE, Status};
@@ -146,7 +147,7 @@ impl Member {
 
     /// Starts a call with its only request.
     pub async fn start(&self, method: &str, request: &impl Message) -> Result<Call, Outcome> {
-        let known = self.connection.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let known = self.connection.lock().clone();
         let connection = match known {
             Some(connection) => connection,
             None => {
@@ -172,6 +173,6 @@ impl Member {
     }
 
     fn keep(&self, connection: Option<Grpc>) {
-        *self.connection.lock().unwrap_or_else(PoisonError::into_inner) = connection;
+        *self.connection.lock() = connection;
     }
 }

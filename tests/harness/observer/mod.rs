@@ -58,10 +58,10 @@ impl Observer {
         };
         wait_for("end of what there is to watch", Duration::from_secs(60), received).await;
         self.tasks.iter().for_each(JoinHandle::abort);
-        let mut record = self.recorder.record();
+        let changes = self.recorder.record().changes.clone();
         for stream in &self.streams {
-            let difference = stream.difference(&record.changes, revision);
-            record.failures.extend(difference);
+            let difference = stream.difference(&changes, revision);
+            self.recorder.record().failures.extend(difference);
         }
     }
 }

@@ -1,10 +1,11 @@
 //! A watch of etcd's API that stays with one member, and resumes as etcd's clients do.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_etcd::messages::{WatchCreateRequest, WatchRequest, WatchResponse};
 use quorate_protocol::wire::client::{Event, EventKind, Events};
+use quorate_sync::{Mutex, MutexGuard};
 
 use super::EMPTY;
 use crate::etcd::{Member, translate};
@@ -70,7 +71,7 @@ impl Stream {
     }
 
     fn received(&self) -> MutexGuard<'_, Received> {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner)
+        self.received.lock()
     }
 }
 

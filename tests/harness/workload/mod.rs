@@ -9,14 +9,15 @@
 //!
 //! `choices.rs` chooses the calls.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_client::{Builder, Client, Error};
 use quorate_protocol::client::Outcome;
 use quorate_protocol::wire::client::Op;
 use quorate_sim::plan::Workload;
+use quorate_sync::{Mutex, MutexGuard};
 use tokio::task::JoinHandle;
 
 use crate::Cluster;
@@ -210,7 +211,7 @@ impl Worker {
     }
 
     fn chooser(&self) -> MutexGuard<'_, Chooser> {
-        self.chooser.lock().unwrap_or_else(PoisonError::into_inner)
+        self.chooser.lock()
     }
 }
 

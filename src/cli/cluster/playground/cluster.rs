@@ -9,17 +9,17 @@ use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_proxy::{Delay, Net, Place, Way};
+use quorate_sync::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 
 use super::faults::Faults;
-use super::lock;
 use crate::cli::args::MAX_NODES;
 use crate::cli::cluster::node::staged::{dial_file, disk_file};
 use crate::cli::shared::output::{Failed, exit};
@@ -139,7 +139,7 @@ impl Cluster {
     /// Removes a killed node from the configuration.
     pub(super) fn remove(&mut self, id: u64) -> Result<(), Failed> {
         self.nodes.remove(&id);
-        lock(&self.faults).forget(id);
+        self.faults.lock().forget(id);
         self.write_config()
     }
 
@@ -151,7 +151,7 @@ impl Cluster {
     /// Blocks the traffic in one direction.
     pub(super) fn cut(&self, from: u64, to: u64) {
         self.net.change(Way::nodes(from, to), |rules| rules.cut = true);
-        lock(&self.faults).cuts.insert((from, to));
+        self.faults.lock().cuts.insert((from, to));
     }
 
     /// Delays the messages that a node sends.
@@ -159,14 +159,14 @@ impl Cluster {
         for other in self.others(id) {
             self.net.change(Way::nodes(id, other), |rules| rules.delay = Delay::Fixed(time));
         }
-        lock(&self.faults).delays_ms.insert(id, time.as_millis());
+        self.faults.lock().delays_ms.insert(id, time.as_millis());
     }
 
     /// Repairs all network and disk faults.
     pub(super) fn heal(&self) -> Result<(), Failed> {
         self.net.heal();
-        lock(&self.faults).cuts.clear();
-        lock(&self.faults).delays_ms.clear();
+        self.faults.lock().cuts.clear();
+        self.faults.lock().delays_ms.clear();
         self.ids().into_iter().try_for_each(|id| self.set_disk_fault(id, None))
     }
 
@@ -185,8 +185,8 @@ impl Cluster {
     /// Sets or clears the fault of a node's disk.
     pub(super) fn set_disk_fault(&self, id: u64, fault: Option<&str>) -> Result<(), Failed> {
         match fault {
-            Some(fault) => lock(&self.faults).disks.insert(id, fault.to_owned()),
-            None => lock(&self.faults).disks.remove(&id),
+            Some(fault) => self.faults.lock().disks.insert(id, fault.to_owned()),
+            None => self.faults.lock().disks.remove(&id),
         };
         let file = disk_file(self.dir.path(), id);
         match fault {
@@ -224,7 +224,7 @@ impl Cluster {
             Failed::new(exit::INTERNAL, "spawn", format!("cannot start node {id}: {error}"))
         })?;
         self.running.insert(id, child);
-        lock(&self.faults).running.insert(id);
+        self.faults.lock().running.insert(id);
         Ok(true)
     }
 
@@ -262,7 +262,7 @@ impl Cluster {
     /// Records that a node no longer runs, and returns its process.
     fn take_process(&mut self, id: u64) -> Option<Child> {
         self.cancel_pause(id);
-        lock(&self.faults).running.remove(&id);
+        self.faults.lock().running.remove(&id);
         self.running.remove(&id)
     }
 
@@ -270,7 +270,7 @@ impl Cluster {
     fn cancel_pause(&mut self, id: u64) -> Option<Pid> {
         let (pid, timer) = self.pauses.remove(&id)?;
         timer.abort();
-        lock(&self.faults).paused.remove(&id).then_some(pid)
+        self.faults.lock().paused.remove(&id).then_some(pid)
     }
 
     /// Freezes a node's process for `time`. Returns whether it was running.
@@ -285,11 +285,11 @@ impl Cluster {
         let _ = kill_process(pid, Signal::STOP);
         self.cancel_pause(id);
         let faults = Arc::clone(&self.faults);
-        lock(&faults).paused.insert(id);
+        faults.lock().paused.insert(id);
         let timer = tokio::spawn(async move {
             tokio::time::sleep(time).await;
             let _ = kill_process(pid, Signal::CONT);
-            lock(&faults).paused.remove(&id);
+            faults.lock().paused.remove(&id);
         });
         self.pauses.insert(id, (pid, timer));
         true

@@ -3,16 +3,16 @@
 
 use std::io::BufRead;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use quorate_server::ui::{PROOF, PlaygroundReply, SOCKET};
+use quorate_sync::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 
 use super::faults::Faults;
-use super::lock;
 use super::proof::Proof;
 use super::words::{Action, parse};
 use crate::cli::shared::output::Failed;
@@ -61,7 +61,7 @@ impl Controls {
     /// The results of the checks, and the faults that are in effect.
     pub(super) fn state(&self) -> Value {
         let mut state = self.proof.to_json();
-        state["faults"] = json!(*lock(&self.faults));
+        state["faults"] = json!(*self.faults.lock());
         state
     }
 

@@ -4,18 +4,18 @@
 //! Another client reads all keys in rounds. An acknowledged token must appear exactly once in every
 //! read that begins after the acknowledgement.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use quorate_client::Client;
+use quorate_sync::Mutex;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::ledger::{Counts, Ledger};
-use super::lock;
 use super::outages::Outages;
 
 /// The number of writers.
@@ -53,9 +53,9 @@ impl Proof {
     pub(super) fn begin(endpoints: &[String]) -> Arc<Self> {
         let proof = Arc::new(Self { rate: AtomicU64::new(RATE), ..Self::default() });
         for writer in 0..WRITERS {
-            lock(&proof.clients).spawn(Arc::clone(&proof).write(writer, endpoints.to_vec()));
+            proof.clients.lock().spawn(Arc::clone(&proof).write(writer, endpoints.to_vec()));
         }
-        lock(&proof.clients).spawn(Arc::clone(&proof).read_in_rounds(endpoints.to_vec()));
+        proof.clients.lock().spawn(Arc::clone(&proof).read_in_rounds(endpoints.to_vec()));
         proof
     }
 
@@ -66,18 +66,18 @@ impl Proof {
 
     /// Whether nothing was lost, doubled or stale.
     pub(super) fn holds(&self) -> bool {
-        matches!(lock(&self.ledger).counts(), Counts { lost: 0, doubled: 0, stale: 0, .. })
+        matches!(self.ledger.lock().counts(), Counts { lost: 0, doubled: 0, stale: 0, .. })
     }
 
     /// The longest outage since the last call.
     pub(super) fn take_cost(&self) -> Option<Duration> {
-        lock(&self.outages).take_cost(Instant::now())
+        self.outages.lock().take_cost(Instant::now())
     }
 
     /// Formats the results as the status line.
     pub(super) fn line(&self) -> String {
-        let counts = lock(&self.ledger).counts();
-        let outages = lock(&self.outages);
+        let counts = self.ledger.lock().counts();
+        let outages = self.outages.lock();
         let now = Instant::now();
         let part = |name: &str, length: Option<Duration>| {
             length.map(|length| format!("{name}{} ms", length.as_millis()))
@@ -97,8 +97,8 @@ impl Proof {
 
     /// The results and the rate, for the page.
     pub(super) fn to_json(&self) -> Value {
-        let counts = lock(&self.ledger).counts();
-        let outages = lock(&self.outages);
+        let counts = self.ledger.lock().counts();
+        let outages = self.outages.lock();
         let now = Instant::now();
         let millis = |length: Option<Duration>| length.map(|length| length.as_millis());
         json!({
@@ -121,13 +121,13 @@ impl Proof {
             let began = Instant::now();
             let key = format!("playground/{writer}/{}", token / TOKENS);
             // Start the wait before the read, because an outage may begin while all writers read.
-            lock(&self.outages).begin_wait(writer, began);
+            self.outages.lock().begin_wait(writer, began);
             if token % READ_EVERY == READ_EVERY - 1 {
                 self.check(&client, &key).await;
             }
             if let Ok(appended) = client.append(key.clone(), format!("{token},")).await {
-                lock(&self.ledger).acknowledge(&key, token, appended.revision);
-                lock(&self.outages).end_wait(writer, Instant::now());
+                self.ledger.lock().acknowledge(&key, token, appended.revision);
+                self.outages.lock().end_wait(writer, Instant::now());
             }
             let pause = Duration::from_micros(1_000_000 * WRITERS / rate);
             sleep(pause.saturating_sub(began.elapsed())).await;
@@ -140,7 +140,7 @@ impl Proof {
         if let Ok(client) = timeout(CONNECT_TIME, connect(endpoints)).await {
             return client;
         }
-        lock(&self.outages).begin_wait(writer, began);
+        self.outages.lock().begin_wait(writer, began);
         connect(endpoints).await
     }
 
@@ -148,7 +148,7 @@ impl Proof {
     async fn wait_for_load(&self, writer: u64) -> u64 {
         loop {
             match self.rate.load(Ordering::Relaxed) {
-                0 => lock(&self.outages).end_wait(writer, Instant::now()),
+                0 => self.outages.lock().end_wait(writer, Instant::now()),
                 rate => return rate,
             }
             sleep(IDLE_PAUSE).await;
@@ -159,7 +159,7 @@ impl Proof {
         let client = connect(&endpoints).await;
         loop {
             sleep(ROUND_PAUSE).await;
-            let keys = lock(&self.ledger).keys();
+            let keys = self.ledger.lock().keys();
             for key in keys {
                 self.check(&client, &key).await;
                 sleep(KEY_PAUSE).await;
@@ -169,26 +169,26 @@ impl Proof {
 
     /// Compares a key with the ledger. Returns whether it could be read.
     async fn check(&self, client: &Client, key: &str) -> bool {
-        let expected = lock(&self.ledger).expected(key);
+        let expected = self.ledger.lock().expected(key);
         let Ok(read) = client.get(key.to_owned()).await else { return false };
         let value = read.entry.map(|entry| entry.value).unwrap_or_default();
-        lock(&self.ledger).compare(key, &expected, &String::from_utf8_lossy(&value), read.revision);
+        self.ledger.lock().compare(key, &expected, &String::from_utf8_lossy(&value), read.revision);
         true
     }
 
     /// Stops the clients.
     pub(super) async fn stop(&self) {
-        let mut clients = std::mem::take(&mut *lock(&self.clients));
+        let mut clients = std::mem::take(&mut *self.clients.lock());
         clients.shutdown().await;
         let now = Instant::now();
         for writer in 0..WRITERS {
-            lock(&self.outages).end_wait(writer, now);
+            self.outages.lock().end_wait(writer, now);
         }
     }
 
     /// Checks every key once more. Returns how many could not be read.
     pub(super) async fn check_all(&self, endpoints: &[String]) -> usize {
-        let keys = lock(&self.ledger).keys();
+        let keys = self.ledger.lock().keys();
         let mut unread = keys.len();
         let Ok(client) = timeout(FINAL_PATIENCE, connect(endpoints)).await else { return unread };
         let checks = stream::iter(&keys).map(|key| self.check(&client, key));

@@ -8,13 +8,14 @@
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_actors::budget::{Budget, Owner, Turn};
 use quorate_actors::runtime::tasks;
 use quorate_etcd::Error;
 use quorate_state::kv::users::Password;
+use quorate_sync::Mutex;
 use tokio::time::sleep;
 
 use super::{Call, passwords};
@@ -108,12 +109,12 @@ impl Hashing {
         owner: Owner,
         attempt: u64,
     ) -> Result<Admission, Error> {
-        if lock(&self.wrong).contains(&attempt) {
+        if self.wrong.lock().contains(&attempt) {
             return Ok(Admission::Refuse(PAUSE));
         }
         let turn = self.queue(from, name).take_within(Some(LONGEST_WAIT), owner, 1).await?;
         // A client that has retried may have several copies of one attempt in the queue.
-        if lock(&self.wrong).contains(&attempt) {
+        if self.wrong.lock().contains(&attempt) {
             return Ok(Admission::Refuse(Duration::ZERO));
         }
         Ok(Admission::Hash(turn))
@@ -146,14 +147,14 @@ impl Hashing {
     }
 
     fn queue(&self, from: Option<IpAddr>, name: &str) -> Budget {
-        let mut queues = lock(&self.queues);
+        let mut queues = self.queues.lock();
         queues.retain(|_, queue| !queue.is_unused());
         let new = || Budget::new(1, usize::MAX, SUBJECT);
         queues.entry((from, self.fingerprint(name))).or_insert_with(new).clone()
     }
 
     fn remember(&self, attempt: u64) {
-        let mut wrong = lock(&self.wrong);
+        let mut wrong = self.wrong.lock();
         wrong.truncate(REMEMBERED - 1);
         wrong.push_front(attempt);
     }
@@ -169,10 +170,6 @@ async fn hash<T: Send + 'static>(
 ) -> Result<T, Error> {
     let hashing = tasks::spawn_blocking(move || (work(), drop(thread)).0);
     hashing.await.map_err(|_| Error::STOPPED)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

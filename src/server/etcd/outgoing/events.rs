@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_actors::budget::{Budgets, Turn};
+use quorate_actors::budget::{Budgets, Share};
 use quorate_etcd::watch::{Message, event};
 use quorate_etcd::{Error, json};
 use quorate_state::kv::{KeyChange, LargeValues, Lost, Value};
@@ -33,7 +33,7 @@ struct Events {
 }
 
 /// Encoded events, which count towards the node's budget while any stream has them.
-struct Counted(Bytes, #[expect(dead_code, reason = "held until it is dropped")] Turn);
+struct Counted(Bytes, #[expect(dead_code, reason = "held until it is dropped")] Share);
 
 impl AsRef<[u8]> for Counted {
     fn as_ref(&self) -> &[u8] {
@@ -161,12 +161,12 @@ fn encode_for_all<'a>(
 ) -> Option<&'a Bytes> {
     let encoded = slot(events, encoding).get_or_init(|| {
         let length = (Arc::strong_count(events) > 1).then(|| sizes_of(events, encoding).sum())?;
-        let turn = budgets.share_events(length)?;
+        let share = budgets.share_events(length)?;
         let mut all = BytesMut::with_capacity(length);
         for change in &events.changes {
             encode(change, events.with_previous, encoding, false, &mut all).ok()?;
         }
-        Some(Bytes::from_owner(Counted(all.freeze(), turn)))
+        Some(Bytes::from_owner(Counted(all.freeze(), share)))
     });
     encoded.as_ref()
 }

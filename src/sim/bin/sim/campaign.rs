@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::process::ExitCode;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -14,6 +13,7 @@ use quorate_sim::ledger::{Campaign, Seen};
 use quorate_sim::observer::Tally;
 use quorate_sim::plan::{Plan, Theme};
 use quorate_sim::world::{self, Run};
+use quorate_sync::Mutex;
 
 use crate::watchdog::watched;
 use crate::{Args, ledger, replay};
@@ -129,7 +129,7 @@ fn run_all(args: &Args) -> Findings {
         }
     });
     bar.finish_and_clear();
-    findings.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner)
+    std::mem::take(&mut findings.lock())
 }
 
 /// Runs one seed. Returns whether the campaign should continue.
@@ -142,7 +142,7 @@ fn run_seed(args: &Args, seed: u64, findings: &Mutex<Findings>, bar: &ProgressBa
     let run = watched(format!("seed {seed}"), || world::run(&plan, false));
     let again = seed.is_multiple_of(args.twice_every.max(1));
     let again = again.then(|| world::run(&plan, false));
-    let mut findings = findings.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let mut findings = findings.lock();
     findings.add(seed, &run);
     if let Some(again) = again {
         findings.twice += 1;

@@ -31,8 +31,8 @@ pub(crate) fn write(ledger: &Ledger) {
 }
 
 /// The folders of the code that a simulation runs.
-const SIMULATED: [&str; 6] =
-    ["src/protocol", "src/raft", "src/state", "src/core", "src/etcd", "src/sim"];
+const SIMULATED: [&str; 7] =
+    ["src/sync", "src/protocol", "src/raft", "src/state", "src/core", "src/etcd", "src/sim"];
 
 /// The last commit that changed the simulated code, followed by `+` if that has uncommitted changes.
 /// So a campaign still counts after a commit that changes only other files, such as the ledger.

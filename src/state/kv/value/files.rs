@@ -267,6 +267,7 @@ impl LargeValues {
             if !copies.is_replaced {
                 copies.bytes = Some(bytes);
             }
+            drop(copies);
             if !has_time() {
                 break;
             }

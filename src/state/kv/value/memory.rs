@@ -1,7 +1,9 @@
 //! A [`ValueStore`] in memory, for the simulator and for tests.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use quorate_sync::{Mutex, MutexGuard};
 
 use quorate_protocol::store::StoreError;
 
@@ -39,7 +41,7 @@ impl MemoryFiles {
     }
 
     fn files(&self) -> MutexGuard<'_, Vec<Arc<MemoryFile>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -14,10 +14,11 @@
 //! changes no result either. Readers of the history, or of a copy of the state, must use
 //! [`Value::read`]. A thread that must not wait for the disk takes a [`loan`] first.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use quorate_protocol::store::StoreError;
+use quorate_sync::{Mutex, MutexGuard};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::keyed::small_bytes::Inline;
@@ -201,7 +202,7 @@ impl Value {
 
 impl Large {
     fn copies(&self) -> MutexGuard<'_, Copies> {
-        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
+        self.copies.lock()
     }
 
     fn read(&self) -> Result<Arc<[u8]>, Lost> {
