@@ -26,7 +26,10 @@
 //! |---|---|
 //! | [`messages`] | every message between them |
 //! | [`lifecycle`] | their start, their threads and their stop |
-//! | [`view`], [`settings`] | what can be read without asking an actor |
+//! | [`board`], [`settings`] | what any thread can read without waiting |
+//! | [`view`] | the board and the state, for the threads that serve clients |
+//! | [`events`] | what has happened; `observer` owns it |
+//! | `directory` | writes the members' disks and levels for Raft's thread |
 //! | [`checkup`] | the node's checks of its own files |
 //! | [`access`] | tokens, users and the audit log |
 //! | [`budget`] | each client's share of what can run out |
@@ -36,18 +39,22 @@
 //! | [`sockets`] | TLS, limits on memory, keepalive |
 
 pub mod access;
+pub mod board;
 pub mod budget;
 pub mod census;
 mod checkpoint;
 pub mod checkup;
 pub mod client_session;
+mod directory;
 mod dispatch;
+pub mod events;
 mod forward;
 pub mod gateway;
 pub mod lifecycle;
 mod log_store;
 pub mod messages;
 pub mod metrics;
+mod observer;
 pub mod peer;
 pub mod raft;
 pub mod runtime;

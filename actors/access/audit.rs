@@ -2,7 +2,6 @@
 //! address, action and result.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::rights::{shown, told};
@@ -10,12 +9,10 @@ use quorate_protocol::wire::client::{Failure, KeyRange, OpResult, Success};
 use quorate_state::kv::WriteOp;
 use quorate_state::kv::copy::CopyOp;
 
+use crate::board::observer::Observer;
+use crate::events::timeline::{self, Incident, LARGE_DELETE};
 use crate::runtime::logging::or_unknown;
 use crate::view::View;
-use crate::view::timeline::{self, Timeline};
-
-/// A write that removes at least this many keys is logged.
-const LARGE_DELETE: u64 = 100;
 
 /// Describes a write that may remove many keys, by the first range or lease that it names.
 pub(crate) fn describe_removal(op: &WriteOp) -> Option<String> {
@@ -95,7 +92,7 @@ pub(crate) struct Act {
     who: String,
     text: String,
     kind: &'static str,
-    timeline: Arc<Timeline>,
+    observer: Observer,
     /// If this is not 0, the action is logged only if it removes at least that many keys.
     least_removed: u64,
 }
@@ -111,9 +108,9 @@ impl Act {
     }
 
     fn by(view: &View, what: &str, who: String) -> Self {
-        let timeline = Arc::clone(&view.events.timeline);
+        let observer = view.observer.clone();
         let text = format!("{who}: {what}");
-        Self { who, text, kind: kind_of(what), timeline, least_removed: 0 }
+        Self { who, text, kind: kind_of(what), observer, least_removed: 0 }
     }
 
     /// The same action, logged only if it removes many keys.
@@ -139,10 +136,10 @@ impl Act {
                 let text =
                     format!("{}: removed {keys} key{plural}, at revision {revision}", self.text);
                 log::info!("audit: {text}");
-                match self.kind {
-                    timeline::DELETE => self.timeline.add_delete(&self.who, &text, keys, revision),
-                    kind => self.timeline.add(kind, &text),
-                }
+                self.observer.report(match self.kind {
+                    timeline::DELETE => Incident::Delete { who: self.who, text, keys, revision },
+                    kind => Incident::Plain { kind, text },
+                });
             }
             Ok(_) | Err(_) => {}
         }
@@ -151,7 +148,7 @@ impl Act {
     /// Logs the action's result, with its log index if it has one.
     pub(crate) fn ended(self, index: Index, result: Result<(), &Failure>) {
         if result.is_ok() {
-            self.timeline.add(self.kind, &self.text);
+            self.observer.record(self.kind, self.text.clone());
         }
         match result {
             Ok(()) if index.0 != 0 => {

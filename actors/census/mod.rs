@@ -28,6 +28,7 @@ use crate::view::View;
 
 mod activity;
 mod busy;
+mod cluster;
 mod habit;
 mod meter;
 mod programs;
@@ -47,7 +48,6 @@ pub use report::{
     Busy, ClientRow, Habit, Holder, Order, Question, Rates, Scope, SlowRow, Top, Who,
 };
 use tally::{Identity, Slow, Tally};
-pub use text::is_unprintable;
 
 /// How long a period lasts.
 const PERIOD: Duration = Duration::from_secs(5);

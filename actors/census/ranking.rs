@@ -1,13 +1,11 @@
-//! Sorts clients so that the one that misbehaves comes first, and joins the reports of nodes.
+//! Sorts clients so that the one that misbehaves comes first.
 
-use super::busy::{merged, most_specific};
-use super::programs::standing_out;
-use super::report::{ClientRow, Order, Rates, SlowRow, Top};
+use super::report::{ClientRow, Order, Rates, SlowRow};
 
 /// The most clients in a report.
 pub(super) const CLIENTS: usize = 200;
 /// The most keys, prefixes and slow requests in a cluster's report.
-const ROWS: usize = 20;
+pub(super) const ROWS: usize = 20;
 /// A client stands out if it uses at least this share of some resource.
 const NOTABLE: f64 = 0.3;
 
@@ -101,30 +99,4 @@ pub(super) fn slowest(mut all: Vec<SlowRow>) -> Vec<SlowRow> {
 fn kind(SlowRow { request, client, .. }: &SlowRow) -> [&str; 4] {
     let host = client.address.rsplit_once(':').map_or("", |(host, _)| host);
     [&request.operation, host, &client.user, &client.program]
-}
-
-impl Top {
-    /// Joins the reports of a cluster's nodes.
-    #[must_use]
-    pub fn of_nodes(nodes: Vec<Self>, order: Order) -> Self {
-        let mut all = Self::default();
-        for node in nodes {
-            all.total.add(&node.total);
-            all.more_clients += node.more_clients;
-            all.clients.extend(node.clients);
-            all.programs.extend(node.programs);
-            all.keys.extend(node.keys);
-            all.prefixes.extend(node.prefixes);
-            all.slowest.extend(node.slowest);
-        }
-        all.programs = standing_out(all.programs, &all.clients, &all.total);
-        all.more_clients += rank(&mut all.clients, |row| row, order, &all.total);
-        all.clients.iter_mut().for_each(|row| row.remark = row.rates.remark(&all.total, &[]));
-        all.keys = merged(all.keys);
-        all.keys.truncate(ROWS);
-        all.prefixes = most_specific(&merged(all.prefixes));
-        all.prefixes.truncate(ROWS);
-        all.slowest = slowest(all.slowest);
-        all
-    }
 }

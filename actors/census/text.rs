@@ -6,19 +6,13 @@ use std::net::SocketAddr;
 use quorate_core::gateway::Way;
 use quorate_net::secrets::redact;
 
+use crate::runtime::logging::is_unprintable;
+
 /// The most bytes kept of a program's name.
 const PROGRAM_BYTES: usize = 64;
 /// How much of a program's name is searched for secrets. This is more than is kept, so that a
 /// secret that crosses the cut is still found.
 const SEARCHED_BYTES: usize = 512;
-
-/// Whether a character controls a terminal, breaks the line or changes the direction of text.
-#[must_use]
-pub fn is_unprintable(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}')
-        || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
 
 /// Keeps printable text, and writes other bytes as `\xNN`, which `--escaped` reads.
 pub(super) fn printable(bytes: &[u8]) -> String {

@@ -2,18 +2,19 @@
 //! certificates and secrets, saves the timeline and its notes, and answers `quorate auth recover`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use quorate_core::health::Archives;
 use quorate_protocol::store::TokenRequest;
-use quorate_protocol::types::{Member, Membership, NodeId};
+use quorate_protocol::types::{Membership, NodeId};
+use tokio::sync::oneshot;
 
+use crate::events::timeline::{Earlier, Unsaved};
 use crate::gateway::Gateway;
-use crate::peer::dial::Dialler;
+use crate::runtime::clock::unix_ms;
 use crate::runtime::tasks;
 use crate::settings::Settings;
-use crate::view::timeline::{self, Record, Unsaved};
 
 mod recovery;
 mod values;
@@ -40,10 +41,10 @@ pub trait Inspector: Send {
     fn answer(&self, request: &TokenRequest, result: Result<(), String>);
 
     /// Reads the timeline of the node's earlier runs.
-    fn load_timeline(&self) -> Vec<Record>;
+    fn load_timeline(&self) -> Earlier;
 
-    /// Saves timeline records. Returns whether the next call must be given all records, as after a
-    /// failure.
+    /// Saves timeline records, and notes that the node still runs. Returns whether the next call must
+    /// be given all records, as after a failure.
     fn save_timeline(&self, records: Unsaved) -> bool;
 
     /// Reads the notes that the node saved in its earlier runs.
@@ -74,7 +75,7 @@ pub struct Reloaded {
 
 struct Checkup {
     inspector: Box<dyn Inspector>,
-    dialler: Dialler,
+    gateway: Arc<Gateway>,
     /// Whether the previous reload found a fault.
     had_fault: bool,
     /// The alarms that have been logged.
@@ -85,80 +86,78 @@ struct Checkup {
     saved: (Notes, Instant),
 }
 
+/// Ends the thread. It answers after it has saved for the last time.
+pub(crate) type Finish = mpsc::Sender<oneshot::Sender<()>>;
+
 /// Starts the thread.
-pub(crate) fn start(inspector: Box<dyn Inspector>, dialler: Dialler, gateway: Arc<Gateway>) {
-    dialler.view.events.timeline.add_earlier(inspector.load_timeline());
+pub(crate) fn start(inspector: Box<dyn Inspector>, gateway: Arc<Gateway>) -> Finish {
     let logged = BTreeMap::new();
     let mut notes = inspector.load_notes();
-    notes.archives = notes.archives.resumed(timeline::unix_ms());
-    dialler.view.findings.lock().archives = notes.archives.clone();
-    dialler.view.peers.names.lock().clone_from(&notes.names);
-    // The first status needs this, or `doctor` could advise replacing the only node with data.
-    note_never_met(&dialler);
+    notes.archives = notes.archives.resumed(unix_ms());
+    gateway.view.findings.update(|found| found.archives.clone_from(&notes.archives));
+    gateway.view.peers.names.0.set(notes.names.clone());
     let saved = (notes, Instant::now());
-    let mut checkup =
-        Checkup { inspector, dialler, had_fault: false, logged, wants_all_records: true, saved };
-    tasks::spawn_thread("checkup", move || {
-        let mut values = values::Values::default();
-        loop {
-            checkup.examine();
-            values.examine(&gateway);
-            checkup.log_alarms();
-            if let Some((request, user)) = checkup.inspector.take_request() {
-                checkup.inspector.answer(&request, recovery::execute(&gateway, &request, user));
-            }
-            let goes_on = tasks::pause(INTERVAL);
-            if !goes_on {
-                let node = gateway.view.node();
-                gateway.view.events.timeline.add(timeline::NODE, &format!("n{node} is stopping."));
-            }
-            checkup.save(!goes_on);
-            if !goes_on {
-                return;
-            }
-        }
-    });
-}
-
-/// Lists the voters whose disks this node does not know.
-fn note_never_met(Dialler { settings, view, incarnations }: &Dialler) {
-    let (_, membership) = view.membership();
-    let disks = incarnations.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_new = |it: &&Member| {
-        it.id != settings.id && membership.votes(it.id) && disks.known(it.id, it.added).is_none()
-    };
-    view.findings.lock().never_met =
-        membership.members.iter().filter(is_new).map(|it| it.id).collect();
+    let checkup =
+        Checkup { inspector, gateway, had_fault: false, logged, wants_all_records: true, saved };
+    let (finish, finishes) = mpsc::channel();
+    tasks::spawn_thread("checkup", move || checkup.run(&finishes));
+    finish
 }
 
 impl Checkup {
+    fn run(mut self, finishes: &mpsc::Receiver<oneshot::Sender<()>>) {
+        let mut values = values::Values::default();
+        while tasks::goes_on() {
+            self.examine();
+            self.save(false);
+            values.examine(&self.gateway);
+            self.log_alarms();
+            if let Some((request, user)) = self.inspector.take_request() {
+                self.inspector.answer(&request, recovery::execute(&self.gateway, &request, user));
+            }
+            match finishes.recv_timeout(INTERVAL) {
+                Ok(done) => {
+                    self.save(true);
+                    let _ = done.send(());
+                    return;
+                }
+                Err(mpsc::RecvTimeoutError::Timeout) => {}
+                Err(mpsc::RecvTimeoutError::Disconnected) => return,
+            }
+        }
+    }
+
     fn examine(&mut self) {
-        let Dialler { settings, view, .. } = &self.dialler;
-        view.set_directory(self.inspector.directory().err());
+        let Gateway { settings, view, .. } = &*self.gateway;
+        view.set_directory(self.inspector.directory().err().as_deref());
         let (_, membership) = view.membership();
         let Reloaded { fault, listed, has_changed } = self.inspector.reload(settings, &membership);
         if has_changed {
             view.findings.note_files_changed();
         }
-        note_never_met(&self.dialler);
         // While files are being replaced, they may not match each other for a moment.
         let is_repeated = std::mem::replace(&mut self.had_fault, fault.is_some());
-        let mut found = view.findings.lock();
-        found.restart = fault.filter(|_| is_repeated);
-        found.listed = listed;
+        view.findings.update(|found| {
+            found.restart = fault.clone().filter(|_| is_repeated);
+            found.listed.clone_from(&listed);
+        });
     }
 
-    /// Saves nothing if space is short (the log needs it), or if the directory was lost or replaced.
+    /// Saves nothing if the directory was lost or replaced. While space is short, the log needs it, so
+    /// the records wait for the node's stop.
     fn save(&mut self, is_last_time: bool) {
-        let view = &self.dialler.view;
-        let is_short = view.with_signs(|it| it.lacks_bytes || it.inode_shortage.is_some());
-        if is_short || view.shared.is_directory_lost() {
+        let view = &self.gateway.view;
+        if view.shared.is_directory_lost() {
             return;
         }
-        let records = view.events.timeline.take_unsaved(self.wants_all_records);
-        self.wants_all_records = self.inspector.save_timeline(records);
-        let archives = view.findings.lock().archives.clone();
-        let notes = Notes { archives, names: view.peers.names.lock().clone() };
+        if !is_last_time && view.with_signs(|it| it.lacks_bytes || it.inode_shortage.is_some()) {
+            self.wants_all_records |= self.inspector.save_timeline(Unsaved::More(Vec::new()));
+            return;
+        }
+        let records = view.observer.take_unsaved(self.wants_all_records, INTERVAL);
+        self.wants_all_records = records.is_none_or(|it| self.inspector.save_timeline(it));
+        let archives = view.findings.get().archives.clone();
+        let notes = Notes { archives, names: view.peers.names.0.copy() };
         let (saved, at) = &self.saved;
         let is_news = notes.archives.ids() != saved.archives.ids() || notes.names != saved.names;
         let is_due = is_last_time || is_news || at.elapsed() > ARCHIVES_INTERVAL;
@@ -168,7 +167,7 @@ impl Checkup {
     }
 
     fn log_alarms(&mut self) {
-        let causes = self.dialler.view.with_signs(|signs| signs.causes());
+        let causes = self.gateway.view.with_signs(|signs| signs.causes());
         for (alarm, cause) in causes.iter().filter(|(it, _)| !self.logged.contains_key(*it)) {
             log::warn!("alarm: {alarm}: this node {cause}");
         }

@@ -42,9 +42,10 @@ impl Values {
         let lost_before = view.state.read().history().lost_before();
         self.harmless_since.take_if(|at| lost_before.is_some() || at.elapsed() > HARMLESS_ALARM);
         let stores_lost_value = view.state.read().history().stores_lost_value();
-        let mut found = view.findings.lock();
-        found.values = self.alarm(lost_before);
-        found.stores_lost_value = stores_lost_value;
+        view.findings.update(|found| {
+            found.values = self.alarm(lost_before);
+            found.stores_lost_value = stores_lost_value;
+        });
     }
 
     fn alarm(&self, lost_before: Option<u64>) -> Option<String> {

@@ -192,7 +192,7 @@ impl ClientSessionActor {
         ctx.run_later(SignsOfLife::CHECK_EVERY, move |session, ctx| {
             session.has_sign_timer = false;
             let load = session.client.tunnel().map(|_| session.gateway.tunnel_load.bytes());
-            let write_delay = session.gateway.view.lock().write_delay;
+            let write_delay = session.gateway.view.raft().write_delay;
             if is_awaited(session)
                 && session.output.signs.is_due(load, write_delay)
                 && session.output.unsent() == 0

@@ -11,12 +11,12 @@ use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Op, OpResult, 
 use quorate_state::kv::{Command, ReadOp, WriteOp};
 
 use super::{ClientSessionActor, Phase};
+use crate::board::levels::draw;
 use crate::census::Activity;
 use crate::gateway::{Batch, Client, WriteId};
 use crate::messages::reply::{Outcome, Reply};
 use crate::messages::{Inbox, WatchEnd};
 use crate::runtime::tasks;
-use crate::view::levels::draw;
 
 impl ClientSessionActor {
     pub(super) fn route(

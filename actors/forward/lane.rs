@@ -12,11 +12,11 @@ use tokio::sync::mpsc;
 
 use super::local::Local;
 use super::return_address;
+use crate::board::levels::draw;
 use crate::messages::reply::{Connection, Outcome, Reply};
 use crate::messages::{Answered, Expedite};
 use crate::runtime::tasks;
 use crate::sockets::next_frame;
-use crate::view::levels::draw;
 
 /// No more requests are read from a connection while this many are unanswered.
 const MOST_UNANSWERED: usize = 65_536;
@@ -28,7 +28,7 @@ pub(crate) async fn serve(
     peer: NodeId,
     session: &mut Session,
     stream: &mut AggregatedMessageStream,
-    is_member: impl Fn() -> bool,
+    is_member: impl AsyncFn() -> bool,
 ) -> String {
     let (sender, mut answered) = mpsc::unbounded_channel();
     let own = return_address(tasks::start(Mailbox(sender)).recipient());
@@ -46,7 +46,7 @@ pub(crate) async fn serve(
                     outcomes.extend(more);
                 }
                 unanswered -= outcomes.len();
-                let term = local.view.lock().term;
+                let term = local.view.raft().term;
                 for message in encoder.answers(term, outcomes.into_iter().map(answer)) {
                     if session.binary(message).await.is_err() {
                         return "closed".to_owned();
@@ -59,7 +59,7 @@ pub(crate) async fn serve(
                     Err(why) => return why,
                 };
                 let changed = local.view.leadership.members_changed();
-                if judged.replace(changed) != Some(changed) && !is_member() {
+                if judged.replace(changed) != Some(changed) && !is_member().await {
                     return "it is not a member".to_owned();
                 }
                 unanswered += requests.len();

@@ -75,10 +75,9 @@ impl Links {
     /// The route to the current leader, if there is one. Starts dialling if there is no link and
     /// `is_needed` returns true.
     pub(crate) fn route(&mut self, now: Moment, is_needed: impl FnOnce() -> bool) -> Option<Route> {
-        let status = self.dialler.view.lock();
+        let status = self.dialler.board.raft();
         let leader = status.leader;
         let term = status.term;
-        drop(status);
         self.open.retain(|peer, link| {
             !link.requests.is_closed() && (leader == Some(*peer) || now.since(link.led) < TIMEOUT)
         });
@@ -115,7 +114,7 @@ impl Links {
     }
 
     fn dial(&mut self, now: Moment, leader: NodeId) {
-        let (_, membership) = self.dialler.view.membership();
+        let (_, membership) = self.dialler.board.membership();
         let Some(member) = membership.member(leader) else { return };
         let dial = self.dialler.forward(leader, member.peer.clone());
         let (requests, queue) = mpsc::unbounded_channel();
@@ -139,7 +138,7 @@ async fn run(
         match connect(&mut dial, patience).await {
             Ok(socket) => break socket,
             Err(error) if dial.since.elapsed() >= TIMEOUT => {
-                if dial.view.lock().leader == Some(dial.peer) {
+                if dial.board.raft().leader == Some(dial.peer) {
                     log::warn!(
                         "forward: cannot pass requests to the leader, node {} (versions up to \
                          0.2.0 do not accept them): {}",

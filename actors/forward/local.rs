@@ -11,7 +11,7 @@ use crate::log_store::LogStoreActor;
 use crate::messages::reply::Reply;
 use crate::messages::{Command, Committed, Proposal, Propose, Query, Question, Renew};
 use crate::raft::RaftActor;
-use crate::state_machine::StateMachineActor;
+use crate::state_machine::{Announcer, StateMachineActor};
 use crate::view::View;
 
 /// The actors that execute requests on this node.
@@ -20,6 +20,7 @@ pub(crate) struct Local {
     pub(crate) raft: Addr<RaftActor>,
     pub(crate) log_store: Addr<LogStoreActor>,
     pub(crate) state_machine: Addr<StateMachineActor>,
+    pub(crate) announcer: Announcer,
     pub(crate) view: Arc<View>,
 }
 

@@ -13,11 +13,11 @@ use quorate_core::wire::forward::{Answer, Request};
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_state::kv::ReadOp;
 
+use crate::board::levels::{draw, session_number};
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, CountWaiting, Drain, Question, Read, Returned, Submit};
 use crate::peer::dial::Dialler;
 use crate::runtime::supervisor;
-use crate::view::levels::{draw, session_number};
 use quorate_core::replica::refusals::leaving;
 
 pub(crate) mod gathering;
@@ -114,7 +114,7 @@ impl ForwardActor {
         }
         let now = self.local.view.clock.now();
         let route = self.links.route(now, || self.forwarder.needs_leader());
-        self.forwarder.observe(&self.local.view.lock());
+        self.forwarder.observe(&self.local.view.raft());
         let effects = self.forwarder.drain(now, route, || session_number(&self.local.view));
         self.gathering.drained(effects.finished.len());
         match route.filter(|_| !effects.requests.is_empty()) {
@@ -143,7 +143,7 @@ impl ForwardActor {
         if self.local.view.peers.round_trips.is_distant(leader) {
             for (tag, request) in &requests {
                 let Request::Propose(command) = request else { continue };
-                self.local.view.peers.forwarded.expect(now, command, &self.connection, *tag);
+                self.local.announcer.expect(now, command, &self.connection, *tag);
             }
         }
         self.links.send(leader, requests);

@@ -15,7 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::{BACKUPS, Client};
 use crate::access::caller::Caller;
 use crate::messages::ReadLog;
-use crate::view::timeline::unix_ms;
+use crate::runtime::clock::unix_ms;
 
 fn may_back_up(caller: &Caller) -> Result<(), Failure> {
     let needed = [Op::Range(Range::of(KeyRange::all())), Op::Admin(Admin::Snapshot)];
@@ -112,7 +112,7 @@ impl Client {
             let text = "this node has another store: the archive belongs to a different one";
             return Err(Failure::new(ErrorCode::BadRequest, text));
         }
-        self.gateway.view.findings.lock().archives.hear(report, unix_ms());
+        self.gateway.view.findings.update(|found| found.archives.hear(report.clone(), unix_ms()));
         Ok(())
     }
 
@@ -121,6 +121,8 @@ impl Client {
     pub async fn forget_archives(&self) -> Result<(), Failure> {
         let allowed = self.permit(may_back_up).await;
         self.audit("backup forget", allowed.as_ref().copied());
-        allowed.map(|()| self.gateway.view.findings.lock().archives = Archives::default())
+        allowed.map(|()| {
+            self.gateway.view.findings.update(|found| found.archives = Archives::default())
+        })
     }
 }

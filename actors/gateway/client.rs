@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::census::is_unprintable;
+use crate::runtime::logging::is_unprintable;
 use bytes::Bytes;
 use quorate_core::gateway::{Admission, Way, WriteRoute};
 use quorate_protocol::types::Index;

@@ -30,6 +30,7 @@ use quorate_sync::Published;
 use tokio::sync::Semaphore;
 
 use crate::access::strangers::Strangers;
+use crate::board::levels::session_number;
 use crate::budget::Budgets;
 use crate::census::Census;
 use crate::dispatch::DispatchActor;
@@ -44,7 +45,6 @@ use crate::runtime::tasks;
 use crate::settings::Settings;
 use crate::tunnel::TunnelActor;
 use crate::view::View;
-use crate::view::levels::session_number;
 use quorate_core::replica::refusals::leaving;
 
 mod backups;
@@ -167,10 +167,9 @@ impl Gateway {
 
     /// The `Way` (protocol and route) of an HTTP request that asks to be relayed.
     pub fn relayed_http(&self) -> Way {
-        let status = self.view.lock();
+        let status = self.view.raft();
         let levels = self.view.level_rows(&status.membership);
         let leader = levels.iter().find(|row| Some(row.id) == status.leader);
-        drop(status);
         Way::of_relay_request(self.view.leads(), leader.map(|row| row.level))
     }
 
@@ -200,7 +199,6 @@ impl Gateway {
 
     /// This node's status for metrics, health checks and pages. It waits for nothing.
     pub fn figures(&self) -> Status {
-        self.metrics.record_state(&self.view.shared.mark().summary);
         self.view.status()
     }
 
@@ -237,7 +235,7 @@ impl Gateway {
         peer: NodeId,
         session: &mut Session,
         stream: &mut AggregatedMessageStream,
-        is_member: impl Fn() -> bool,
+        is_member: impl AsyncFn() -> bool,
     ) -> String {
         lane::serve(&self.local, self.limits.window, peer, session, stream, is_member).await
     }

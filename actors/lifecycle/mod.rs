@@ -1,18 +1,5 @@
 //! Starts a node's actors, and stops them in order.
-//!
-//! | thread | owns | may block |
-//! |---|---|---|
-//! | the program's own | start and stop | yes |
-//! | raft (the worker of the peers' server) | RaftActor, PeerActors, TunnelActor, the peers' sockets | never |
-//! | clients (the workers of the clients' server) | each: its sockets, their ClientSessionActors, a DispatchActor, a ForwardActor | for a change of the state: milliseconds |
-//! | log | LogStoreActor | yes: the sync |
-//! | state | StateMachineActor | yes: for a large delete |
-//! | checkpoint | CheckpointActor | yes: for seconds |
-//! | snapshot | SnapshotActor, the tasks that send snapshots | briefly |
-//! | space | nothing; measures free disk space every 200 ms | yes |
-//! | floor | nothing; syncs the record of the last applied entry twice a second | yes |
-//! | checkup | nothing; checks the node's files, and reloads certificates and secrets, every second | yes |
-//! | clock | nothing; sends a tick every 10 ms, or when the next deadline is due | yes: sleeps |
+//! `docs/architecture.md` lists the threads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,15 +13,18 @@ use quorate_protocol::wire::client::{Admin, Failure, MemberInfo};
 use quorate_raft as raft;
 use quorate_raft::LogStore;
 use quorate_state::kv::{CheckpointStore, StateMachine, ValueStore};
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use crate::checkup::Inspector;
+use crate::checkup::{Finish, Inspector};
+use crate::events::timeline;
 use crate::forward::Call;
 use crate::gateway::Gateway;
 use crate::log_store::LogStoreActor;
 use crate::messages::{CountWaiting, Flush, HandOver, SendProgress, Stop};
 use crate::peer::dial::Dialler;
 use crate::raft::RaftActor;
+use crate::runtime::tasks::OwnThread;
 use crate::settings::Settings;
 use crate::snapshot::SnapshotActor;
 
@@ -46,6 +36,8 @@ pub use start::{start, state_thread};
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a stopping node waits for requests in flight.
 const STOP_TIME: Duration = Duration::from_millis(1_500);
+/// How long it waits for its timeline to be saved.
+const SAVE_TIME: Duration = Duration::from_secs(3);
 
 /// How often a node that has joined checks whether the cluster has its client address.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
@@ -85,6 +77,9 @@ pub struct Actors {
     pub raft: Addr<RaftActor>,
     /// Receives the peers' snapshots.
     pub snapshots: Addr<SnapshotActor>,
+    /// Runs the node's own calls and its reports to peers, which may wait for a lock.
+    pub upkeep: OwnThread,
+    checkup: Option<Finish>,
     log_store: Addr<LogStoreActor>,
 }
 
@@ -93,6 +88,21 @@ impl Actors {
     #[must_use]
     pub fn for_this_thread(&self) -> Self {
         Self { gateway: Arc::new(self.gateway.for_this_thread(&self.dialler)), ..self.clone() }
+    }
+
+    /// Begins a planned stop: the probes fail, and the timeline records it.
+    pub fn announce_stop(&self) {
+        let view = &self.gateway.view;
+        view.departure.announce();
+        view.observer.record(timeline::NODE, timeline::stopping(view.node()));
+    }
+
+    /// Saves the timeline and the notes for the last time, unless the disk hangs.
+    pub async fn save_timeline(&self) {
+        let (done, saved) = oneshot::channel();
+        if self.checkup.as_ref().is_some_and(|finish| finish.send(done).is_ok()) {
+            drop(timeout(SAVE_TIME, saved).await);
+        }
     }
 
     /// Hands leadership over, answers or fails the requests in flight, and syncs the log.

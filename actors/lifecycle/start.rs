@@ -1,27 +1,32 @@
 //! Starting the actors, each on its thread.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, mpsc};
 
 use actix::prelude::*;
 use quorate_core::floor::Floor;
 use quorate_core::levels::Levels;
-use quorate_protocol::store::Incarnations;
-use quorate_protocol::types::{Index, NodeId};
+use quorate_protocol::types::Index;
 use quorate_raft as raft;
 use quorate_raft::LogStore;
 use quorate_state::kv::{CheckpointStore, StateMachine, newest_access};
 
 use super::{Actors, Start};
+use crate::board::Board;
+use crate::board::directory::Directory;
+use crate::board::first_start::FirstStart;
+use crate::board::observer::Observer;
+use crate::board::space::Space;
 use crate::checkpoint::{self, CheckpointActor};
-use crate::checkup::{self, Inspector};
+use crate::checkup;
+use crate::directory::DirectoryActor;
 use crate::forward::local::Local;
 use crate::gateway::Gateway;
 use crate::log_store::{self, LogStoreActor};
 use crate::messages::Tick;
 use crate::metrics::Metrics;
+use crate::observer::ObserverActor;
 use crate::peer;
 use crate::peer::dial::Dialler;
 use crate::raft::{Below, PeerFactory, Peers, RaftActor};
@@ -31,11 +36,9 @@ use crate::runtime::tasks::{self, OwnThread};
 use crate::settings::Settings;
 use crate::snapshot::{self, SnapshotActor};
 use crate::sockets::tls;
-use crate::state_machine::{self, Gate, StateMachineActor};
+use crate::state_machine::{self, Announcer, Gate, StateMachineActor};
 use crate::tunnel::TunnelActor;
 use crate::view::View;
-use crate::view::first_start::FirstStart;
-use crate::view::space::Space;
 
 /// Starts the state machine's thread. It must be the first thread after the one that has loaded the
 /// state: glibc then gives it the same arena, so that it reuses the memory of the values it replaces.
@@ -57,30 +60,22 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     floor.replay().into_iter().for_each(|input| node.step(now, input));
     let status = node.status();
     let space = Space::new(start.disk, start.values, settings.min_free_bytes);
-    let view = Arc::new(View::new(clock, &settings, status, space));
-    let metrics = Metrics::default();
-    // From here on, growth of the log counts against the free space.
-    view.space.log_bytes.store(start.log_store.bytes(), Ordering::Relaxed);
+    let (observer, reports) = Observer::new();
+    let (directory, writes) = Directory::new(start.incarnations.known());
+    let board = Arc::new(Board::new(clock, &settings, status, space, observer, directory));
+    fill_board(&board, start.log_store.bytes(), start.incarnations.level());
+    let view = Arc::new(View::of(Arc::clone(&board)));
     view.access.wait_for(awaited);
-    let has_met = |node| start.incarnations.known(node, Index(0)).is_some();
-    let mut levels = Levels::at_start(settings.id, &node.status().membership, has_met);
-    levels.restore_common(start.incarnations.level());
-    view.shared.levels(|known| *known = levels);
-    view.watch_disk();
+    let metrics = Metrics::default();
     tls::warn_of_ends(&settings.tls);
-    if let Some(first_start) = first_start {
-        view.first_start.close(now, first_start);
-    }
-    let incarnations: Arc<Mutex<dyn Incarnations>> =
-        Arc::new(Mutex::new(GatedIncarnations(start.incarnations, Arc::clone(&view))));
+    let first_start = first_start.map(|FirstStart { founding, record }| {
+        board.first_start.close(now, founding, board.directory.clone());
+        record
+    });
     let pace = Arc::new(Pace::default());
     let context = Context::<RaftActor>::new();
     let raft = context.address();
-    let dialler = Dialler {
-        settings: Arc::clone(&settings),
-        incarnations: Arc::clone(&incarnations),
-        view: Arc::clone(&view),
-    };
+    let dialler = Dialler { settings: Arc::clone(&settings), board: Arc::clone(&board) };
     let log_store = start_log(start.log_store, &settings, &raft, &view, &metrics);
     let above = peer::Above {
         connected: raft.clone().recipient(),
@@ -95,7 +90,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
         floor: Gate::new(floor, start.floor),
         thread: state_thread,
     };
-    let (state_machine, snapshots) =
+    let (state_machine, announcer, snapshots) =
         start_states(states, &settings, &raft, dialler.clone(), &view, &metrics);
     let below = Below {
         log_store: log_store.clone(),
@@ -105,57 +100,54 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     };
     tasks::run(context, RaftActor::new(node, below, metrics.clone(), Arc::clone(&pace)));
     start_clock(raft.clone(), clock, pace);
-    let tunnel = Context::<TunnelActor>::new();
-    let local = Local { raft: raft.clone(), log_store: log_store.clone(), state_machine, view };
-    let tunnels = TunnelActor::new(tunnel.address(), local.clone(), dialler.clone());
-    let gateway = Arc::new(Gateway::new(local, tunnel.address(), &dialler, metrics));
-    tasks::run(tunnel, tunnels);
-    start_upkeep(start.inspector, &dialler, &gateway);
-    Actors { gateway, dialler, raft, snapshots, log_store }
+    let earlier = start.inspector.as_ref().map(|it| it.load_timeline()).unwrap_or_default();
+    let observer = ObserverActor::new(Arc::clone(&view), metrics.clone(), earlier, reports);
+    OwnThread::named("observer").start(|| observer);
+    let local =
+        Local { raft: raft.clone(), log_store: log_store.clone(), state_machine, announcer, view };
+    let upkeep = OwnThread::named("upkeep");
+    let gateway = start_gateway(&upkeep, local, dialler.clone(), metrics);
+    let checkup = start.inspector.map(|it| checkup::start(it, Arc::clone(&gateway)));
+    start_announcing(&upkeep, Arc::clone(&gateway));
+    tasks::spawn(peer::recheck::keep_checking(dialler.clone()));
+    // It holds the directory's lock, so it must end after the other threads that write there.
+    let (files, mailbox) = (start.incarnations, Some(writes));
+    OwnThread::named("directory").start(|| DirectoryActor { board, files, first_start, mailbox });
+    Actors { gateway, dialler, raft, snapshots, upkeep, checkup, log_store }
 }
 
-/// Starts the node's checks of itself, and the announcement of its address.
-fn start_upkeep(inspector: Option<Box<dyn Inspector>>, dialler: &Dialler, gateway: &Arc<Gateway>) {
-    if let Some(inspector) = inspector {
-        checkup::start(inspector, dialler.clone(), Arc::clone(gateway));
-    }
-    tasks::spawn(crate::view::timeline::record_alarms(Arc::clone(&gateway.view)));
-    tasks::spawn(peer::recheck::keep_checking(dialler.clone()));
+/// Publishes what the node knows from its disk.
+fn fill_board(board: &Arc<Board>, log_bytes: u64, common_level: u64) {
+    // From here on, growth of the log counts against the free space.
+    board.space.log_bytes.store(log_bytes, Ordering::Relaxed);
+    let has_met = |node| board.directory.disks.get().contains_key(&(node, Index(0)));
+    let mut levels = Levels::at_start(board.node(), &board.raft().membership, has_met);
+    levels.restore_common(common_level);
+    board.shared.change_levels(|known| known.clone_from(&levels));
+    board.watch_disk();
+}
+
+/// Starts TunnelActor on the calling thread, and the gateway for the node's own calls on `upkeep`.
+fn start_gateway(
+    upkeep: &OwnThread,
+    local: Local,
+    dialler: Dialler,
+    metrics: Metrics,
+) -> Arc<Gateway> {
+    let context = Context::<TunnelActor>::new();
+    let tunnel = context.address();
+    tasks::run(context, TunnelActor::new(tunnel.clone(), local.clone(), dialler.clone()));
+    let (started, gateway) = mpsc::channel();
+    upkeep.call(move || drop(started.send(Gateway::new(local, tunnel, &dialler, metrics))));
+    Arc::new(gateway.recv().expect("the node has not halted"))
+}
+
+/// Makes the node's name and its client address known.
+fn start_announcing(upkeep: &OwnThread, gateway: Arc<Gateway>) {
     let name = &gateway.settings.web.etcd_name;
     gateway.view.peers.names.learn(gateway.settings.id, Some(name.as_bytes()));
     if gateway.settings.joined || !name.is_empty() {
-        tasks::spawn(super::announce(Arc::clone(gateway)));
-    }
-}
-
-/// An `Incarnations` store that records nothing while a first start is pending.
-struct GatedIncarnations(Box<dyn Incarnations>, Arc<View>);
-
-impl Incarnations for GatedIncarnations {
-    fn known(&self, node: NodeId, added: Index) -> Option<u64> {
-        self.0.known(node, added)
-    }
-    fn met(&self, node: NodeId, incarnation: u64) -> bool {
-        self.0.met(node, incarnation)
-    }
-    fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()> {
-        // A node that waits for its first start relies on no peer's disk yet, and must not refuse
-        // the real disk later. A node that has lost its directory records nothing either, because
-        // the failed write would halt it.
-        if self.1.first_start.is_closed() || self.1.shared.is_directory_lost() {
-            return Ok(());
-        }
-        self.1.findings.lock().never_met.retain(|id| *id != node);
-        self.0.remember(node, added, incarnation)
-    }
-    fn level(&self) -> u64 {
-        self.0.level()
-    }
-    fn require_level(&mut self, level: u64) -> quorate_protocol::store::DeferredWrite {
-        self.0.require_level(level)
-    }
-    fn remember_level(&mut self, level: u64) -> quorate_protocol::store::DeferredWrite {
-        self.0.remember_level(level)
+        upkeep.call(|| drop(tasks::spawn(super::announce(gateway))));
     }
 }
 
@@ -194,7 +186,7 @@ fn start_states(
     dialler: Dialler,
     view: &Arc<View>,
     metrics: &Metrics,
-) -> (Addr<StateMachineActor>, Addr<SnapshotActor>) {
+) -> (Addr<StateMachineActor>, Announcer, Addr<SnapshotActor>) {
     let above = snapshot::Above {
         started: raft.clone().recipient(),
         sent: raft.clone().recipient(),
@@ -224,9 +216,10 @@ fn start_states(
     // It is created here, so that the state is shared before any client connects.
     let actor =
         StateMachineActor::new(state, floor, above, saving, view, metrics, &settings.queues);
+    let announcer = actor.announcer();
     let state_machine = thread.start(|| actor);
     snapshots.do_send(snapshot::Below { state_machine: state_machine.clone(), checkpoint });
-    (state_machine, snapshots)
+    (state_machine, announcer, snapshots)
 }
 
 /// Starts the thread that sends ticks. An actor's own timer would starve while the actor is busy.

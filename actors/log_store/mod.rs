@@ -40,6 +40,8 @@ pub(crate) struct LogStoreActor {
     metrics: Metrics,
     batch: usize,
     slow_sync: Duration,
+    /// Whether the last sync was slow.
+    was_slow: bool,
     /// The log keeps entries for an archive until it has this size.
     catch_up_bytes: u64,
     /// Raft needs no entries up to `needless`, and those up to `trimmed` are gone.
@@ -92,6 +94,7 @@ impl LogStoreActor {
             metrics,
             batch: settings.queues.batch,
             slow_sync: settings.slow_sync,
+            was_slow: false,
             catch_up_bytes: settings.raft.catch_up_bytes,
             needless: Index(0),
             trimmed: Index(0),
@@ -144,15 +147,16 @@ impl LogStoreActor {
         }
     }
 
-    fn measure(&self, took: Duration) {
+    fn measure(&mut self, took: Duration) {
         self.view.pulses.syncs.beat(self.view.clock.now(), took);
         self.metrics.record_sync(took);
         self.view.space.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
-        self.view
-            .findings
-            .lock()
-            .note_sync(self.view.clock.now(), Some(took).filter(|it| *it >= self.slow_sync));
-        if took >= self.slow_sync {
+        let is_slow = took >= self.slow_sync;
+        if std::mem::replace(&mut self.was_slow, is_slow) || is_slow {
+            let now = self.view.clock.now();
+            self.view.findings.update(|found| found.note_sync(now, is_slow.then_some(took)));
+        }
+        if is_slow {
             log::warn!("log: a sync took {} ms", took.as_millis());
         }
     }

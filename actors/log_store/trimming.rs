@@ -24,7 +24,7 @@ impl LogStoreActor {
         }
         let bytes = self.store.bytes();
         let through = match bytes <= self.catch_up_bytes && self.view.space.has_plenty(bytes) {
-            true => self.view.findings.lock().archives.may_trim(self.needless, self.trimmed),
+            true => self.view.findings.get().archives.may_trim(self.needless, self.trimmed),
             false => self.needless,
         };
         if through > self.trimmed {

@@ -1,5 +1,6 @@
 //! Counts elections, refused votes and changes of leader.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus_client::metrics::counter::Counter;
@@ -17,7 +18,8 @@ pub(crate) struct Elections {
     started: Counter,
     won: Counter,
     step_downs: Counter,
-    refused: Family<Labels, Counter>,
+    /// By kind and reason. All exist from the start, because adding one would wait for a scrape.
+    refused: BTreeMap<(&'static str, &'static str), Counter>,
     pub(super) leader_changes: Counter,
     /// The latest term in which a leader was known; 0 for none.
     led_term: AtomicU64,
@@ -32,7 +34,7 @@ impl Elections {
             won: counter("raft_elections_won", "Elections this node has won"),
             step_downs: counter("raft_step_downs", "Times this node stopped leading"),
             leader_changes: counter("raft_leader_changes", "Leaders seen after the first one"),
-            refused: registered(registry, "raft_votes_refused", "Votes this node has refused"),
+            refused: refusals(registry),
             led_term: AtomicU64::new(0),
         }
     }
@@ -49,7 +51,7 @@ impl Elections {
             Note::Campaigns { .. } => drop(self.started.inc()),
             Note::NoVote { would, why, .. } => {
                 let kind = if *would { "pre_vote" } else { "vote" };
-                self.refused.get_or_create(&vec![("kind", kind), ("reason", reason(why))]).inc();
+                self.refused.get(&(kind, reason(why))).map(Counter::inc);
             }
             Note::Follows { leader: None, .. }
             | Note::Voted { .. }
@@ -79,12 +81,25 @@ impl Elections {
     }
 }
 
+fn refusals(registry: &mut Registry) -> BTreeMap<(&'static str, &'static str), Counter> {
+    let family: Family<Labels, Counter> =
+        registered(registry, "raft_votes_refused", "Votes this node has refused");
+    let all = REASONS.into_iter().flat_map(|reason| [("pre_vote", reason), ("vote", reason)]);
+    let counter =
+        |(kind, reason)| family.get_or_create_owned(&vec![("kind", kind), ("reason", reason)]);
+    all.map(|labels| (labels, counter(labels))).collect()
+}
+
+const REASONS: [&str; 5] =
+    ["has_leader", "old_term", "log_behind", "already_voted", "leader_lease"];
+
 fn reason(why: &NoVote) -> &'static str {
+    let [has_leader, old_term, log_behind, already_voted, leader_lease] = REASONS;
     match why {
-        NoVote::HearsLeader => "has_leader",
-        NoVote::LateTerm => "old_term",
-        NoVote::Lacks { .. } => "log_behind",
-        NoVote::Given => "already_voted",
-        NoVote::Promised => "leader_lease",
+        NoVote::HearsLeader => has_leader,
+        NoVote::LateTerm => old_term,
+        NoVote::Lacks { .. } => log_behind,
+        NoVote::Given => already_voted,
+        NoVote::Promised => leader_lease,
     }
 }

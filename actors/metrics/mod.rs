@@ -4,8 +4,8 @@
 //! A metric added here does not appear in the web UI. A figure for the page starts in
 //! `src/server/ui/report.rs`.
 
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use prometheus_client::collector::Collector;
@@ -14,13 +14,13 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
-use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry, Unit};
 use quorate_core::health::assess;
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{Failure, Status};
-use quorate_state::kv::Summary;
+use quorate_sync::Published;
 
+use crate::runtime::histogram::Histogram;
 use crate::settings::ProcessUse;
 use crate::sockets::tls::Ends;
 use crate::view::View;
@@ -66,7 +66,12 @@ pub struct Metrics {
     slow_syncs: Counter,
     leases: Gauge,
     pub(crate) watch_lag: Gauge,
-    history: Arc<Mutex<History>>,
+    /// Published by ObserverActor.
+    history: Arc<Published<History>>,
+    /// Published by StateMachineActor.
+    hashes: Arc<Published<history::Hashes>>,
+    /// The requests that waited in RaftActor at its last tick.
+    pub(crate) waiting: Gauge<u64, AtomicU64>,
     /// Open client connections.
     pub connections: Gauge<i64, AtomicI64>,
     /// Watches of clients.
@@ -84,9 +89,6 @@ pub struct Metrics {
 struct History {
     recent: recent::Recent,
     growth: history::LogGrowth,
-    hashes: history::Hashes,
-    /// The requests that waited in RaftActor at its last tick.
-    waiting: usize,
 }
 
 impl Default for Metrics {
@@ -100,12 +102,12 @@ impl Default for Metrics {
             log_sync_seconds: seconds(
                 "log_sync_duration",
                 "How long a sync of the log took",
-                doubling(0.000_05),
+                Histogram::doubling(0.000_05),
             ),
             checkpoint_seconds: seconds(
                 "checkpoint_duration",
                 "How long saving a checkpoint took",
-                doubling(0.001),
+                Histogram::doubling(0.001),
             ),
             apply_seconds: seconds("apply_duration", "How long applying a batch took", latencies()),
             confirm_seconds: seconds(
@@ -126,6 +128,8 @@ impl Default for Metrics {
             requests: Arc::new(Requests::new(&mut all)),
             slow_syncs: Counter::default(),
             history: Arc::default(),
+            hashes: Arc::default(),
+            waiting: Gauge::default(),
             registry: Arc::new(all),
         }
     }
@@ -156,22 +160,15 @@ impl Metrics {
     }
 
     pub(crate) fn record_hash(&self, index: Index, hash: u64) {
-        self.history().hashes.record(index, hash);
+        self.hashes.update(|hashes| hashes.record(index, hash));
     }
 
-    /// Records the figures of the state. Each scrape asks for the status first, which calls this.
-    pub(crate) fn record_state(&self, summary: &Summary) {
-        self.leases.set(summary.leases.cast_signed());
-        self.record_hash(summary.applied, summary.hash);
-    }
-
-    /// Extends the history. `waiting` is the number of requests in RaftActor.
-    pub(crate) fn record_tick(&self, view: &View, waiting: usize) {
-        let now = view.clock.now();
-        let mut history = self.history();
-        history.waiting = waiting;
-        history.growth.record(now, &view.lock());
+    /// Only ObserverActor calls this.
+    pub(crate) fn extend_history(&self, view: &View) {
+        let (now, mut history) = (view.clock.now(), self.history.copy());
+        history.growth.record(now, &view.raft());
         history.recent.record(now, || self.sample(view));
+        self.history.set(history);
     }
 
     fn sample(&self, view: &View) -> Sample {
@@ -183,10 +180,6 @@ impl Metrics {
             leader_changes: self.elections.leader_changes.get(),
             free_bytes: view.space.free_bytes(view.space.log_bytes.load(Ordering::Relaxed)),
         }
-    }
-
-    fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn watches_ended(&self, reason: &'static str, count: usize) {
@@ -216,6 +209,7 @@ impl Metrics {
         process: ProcessUse,
         mut now: Registry,
     ) -> String {
+        self.leases.set(view.shared.mark().summary.leases.cast_signed());
         let mut out = String::new();
         encode(&mut out, &self.registry).expect("writes into memory cannot fail");
         let end = out.rfind("# EOF").unwrap_or(out.len());
@@ -225,10 +219,7 @@ impl Metrics {
         own.register_collector(Box::new(HealthGauges(assess(&[status]))));
         own.register_collector(Box::new(Ends(view.tls.clone())));
         let sample = self.sample(view);
-        // Copy the history instead of holding its lock: a scrape waits for the state, and the state
-        // machine locks the history meanwhile.
-        let history = self.history().clone();
-        Scrape { registry: own, status, view, history: &history }.register(&sample);
+        Scrape { registry: own, status, view, metrics: self }.register(&sample);
         now.register_collector(Box::new(process));
         encode(&mut out, &now).expect("writes into memory cannot fail");
         out
@@ -248,13 +239,9 @@ fn registered<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, 
     metric
 }
 
-fn doubling(first_bucket: f64) -> Histogram {
-    Histogram::new(exponential_buckets(first_bucket, 2.0, 16))
-}
-
 /// A histogram from 0.25 ms to 8 s.
 fn latencies() -> Histogram {
-    doubling(0.000_25)
+    Histogram::doubling(0.000_25)
 }
 
 /// The gauges that are read from the node's status on each scrape.

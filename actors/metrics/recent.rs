@@ -2,6 +2,7 @@
 //! history of its own.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_protocol::types::Moment;
@@ -36,14 +37,14 @@ pub(super) struct Sample {
 
 /// The samples of the long window, oldest first.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Recent(VecDeque<Sample>);
+pub(super) struct Recent(VecDeque<Arc<Sample>>);
 
 impl Recent {
     /// Takes a sample if one is due.
     pub(super) fn record(&mut self, now: Moment, sample: impl FnOnce() -> Sample) {
         if self.0.back().is_none_or(|last| now.since(last.at) >= SAMPLE_EVERY) {
             self.0.retain(|old| now.since(old.at) <= LONG);
-            self.0.push_back(sample());
+            self.0.push_back(Arc::new(sample()));
         }
     }
 
@@ -75,7 +76,7 @@ impl Recent {
     }
 
     fn oldest<'a>(&'a self, now: &'a Sample, window: Duration) -> &'a Sample {
-        self.0.iter().find(|old| now.at.since(old.at) <= window).unwrap_or(now)
+        self.0.iter().find(|old| now.at.since(old.at) <= window).map_or(now, |old| old)
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{ErrorCode, Op};
@@ -14,6 +13,7 @@ use quorate_protocol::wire::client::{ErrorCode, Op};
 use super::recent::Totals;
 use super::{Labels, latencies};
 use crate::census::{Activity, Meter};
+use crate::runtime::histogram::Histogram;
 
 /// The operations that only HTTP or etcd's API has. The last one stands for any unlisted name.
 const MORE_NAMES: [&str; 4] = ["backup", "lock", "election", "other"];

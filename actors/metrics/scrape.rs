@@ -19,7 +19,7 @@ use quorate_protocol::wire::client::{ALARMS, Status};
 use quorate_state::kv::Quota;
 
 use super::recent::Sample;
-use super::{History, registered};
+use super::{Metrics, registered};
 use crate::settings::ProcessUse;
 use crate::view::View;
 
@@ -30,7 +30,7 @@ pub(super) struct Scrape<'a> {
     pub(super) registry: &'a mut Registry,
     pub(super) status: &'a Status,
     pub(super) view: &'a View,
-    pub(super) history: &'a History,
+    pub(super) metrics: &'a Metrics,
 }
 
 impl Scrape<'_> {
@@ -55,7 +55,7 @@ impl Scrape<'_> {
         let alarms = ALARMS.map(|name| (name, f64::from(status.has_alarm(name))));
         self.each("alarm_active", "1 while an alarm is raised", "alarm", alarms);
         let queues = [
-            ("raft", self.history.waiting as f64),
+            ("raft", self.metrics.waiting.get() as f64),
             ("log_store", raft.last_index.0.saturating_sub(raft.durable_index.0) as f64),
             ("state_machine", raft.commit.0.saturating_sub(raft.applied.0) as f64),
         ];
@@ -132,7 +132,7 @@ impl Scrape<'_> {
         let times = self.view.peers.round_trips.all();
         let times = times.iter().map(|(id, time)| (id, time.as_secs_f64()));
         self.each("peer_round_trip_seconds", "The round trip to a member", "peer", times);
-        let clocks = self.view.findings.lock().clocks.clone();
+        let clocks = self.view.findings.get().clocks.clone();
         let offsets = clocks.iter().map(|(id, offset)| (id, offset.millis() as f64 / 1_000.0));
         let help = "How far a member's clock is ahead of this node's";
         self.each("peer_clock_offset_seconds", help, "peer", offsets);
@@ -142,14 +142,16 @@ impl Scrape<'_> {
         let help = "Entries that a follower lacks, on the leader";
         self.each("follower_lag_entries", help, "peer", entries);
         let now = self.view.clock.now();
-        let growth = &self.history.growth;
+        let growth = &self.metrics.history.get().growth;
         let seconds = stored.map(|(id, index)| (id, growth.lag(now, Index(index)).as_secs_f64()));
         let help = "The age of the oldest entry that a follower lacks, on the leader";
         self.each("follower_lag_seconds", help, "peer", seconds);
     }
 
     fn hashes(&mut self) {
-        let marks = &self.history.hashes.0;
+        let (mut hashes, summary) = (self.metrics.hashes.copy(), self.view.shared.mark().summary);
+        hashes.record(summary.applied, summary.hash);
+        let marks = hashes.0;
         let indexes = marks.iter().map(|(stride, (index, _))| (stride, index.0 as f64));
         self.each("state_hash_index", "The log index of state_hash", "stride", indexes);
         let hashes = marks.iter().map(|(stride, (_, hash))| (stride, *hash as f64));
@@ -157,7 +159,7 @@ impl Scrape<'_> {
     }
 
     fn recent(&mut self, now: &Sample) {
-        let recent = &self.history.recent;
+        let recent = &self.metrics.history.get().recent;
         let help = "The share of bad events in the last 5 minutes";
         self.each("recent_ratio", help, "of", recent.ratios(now));
         let help = "Changes of leader in the last 15 minutes";

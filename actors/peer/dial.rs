@@ -1,31 +1,27 @@
 //! Chooses the address and path at which a peer is dialled.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_core::founding::{Answer, FIRST_TERM};
 use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 use quorate_net::Stream;
-use quorate_protocol::store::Incarnations;
 use quorate_protocol::types::NodeId;
 use tokio::io::BufWriter;
 use tokio_tungstenite::WebSocketStream;
 
-use super::handshake::{Disk, judge_member};
+use crate::board::Board;
 use crate::settings::Settings;
-use crate::view::View;
 
 /// Prepares connections to other members.
 #[derive(Clone)]
 pub struct Dialler {
     /// This node's settings.
     pub settings: Arc<Settings>,
-    /// The disk identity that each peer had on first contact.
-    pub incarnations: Arc<Mutex<dyn Incarnations>>,
     /// Provides the current membership.
-    pub view: Arc<View>,
+    pub board: Arc<Board>,
 }
 
 impl Dialler {
@@ -54,24 +50,14 @@ impl Dialler {
     }
 
     fn dial(&self, peer: NodeId, address: String, path: &'static str) -> Dial {
-        let Self { settings, incarnations, view } = self.clone();
+        let Self { settings, board } = self.clone();
         let seed = settings.raft.seed ^ peer.0;
         let address = settings.dial.get(&peer).cloned().unwrap_or(address);
         let listed = address.clone();
-        let own = Arc::clone(&view);
-        let judge = move |disk| {
-            let (standing, membership) = view.membership();
-            let mut known = incarnations.lock().unwrap_or_else(PoisonError::into_inner);
-            let judged = judge_member(&mut *known, standing, &membership, disk);
-            let judged =
-                judged.inspect_err(|refused| view.peers.conflicts.refused(peer, refused.why));
-            judged.map_err(|refused| refused.reason)
-        };
         let since = Instant::now();
         let queued = Arc::default();
-        let disk_known = Box::new(judge);
         let way = Way { address, listed, turn: 0, missed: false };
-        Dial { settings, view: own, peer, way, path, queued, disk_known, seed, since }
+        Dial { settings, board, peer, way, path, queued, seed, since }
     }
 }
 
@@ -96,26 +82,26 @@ impl Dial {
     /// Whether this node started without data, from its configured member list, and has neither
     /// voted nor heard a leader since.
     pub(super) fn is_empty(&self) -> bool {
-        self.view.first_start.was_closed() && self.view.lock().term == FIRST_TERM
+        self.board.first_start.was_closed() && self.board.raft().term == FIRST_TERM
     }
 
     /// Reports how an attempt has ended, which matters only while this node has no data.
     pub(super) fn report(&self, answer: Answer, why: &str) {
         if self.is_empty() {
-            self.view.first_start.answered(self.view.clock.now(), self.peer, answer, why);
+            self.board.first_start.answered(self.board.clock.now(), self.peer, answer, why);
         }
     }
 
     /// Whether no leader seems to treat this node as a member.
     pub(crate) fn stands_alone(&self) -> bool {
-        let hears = self.view.contact_age().is_some_and(|age| age < HEARD);
+        let hears = self.board.contact_age().is_some_and(|age| age < HEARD);
         let waits = self.settings.joined && self.since.elapsed() < WELCOME;
         !hears && !waits
     }
 
     /// Switches to the peer's address in the current membership.
     pub fn follow_address(&mut self) {
-        let (_, membership) = self.view.membership();
+        let (_, membership) = self.board.membership();
         if let Some(member) = membership.member(self.peer)
             && !self.settings.dial.contains_key(&self.peer)
             && self.way.listed != member.peer
@@ -144,7 +130,7 @@ impl Dial {
     /// Records that the attempt succeeded.
     pub(crate) fn reached(&mut self) {
         self.way.missed = false;
-        self.view.peers.conflicts.clear(self.peer);
+        self.board.peers.conflicts.clear(self.peer);
     }
 
     /// The peer's configured address, if the whole cluster seems to have moved.
@@ -156,11 +142,11 @@ impl Dial {
     /// verifies the peer's id and disk in any case.
     fn moved_to(&self) -> Option<String> {
         let configured = self.settings.configured.get(&self.peer)?;
-        let hears = self.view.contact_age().is_some_and(|age| age < HEARD);
+        let hears = self.board.contact_age().is_some_and(|age| age < HEARD);
         if hears || self.settings.dial.contains_key(&self.peer) {
             return None;
         }
-        let (_, membership) = self.view.membership();
+        let (_, membership) = self.board.membership();
         let stays = |id: &NodeId| {
             let listed = membership.member(*id);
             let configured = self.settings.configured.get(id);
@@ -176,7 +162,7 @@ pub struct Dial {
     /// This node's settings.
     pub settings: Arc<Settings>,
     /// Provides the current membership.
-    pub view: Arc<View>,
+    pub board: Arc<Board>,
     /// The peer.
     pub peer: NodeId,
     /// The URL path, which selects what the connection carries.
@@ -185,8 +171,6 @@ pub struct Dial {
     pub way: Way,
     /// Bytes handed to the connection and not yet written.
     pub queued: Arc<AtomicUsize>,
-    /// Checks that the peer has the expected disk; see `judge_member`.
-    pub disk_known: Box<dyn FnMut(Disk) -> Result<(), String> + Send>,
     /// The seed for the random pauses between attempts.
     pub seed: u64,
     /// When dialling began.

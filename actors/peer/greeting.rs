@@ -11,12 +11,12 @@ use tokio_tungstenite::tungstenite::Message;
 
 use super::complaints::NoConnection;
 use super::dial::{Dial, Socket};
-use super::handshake::{Disk, compare_timeouts, hello, judge_challenge};
+use super::handshake::{Disk, compare_timeouts, hello, judge_challenge, judge_disk};
 use crate::runtime::fatal::{exit, fatal};
 
 pub(super) async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<(), NoConnection> {
     let settings = Arc::clone(&dial.settings);
-    let hello = hello(&settings, dial.peer, dial.view.added());
+    let hello = hello(&settings, dial.peer, dial.board.added());
     let challenge = match exchange(socket, &Handshake::Hello(hello.clone())).await? {
         Handshake::Challenge(challenge) => challenge,
         other => return Err(turned_away(dial, other)),
@@ -27,7 +27,10 @@ pub(super) async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<
     }
     let Challenge { incarnation, added, .. } = challenge;
     let disk = Disk { node: dial.peer, incarnation, added };
-    (dial.disk_known)(disk).map_err(NoConnection::unverified)?;
+    if let Err(refused) = judge_disk(&dial.board, disk).await {
+        dial.board.peers.conflicts.refused(dial.peer, refused.why);
+        return Err(NoConnection::unverified(refused.reason));
+    }
     match exchange(socket, &Handshake::Proof(proof)).await? {
         Handshake::Welcome => Ok(()),
         other => Err(turned_away(dial, other)),
@@ -46,7 +49,7 @@ fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {
     {
         return NoConnection { why, answer: Answer::Refused, is_late: false };
     }
-    dial.view.peers.conflicts.refused_by(dial.peer, refused.why);
+    dial.board.peers.conflicts.refused_by(dial.peer, refused.why);
     let code = match refused.why {
         RefusedWhy::Incarnation => Some(exit::WRONG_DATA_DIRECTORY),
         RefusedWhy::Removed => Some(exit::REMOVED),
@@ -68,7 +71,7 @@ fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {
 fn advice_without_data(dial: &Dial, Refused { why, reason }: &Refused) -> Option<String> {
     let id = dial.settings.id;
     let peer = dial.peer;
-    let (_, members) = dial.view.membership();
+    let (_, members) = dial.board.membership();
     let own = members.member(id)?;
     let join = format!("quorate node --id {id} --join {}", members.member(peer)?.client);
     match why {

@@ -26,10 +26,11 @@ use super::dial::{Dial, Socket};
 use super::greeting::shake_hands;
 use super::handshake::judge_certificate;
 use super::pings::Pings;
+use crate::board::first_start;
+use crate::board::levels;
 use crate::messages::{LinkDown, LinkUp, Received};
 use crate::sockets::keepalive;
 use crate::sockets::tls::to_peers;
-use crate::view::{first_start, levels};
 
 /// The size of the read buffer. It is small because replies are short, and because the whole buffer
 /// is zeroed before each poll, which happens after every sent frame.
@@ -78,7 +79,7 @@ pub(crate) async fn keep_connected(
                 dial.queued.store(0, Ordering::Relaxed);
                 let (sender, frames) = mpsc::unbounded_channel();
                 up.do_send(LinkUp(sender));
-                let pings = Pings::new(dial.peer, &dial.view);
+                let pings = Pings::new(dial.peer, &dial.board);
                 let deliver = |messages| received.do_send(Received { from: dial.peer, messages });
                 let ended = tokio::select! {
                     biased;
@@ -103,10 +104,10 @@ pub(crate) async fn keep_connected(
         };
         log::trace!("peer: node {}: {ended} after {:?}", dial.peer, started.elapsed());
         down.do_send(LinkDown);
-        dial.view.peers.traffic.of(dial.peer).failures.inc();
+        dial.board.peers.traffic.of(dial.peer).failures.inc();
         let millis = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
         sleep(pause / 2 + Duration::from_millis(random.below(millis))).await;
-        let waits = dial.view.first_start.is_closed();
+        let waits = dial.board.first_start.is_closed();
         pause = (pause * 2).min(if waits { FIRST_START_PAUSE } else { LONGEST_PAUSE });
     }
 }
@@ -124,11 +125,11 @@ pub async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoCo
     };
     let opened = timeout(patience, open(dial)).await.map_err(late).flatten();
     let is_down = opened.as_ref().is_err_and(|error| error.why == REFUSED);
-    dial.view.peers.traffic.of(dial.peer).is_down.store(is_down, Ordering::Relaxed);
+    dial.board.peers.traffic.of(dial.peer).is_down.store(is_down, Ordering::Relaxed);
     let (mut socket, response) = opened?;
     timeout(patience, shake_hands(dial, &mut socket)).await.map_err(late)??;
     dial.reached();
-    dial.view.learn_level(dial.peer, levels::level_header(&response));
+    dial.board.learn_level(dial.peer, levels::level_header(&response));
     Ok(socket)
 }
 
@@ -141,7 +142,7 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
         limit_unsent(stream.tcp());
     }
     if let Some(certificate) = stream.certificate() {
-        judge_certificate(&dial.settings, &dial.view, certificate, (dial.peer, &dial.way.address))
+        judge_certificate(&dial.settings, &dial.board, certificate, (dial.peer, &dial.way.address))
             .map_err(NoConnection::unverified)?;
     }
     // Acknowledgements of snapshot pieces contain a key, which may have the maximum length.
@@ -169,7 +170,7 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
     if let Ok(name) = HeaderValue::from_bytes(dial.settings.web.etcd_name.as_bytes())
         && !name.is_empty()
     {
-        request.headers_mut().insert(crate::view::names::HEADER, name);
+        request.headers_mut().insert(crate::board::names::HEADER, name);
     }
     let stream = BufWriter::with_capacity(WRITE_BYTES, stream);
     let upgraded = client_async_with_config(request, stream, Some(config)).await;

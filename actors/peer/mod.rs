@@ -24,7 +24,6 @@ pub mod handshake;
 pub mod link;
 pub mod pings;
 pub(crate) mod recheck;
-pub mod secrets;
 
 use dial::Dial;
 

@@ -11,8 +11,8 @@ use quorate_core::health::{Offset, Offsets, too_far};
 use quorate_protocol::types::NodeId;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::view::View;
-use crate::view::traffic::PeerTraffic;
+use crate::board::Board;
+use crate::board::traffic::PeerTraffic;
 
 /// The round trip is the shortest of this many samples, so that one stall is not mistaken for
 /// distance.
@@ -27,7 +27,7 @@ const WARN_EVERY: Duration = Duration::from_secs(3_600);
 /// Sends one ping at a time. The round trip is published until this is dropped.
 pub(super) struct Pings<'a> {
     peer: NodeId,
-    view: &'a View,
+    board: &'a Board,
     timer: Interval,
     number: u64,
     /// When the unanswered ping was sent.
@@ -41,13 +41,13 @@ pub(super) struct Pings<'a> {
 }
 
 impl<'a> Pings<'a> {
-    pub(super) fn new(peer: NodeId, view: &'a View) -> Self {
+    pub(super) fn new(peer: NodeId, board: &'a Board) -> Self {
         let mut timer = interval(TIMEOUT);
         timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let traffic = view.peers.traffic.of(peer);
+        let traffic = board.peers.traffic.of(peer);
         Self {
             peer,
-            view,
+            board,
             timer,
             number: 0,
             sent: None,
@@ -64,12 +64,12 @@ impl<'a> Pings<'a> {
         self.timer.tick().await;
         if self.sent.replace(Instant::now()).is_some() {
             self.samples.clear();
-            self.view.peers.round_trips.set_silent(self.peer);
-            self.view.findings.lock().clocks.remove(&self.peer);
+            self.board.peers.round_trips.set_silent(self.peer);
+            self.board.findings.update(|found| found.clocks.remove(&self.peer));
         }
         self.number += 1;
         let payload =
-            [&self.number.to_be_bytes()[..], &self.view.shared.capacities().own().encode()]
+            [&self.number.to_be_bytes()[..], &self.board.shared.capacities().own().encode()]
                 .concat();
         self.asked = (unix_ms(), payload.len());
         payload.into()
@@ -92,22 +92,22 @@ impl<'a> Pings<'a> {
         self.timer.reset_after(PAUSE);
         let shortest = self.samples.iter().copied().fold(latest, Duration::min);
         self.warn_if_slow(shortest);
-        self.view.peers.round_trips.set(self.peer, shortest);
+        self.board.peers.round_trips.set(self.peer, shortest);
     }
 
     fn compare_clocks(&mut self, answer: &[u8]) {
         let (asked, length) = self.asked;
         if let Some(time) = answer.get(length..).and_then(<[u8]>::first_chunk) {
             let offset = Offset::measured(asked, i64::from_be_bytes(*time), unix_ms());
-            self.view.findings.lock().clocks.insert(self.peer, self.offsets.add(offset));
+            let offset = self.offsets.add(offset);
+            self.board.findings.update(|found| found.clocks.insert(self.peer, offset));
         }
     }
 
     fn warn_if_slow(&mut self, round_trip: Duration) {
-        let raft = self.view.lock();
+        let raft = self.board.raft();
         let both_vote = raft.membership.votes(raft.id) && raft.membership.votes(self.peer);
         let warning = too_far(self.peer, round_trip, raft.election_timeout);
-        drop(raft);
         let is_due = self.warned.is_none_or(|warned| warned.elapsed() > WARN_EVERY);
         if let Some(warning) = warning.filter(|_| both_vote && is_due) {
             log::warn!("peer: {warning}");
@@ -118,10 +118,10 @@ impl<'a> Pings<'a> {
 
 /// Records the capacity in a peer's ping, and returns the answer. Versions before 0.4.0 send no
 /// capacity, and accept only an exact copy.
-pub fn answer_ping(view: &View, peer: NodeId, payload: &[u8]) -> Vec<u8> {
+pub fn answer_ping(board: &Board, peer: NodeId, payload: &[u8]) -> Vec<u8> {
     let mut answer = payload.to_vec();
     if let Some(capacity) = payload.get(size_of::<u64>()..).and_then(Capacity::decode) {
-        view.shared.capacities().learn(peer, capacity);
+        board.shared.change_capacities(|all| all.learn(peer, capacity));
         answer.extend(unix_ms().to_be_bytes());
     }
     answer
@@ -134,7 +134,7 @@ fn unix_ms() -> i64 {
 
 impl Drop for Pings<'_> {
     fn drop(&mut self) {
-        self.view.peers.round_trips.forget(self.peer);
-        self.view.findings.lock().clocks.remove(&self.peer);
+        self.board.peers.round_trips.forget(self.peer);
+        self.board.findings.update(|found| found.clocks.remove(&self.peer));
     }
 }

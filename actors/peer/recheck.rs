@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::dial::Dialler;
 use super::link::{LONGEST_HANDSHAKE, connect};
-use crate::view::View;
+use crate::board::Board;
 
 /// The time between two checks while all succeed.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ const FAILURES: u32 = 3;
 
 /// Checks the connections for as long as the node runs.
 pub(crate) async fn keep_checking(dialler: Dialler) {
-    let findings = &dialler.view.findings;
+    let findings = &dialler.board.findings;
     let mut failures: BTreeMap<NodeId, u32> = BTreeMap::new();
     let mut last = Instant::now();
     loop {
@@ -31,26 +31,26 @@ pub(crate) async fn keep_checking(dialler: Dialler) {
             continue;
         }
         last = Instant::now();
-        let peers = connected(&dialler.view);
+        let peers = connected(&dialler.board);
         let failed = join_all(peers.into_iter().map(|peer| try_peer(&dialler, peer))).await;
-        let still = connected(&dialler.view);
+        let still = connected(&dialler.board);
         let failed = failed.into_iter().flatten();
         let mut failed: BTreeMap<_, _> =
             failed.filter(|(id, _)| still.iter().any(|it| it.id == *id)).collect();
         failures = failed.keys().map(|id| (*id, failures.get(id).map_or(1, |it| it + 1))).collect();
         failed.retain(|id, _| failures[id] >= FAILURES);
-        findings.lock().unreachable = failed;
+        findings.update(|found| found.unreachable.clone_from(&failed));
     }
 }
 
 /// The other members that have an open connection. Empty while any member is too old to serve the
 /// URL path that the check uses.
-fn connected(view: &View) -> Vec<Member> {
-    if view.first_start.is_closed() || !view.members_reach(V0_3) {
+fn connected(board: &Board) -> Vec<Member> {
+    if board.first_start.is_closed() || !board.members_reach(V0_3) {
         return Vec::new();
     }
-    let answering = view.peers.round_trips.all();
-    let members = view.membership().1.members.into_iter();
+    let answering = board.peers.round_trips.all();
+    let members = board.membership().1.members.into_iter();
     members.filter(|member| answering.iter().any(|(id, _)| *id == member.id)).collect()
 }
 

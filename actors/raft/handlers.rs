@@ -51,7 +51,7 @@ inputs! {
 impl Handler<Drain> for RaftActor {
     type Result = ();
     fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
-        if self.rests.should_tick(&self.view.clock) {
+        if self.rests.should_tick(&self.board.clock) {
             self.tick(ctx);
         }
         self.absorbed = 0;

@@ -6,13 +6,14 @@ use std::time::UNIX_EPOCH;
 
 use quorate_core::replica::{self, Conditions, Observation, Yielding};
 
+use crate::board::Board;
+use crate::board::levels;
 use crate::messages::Question;
 use crate::messages::reply::{Connection, Reply};
 use crate::runtime::supervisor;
-use crate::view::{View, levels};
 
 pub(super) struct Host {
-    pub(super) view: Arc<View>,
+    pub(super) board: Arc<Board>,
     pub(super) steps_aside: bool,
 }
 
@@ -43,15 +44,15 @@ impl replica::Host for Host {
     }
 
     fn disk_shortage(&self) -> Option<String> {
-        self.view.disk_shortage()
+        self.board.disk_shortage()
     }
 
     fn awaited_at_first_start(&self) -> Option<String> {
-        self.view.first_start.why_waiting()
+        self.board.first_start.why_waiting()
     }
 
     fn conditions(&mut self) -> Conditions {
-        let View { space, peers, findings, .. } = &*self.view;
+        let Board { space, peers, findings, .. } = &*self.board;
         let log_bytes = space.log_bytes.load(Ordering::Relaxed);
         let is_low = space.is_low(log_bytes);
         let round_trips = peers.round_trips.all();
@@ -59,10 +60,10 @@ impl replica::Host for Host {
         Conditions {
             is_short_of_space: space.is_short(log_bytes),
             wants_checkpoint: space.wants_checkpoint.swap(false, Ordering::Relaxed),
-            is_stopping: self.view.departure.is_stopping(),
+            is_stopping: self.board.departure.is_stopping(),
             trouble: findings
-                .lock()
-                .trouble(self.view.clock.now(), is_low)
+                .get()
+                .trouble(self.board.clock.now(), is_low)
                 .max(supervisor::trouble()),
             yielding: if self.steps_aside { Yielding::ToHealth } else { Yielding::ToPriority },
             distant: ids.filter(|peer| peers.round_trips.is_distant(*peer)).collect(),
@@ -72,9 +73,10 @@ impl replica::Host for Host {
 
     fn observe(&mut self, observation: Observation<'_, Reply>) {
         match observation {
-            Observation::Published { old, new } => {
-                self.view.leadership.follow(old, new, self.view.clock.now());
+            Observation::Publishes { old, new } => {
+                self.board.leadership.prepare(old, new, self.board.clock.now());
             }
+            Observation::Published { old, new } => self.board.leadership.announce(old, new),
             Observation::RaisesRevision { from, to, is_by_clock } => {
                 log::info!("raft: raising the restored store's revision from {from} to {to}");
                 if !is_by_clock {

@@ -11,6 +11,8 @@ use quorate_protocol::types::{Index, Moment};
 use quorate_raft::{self as raft, Note};
 use quorate_state::kv::DEFAULT_CLOCK_INTERVAL;
 
+use crate::board::Board;
+use crate::board::levels::SavedLevels;
 use crate::log_store::LogStoreActor;
 use crate::messages::reply::Answers;
 use crate::messages::{
@@ -23,16 +25,15 @@ use crate::runtime::pace::{Pace, Rests};
 use crate::snapshot::SnapshotActor;
 use crate::state_machine::StateMachineActor;
 use crate::state_machine::reads::answer_from_mark;
-use crate::view::View;
-use crate::view::levels::SavedLevels;
-use crate::view::witness::Witness;
 
 mod handlers;
 mod host;
 mod peers;
+mod witness;
 
 use host::Host;
 pub(crate) use peers::{PeerFactory, Peers};
+use witness::Witness;
 
 type Input = replica::Input<Host>;
 type Effects = replica::Effects<Host>;
@@ -49,7 +50,7 @@ pub(crate) struct Below {
 pub struct RaftActor {
     replica: Replica<Host>,
     below: Below,
-    view: Arc<View>,
+    board: Arc<Board>,
     witness: Witness,
     metrics: Metrics,
     rests: Rests,
@@ -68,9 +69,9 @@ impl RaftActor {
         pace: Arc<Pace>,
     ) -> Self {
         let dialler = &below.peers.factory.dialler;
-        let (settings, view) = (&dialler.settings, Arc::clone(&dialler.view));
+        let (settings, board) = (&dialler.settings, Arc::clone(&dialler.board));
         let address = settings.peer_advertise.clone();
-        node.step(view.clock.now(), raft::Input::Advertised { node: settings.id, address });
+        node.step(board.clock.now(), raft::Input::Advertised { node: settings.id, address });
         let config = replica::Config {
             history_bytes: settings.queues.history_bytes as u64,
             starts_times: settings.queues.history_times,
@@ -80,22 +81,22 @@ impl RaftActor {
             snapshot_entries: settings.raft.snapshot_entries,
             tickets_after: 0,
         };
-        let host = Host { view: Arc::clone(&view), steps_aside: settings.step_aside };
+        let host = Host { board: Arc::clone(&board), steps_aside: settings.step_aside };
         Self {
-            replica: Replica::new(node, config, Arc::clone(&view.shared), host),
-            witness: Witness::new(&view),
+            replica: Replica::new(node, config, Arc::clone(&board.shared), host),
+            witness: Witness::new(&board),
             metrics,
             rests: Rests::new(pace),
-            saved_levels: SavedLevels::new(&view, Arc::clone(&dialler.incarnations)),
+            saved_levels: SavedLevels::new(&board),
             batch: settings.queues.batch,
             absorbed: 0,
-            view,
+            board,
             below,
         }
     }
 
     fn absorb(&mut self, input: Input, ctx: &mut Context<Self>) {
-        self.replica.step(self.view.clock.now(), input);
+        self.replica.step(self.board.clock.now(), input);
         self.absorbed += 1;
         if self.absorbed == 1 {
             ctx.notify(Drain);
@@ -106,18 +107,18 @@ impl RaftActor {
     }
 
     fn tick(&mut self, ctx: &mut Context<Self>) {
-        let now = self.view.clock.now();
+        let now = self.board.clock.now();
         self.rests.ticked(now);
         self.absorb(Input::Tick, ctx);
-        let status = self.view.raft();
+        let status = self.board.raft();
         self.below.peers.disconnect_former(&status);
         self.witness.tick(now, &status);
-        self.metrics.record_tick(&self.view, self.replica.waiting());
-        self.saved_levels.follow(&self.view);
+        self.metrics.waiting.set(self.replica.waiting() as u64);
+        self.saved_levels.follow(&self.board);
     }
 
     fn act(&mut self, ctx: &mut Context<Self>) {
-        let now = self.view.clock.now();
+        let now = self.board.clock.now();
         let mut effects = self.replica.drain(now);
         self.rests.schedule(now, || self.replica.rests_until(now));
         if let Some(membership) = effects.membership.take() {
@@ -144,7 +145,7 @@ impl RaftActor {
         effects.answers.into_iter().for_each(|(reply, outcome)| answers.add(reply, outcome));
         answers.send();
         effects.refused.into_iter().for_each(|(question, failure)| question.refuse(failure));
-        effects.write_took.inspect(|took| self.view.pulses.writes.beat(now, *took));
+        effects.write_took.inspect(|took| self.board.pulses.writes.beat(now, *took));
     }
 
     /// Sends the state machine its entries, and then the requests that depend on them.
@@ -198,7 +199,7 @@ impl RaftActor {
                 self.metrics.confirm_seconds.observe(now.since(*asked).as_secs_f64());
             }
         }
-        let unanswered = answer_from_mark(&self.view, reads);
+        let unanswered = answer_from_mark(&self.board.shared, reads);
         if !unanswered.is_empty() {
             self.below.state_machine.do_send(Query(unanswered));
         }
@@ -208,8 +209,12 @@ impl RaftActor {
 impl Actor for RaftActor {
     type Context = Context<Self>;
 
+    fn started(&mut self, _: &mut Self::Context) {
+        quorate_sync::forbid_locks();
+    }
+
     fn stopped(&mut self, _: &mut Self::Context) {
-        if !self.view.departure.is_stopping() {
+        if !self.board.departure.is_stopping() {
             fatal(exit::INTERNAL, "RaftActor ended, so this node stops");
         }
     }

@@ -4,7 +4,7 @@
 //! heartbeat or read lease from before the suspension is out of date. `std::time::Instant` does not
 //! guarantee this, and on Linux it stops (clock_gettime(2), `CLOCK_MONOTONIC`).
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_protocol::types::Moment;
 use rustix::time::{ClockId, clock_gettime};
@@ -44,6 +44,11 @@ impl Clock {
 #[must_use]
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// This machine's time, in milliseconds since 1970.
+pub(crate) fn unix_ms() -> u64 {
+    UNIX_EPOCH.elapsed().map_or(0, millis)
 }
 
 /// Reads the kernel's clock.

@@ -42,6 +42,14 @@ impl Repeated {
     }
 }
 
+/// Whether a character controls a terminal, breaks the line or changes the direction of text.
+#[must_use]
+pub fn is_unprintable(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}')
+        || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Formats a client's address, which the system may not know.
 pub fn or_unknown(address: Option<impl ToString>) -> String {
     address.map_or("?".to_owned(), |address| address.to_string())

@@ -2,6 +2,7 @@
 
 pub mod clock;
 pub mod fatal;
+pub mod histogram;
 mod kernel;
 pub mod logging;
 pub mod pace;

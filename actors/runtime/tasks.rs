@@ -103,6 +103,7 @@ impl<A: Actor<Context = Context<A>>> Drop for Running<A> {
 }
 
 /// A thread for one actor of the calling thread's node.
+#[derive(Clone)]
 pub struct OwnThread(ArbiterHandle);
 
 impl OwnThread {
@@ -119,6 +120,11 @@ impl OwnThread {
         });
         fate.threads().add(Thread::Arbiter(arbiter));
         Self(handle)
+    }
+
+    /// Runs `work` on this thread, or drops it if the node has halted.
+    pub fn call(&self, work: impl FnOnce() + Send + 'static) {
+        self.0.spawn_fn(move || _ = attempt(work));
     }
 
     /// Starts the actor.

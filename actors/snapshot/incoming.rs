@@ -11,8 +11,8 @@ use quorate_state::kv::{Builder, StateMachine};
 use tokio::sync::oneshot;
 
 use super::SnapshotActor;
+use crate::board::NOT_RECEIVING;
 use crate::messages::{Offered, SnapshotReceived, Tidy};
-use crate::view::NOT_RECEIVING;
 
 pub(super) struct Receiving {
     from: NodeId,

@@ -2,7 +2,7 @@
 //! snapshot, and whether a received one is installed.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -100,12 +100,8 @@ impl SnapshotActor {
             if let Some((_, Some(task))) = self.serving.remove(&id) {
                 task.abort();
             }
-            self.sending().remove(&id);
+            self.view.transfers.sending.update(|all| all.remove(&id));
         }
-    }
-
-    fn sending(&self) -> MutexGuard<'_, BTreeMap<NodeId, u64>> {
-        self.view.transfers.sending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -171,7 +167,7 @@ impl Handler<SendingEnded> for SnapshotActor {
     type Result = ();
     fn handle(&mut self, ended: SendingEnded, _: &mut Self::Context) {
         let SendingEnded { peer, sent } = ended;
-        self.sending().remove(&peer);
+        self.view.transfers.sending.update(|all| all.remove(&peer));
         if sent {
             self.serving.remove(&peer);
         }

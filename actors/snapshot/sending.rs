@@ -1,7 +1,7 @@
 //! Sends a snapshot over a separate connection. A few pieces are sent ahead of the
 //! acknowledgements, which keeps the link busy with little memory.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Recipient;
@@ -44,8 +44,7 @@ pub struct Recipients {
 
 impl Recipients {
     fn show(&self, peer: NodeId, percent: u64) {
-        let mut shown = self.view.transfers.sending.lock().unwrap_or_else(PoisonError::into_inner);
-        shown.insert(peer, percent.min(100));
+        self.view.transfers.sending.update(|all| all.insert(peer, percent.min(100)));
     }
 }
 

@@ -29,15 +29,19 @@ impl StateMachineActor {
         answers: &mut Answers,
     ) -> (Replaced, Option<StateMachine>) {
         let mut waiting = waiting.into_iter().peekable();
-        let has_forwarded = self.view.peers.forwarded.are_expected(self.view.clock.now());
+        let mut forwarded = self.forwarded.borrow_mut();
+        let has_forwarded = forwarded.are_expected(self.view.clock.now());
         let mut done = |entry: &Entry, result: Option<OpResult>| {
             trace("applied", entry);
             if let Some((index, reply)) = waiting.next_if(|(index, _)| *index <= entry.index) {
                 assert!(index == entry.index, "a waiter of index {index} was left behind");
                 let result = result.unwrap_or_else(|| without_command(&entry.payload));
+                if let Err(failure) = &result {
+                    self.report_refusal(failure);
+                }
                 answers.add(reply, Outcome { index, result });
             } else if has_forwarded && let Some(result) = result {
-                self.view.peers.forwarded.applied(entry, result, answers);
+                forwarded.applied(entry, result, answers);
             }
         };
         let (applied, replaced) = self

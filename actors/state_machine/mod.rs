@@ -7,7 +7,7 @@ use std::sync::Arc;
 use actix::prelude::*;
 use quorate_core::floor::Source;
 use quorate_core::replica::{self, Mark, Reads};
-use quorate_state::kv::{Spill, StateMachine};
+use quorate_state::kv::{Spill, StateMachine, Summary};
 
 use crate::checkpoint::CheckpointActor;
 use crate::messages::reply::Answers;
@@ -17,6 +17,7 @@ use crate::messages::{
 };
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{disk_failed, exit, fatal};
+use crate::runtime::logging::Repeated;
 use crate::runtime::slice::Slice;
 use crate::runtime::tasks;
 use crate::settings::Queues;
@@ -24,10 +25,14 @@ use crate::view::View;
 
 mod applying;
 mod floor;
+mod forwarded;
+mod incidents;
 pub(crate) mod reads;
 mod watchers;
 
 pub(crate) use floor::Gate;
+pub(crate) use forwarded::Announcer;
+use forwarded::Forwarded;
 use watchers::Watchers;
 
 /// How many bytes of replaced values stay in memory.
@@ -43,6 +48,11 @@ pub struct StateMachineActor {
     reads: Reads<Question>,
     watchers: Watchers,
     spill: RefCell<Spill>,
+    forwarded: RefCell<Forwarded>,
+    /// The prefixes whose refusals were reported lately.
+    refusals: Repeated,
+    /// The count of expired keys after the last batch.
+    expired_keys: u64,
 }
 
 /// The recipients of a StateMachineActor's events.
@@ -71,9 +81,25 @@ impl StateMachineActor {
         gate.record(state.position(), Source::Log);
         let reads = Reads::default();
         let spill = Spill::new(Arc::clone(&view.space.values), RECENT_VALUES_BYTES).into();
-        let actor = Self { gate, above, checkpoint, view, metrics, reads, watchers, spill };
+        let actor = Self {
+            gate,
+            above,
+            checkpoint,
+            view,
+            metrics,
+            reads,
+            watchers,
+            spill,
+            forwarded: RefCell::default(),
+            refusals: Repeated::default(),
+            expired_keys: state.expired_keys(),
+        };
         actor.change(|shared| *shared = state);
         actor
+    }
+
+    pub(crate) fn announcer(&self) -> Announcer {
+        self.forwarded.borrow().announcer.clone()
     }
 
     /// Publishes a new state's tokens and mark in the view.
@@ -117,14 +143,18 @@ impl Handler<Apply> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Apply { entries, waiting }: Apply, ctx: &mut Self::Context) {
         let started = self.view.clock.now();
-        let clock_ms = self.view.shared.mark().summary.clock_ms;
+        let Summary { clock_ms, revision, .. } = self.view.shared.mark().summary;
         entries.last().inspect(|last| self.gate.record(last.position(), Source::Log));
         let mut answers = Answers::default();
         let (replaced, copy) = self.apply(&entries, waiting, &mut answers);
         self.metrics.applied_entries.inc_by(entries.len() as u64);
         let took = self.view.clock.now().since(started);
         self.metrics.apply_seconds.observe(took.as_secs_f64());
-        let applied = replica::Applied::of(&self.view.state.read(), clock_ms, took);
+        let state = self.view.state.read();
+        let (applied, expired) =
+            (replica::Applied::of(&state, clock_ms, took), state.expired_keys());
+        drop(state);
+        self.report_expiry(&entries, revision, expired);
         self.above.applied.do_send(Applied(applied));
         self.publish(answers, ctx);
         drop(copy);
@@ -155,6 +185,7 @@ impl Handler<Replace> for StateMachineActor {
         let old = self.view.shared.mark().summary.applied;
         let position = state.position();
         assert!(position.index > old, "a snapshot at {position} would move {old} back");
+        self.expired_keys = state.expired_keys();
         self.watchers.replaced(&mut state);
         self.gate.record(position, Source::Snapshot);
         let installed = Installed { position, timed: state.timed(), rest };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_core::replica::Mark;
+use quorate_core::replica::{Mark, Shared};
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::{Consistency, ErrorCode, Failure, Success};
 use quorate_state::kv::{Found, Lost, ReadOp, StateMachine};
@@ -46,14 +46,17 @@ pub(crate) fn answer(
 /// Answers the confirmed reads that only wait for their index to be applied, if that index is
 /// applied. These reads then do not wait for the state machine's current work. Returns the other
 /// questions.
-pub(crate) fn answer_from_mark(view: &View, all: Vec<(Index, Question)>) -> Vec<(Index, Question)> {
-    let Mark { summary, answerable, .. } = view.shared.mark();
+pub(crate) fn answer_from_mark(
+    shared: &Shared,
+    all: Vec<(Index, Question)>,
+) -> Vec<(Index, Question)> {
+    let Mark { summary, answerable, .. } = shared.mark();
     let mut answers = Answers::default();
     let others = all.into_iter().filter_map(|(index, question)| match question {
         Question::Read { op, asked, reply }
             if (Index(1)..=answerable).contains(&index) && op == ReadOp::catch_up() =>
         {
-            asked.inspect(|asked| view.shared.note_confirmed(*asked));
+            asked.inspect(|asked| shared.note_confirmed(*asked));
             let index = summary.applied;
             let found = Success::Get { revision: summary.revision, index: index.0, entry: None };
             answers.add(reply, Outcome { index, result: Ok(found) });

@@ -59,7 +59,7 @@ impl TunnelActor {
     /// Keeps links to the distant voters ready, and sends clients to a leader that is close.
     pub(super) fn review_distances(&mut self, now: Moment) {
         let view = &self.local.view;
-        let Status { membership, leader, .. } = view.raft();
+        let Status { membership, leader, .. } = Status::clone(&view.raft());
         for (peer, _) in distance::far_voters(view, &membership) {
             if distance::accepts(view, &membership, peer) {
                 self.links.prepare(now, peer);

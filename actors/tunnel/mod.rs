@@ -12,13 +12,13 @@ use quorate_core::tunnel::Tunnels;
 use quorate_core::wire::forward::{Answer, Request};
 use quorate_protocol::types::Moment;
 
+use crate::board::NOT_RECEIVING;
 use crate::forward::link::{LOCAL, Links};
 use crate::forward::local::Local;
 use crate::forward::{APPLIED, return_address};
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, Bind, CountWaiting, Drain, PassOn, Returned, Share, Unbound};
 use crate::peer::dial::Dialler;
-use crate::view::NOT_RECEIVING;
 use quorate_core::replica::refusals::leaving;
 
 mod admitting;
@@ -97,7 +97,7 @@ impl TunnelActor {
     }
 
     fn follow_leader(&mut self, now: Moment) {
-        let write_delay = self.local.view.lock().write_delay;
+        let write_delay = self.local.view.raft().write_delay;
         if self.tunnels.is_stuck(now, write_delay) {
             log::warn!("forward: relayed requests take too long: redirecting their clients");
             self.suspended_until = now + TIMEOUT;
@@ -145,7 +145,7 @@ impl Handler<PassOn> for TunnelActor {
         let tagged = requests.into_iter().filter_map(|(request, reply, share)| {
             let tag = self.tunnels.send(now, tunnel, &request, (reply, share))?;
             if let Request::Ordered { command, .. } = &request {
-                self.local.view.peers.forwarded.expect(now, command, &self.connection, tag);
+                self.local.announcer.expect(now, command, &self.connection, tag);
             }
             Some((tag, request))
         });

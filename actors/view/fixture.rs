@@ -8,7 +8,10 @@ use quorate_raft as raft;
 use quorate_state::kv::MemoryFiles;
 
 use super::View;
-use super::space::Space;
+use crate::board::Board;
+use crate::board::directory::Directory;
+use crate::board::observer::Observer;
+use crate::board::space::Space;
 use crate::runtime::clock::Clock;
 
 #[derive(Debug)]
@@ -26,8 +29,10 @@ impl FreeSpace for Free {
 
 /// The view of a starting node whose disk has `free` bytes and must keep `reserve` bytes free.
 pub(crate) fn view(free: u64, reserve: u64) -> Arc<View> {
-    let settings = crate::peer::handshake::tests::settings(1, None);
+    let settings = crate::settings::fixture::settings(1, None);
     let node = raft::Node::new(settings.raft.clone(), raft::Boot::default(), Moment(0));
     let space = Space::new(Box::new(Free(free)), Arc::new(MemoryFiles::default()), reserve);
-    Arc::new(View::new(Clock::start(), &settings, node.status(), space))
+    let (observer, directory) = (Observer::new().0, Directory::new([].into()).0);
+    let board = Board::new(Clock::start(), &settings, node.status(), space, observer, directory);
+    Arc::new(View::of(Arc::new(board)))
 }

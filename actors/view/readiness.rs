@@ -19,7 +19,7 @@ impl View {
         if self.shared.is_directory_lost() {
             return Some("the data directory is lost".to_owned());
         }
-        let raft = self.lock();
+        let raft = self.raft();
         if self.departure.is_announced() {
             return Some("the node is stopping".to_owned());
         }

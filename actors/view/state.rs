@@ -6,35 +6,38 @@
 //! the lock for the readers. Raft's thread never takes the lock; it reads the
 //! [mark](quorate_core::replica::Mark).
 
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_state::kv::{Counts, StateMachine};
+use quorate_sync::{Mutex, MutexGuard, Rank, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::runtime::logging::Repeated;
 
-/// Why the lock is not poisoned: a panic leaves the state half changed, and so halts the node.
-const WHOLE: &str = "no thread has failed while it changed the state";
-
 /// The state, and what its readers share.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct SharedState {
     state: RwLock<StateMachine>,
     counts: Mutex<Counts>,
-    compacted: Mutex<Repeated>,
+    compacted: Repeated,
+}
+
+impl Default for SharedState {
+    fn default() -> Self {
+        let state = RwLock::ranked(Rank::State, StateMachine::new());
+        Self { state, counts: Mutex::default(), compacted: Repeated::default() }
+    }
 }
 
 impl SharedState {
     /// The state, for work that is brief.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, StateMachine> {
-        self.state.read().expect(WHOLE)
+        self.state.read()
     }
 
     /// Like [`Self::read`], but gives up after a quarter of a second. The thread that serves the
     /// metrics also serves the probes, so it must not wait for a stuck thread.
     pub(crate) fn read_soon(&self) -> Option<RwLockReadGuard<'_, StateMachine>> {
         for _ in 0..250 {
-            if let Ok(state) = self.state.try_read() {
+            if let Some(state) = self.state.try_read() {
                 return Some(state);
             }
             std::thread::sleep(std::time::Duration::from_millis(1));
@@ -44,18 +47,18 @@ impl SharedState {
 
     /// Only StateMachineActor calls this.
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, StateMachine> {
-        self.state.write().expect(WHOLE)
+        self.state.write()
     }
 
     /// The key counts of earlier range reads, from which the counts of later pages are derived.
     pub(crate) fn counts(&self) -> MutexGuard<'_, Counts> {
-        lock(&self.counts)
+        self.counts.lock()
     }
 
     /// If a client asks for a compacted revision, logs which setting helps, at most once a minute.
     /// etcd's clients match the text of that error, so the error itself cannot name the setting.
     pub(crate) fn note_failure(&self, failure: &Failure) {
-        if failure.code == ErrorCode::Compacted && lock(&self.compacted).is_due("compacted") {
+        if failure.code == ErrorCode::Compacted && self.compacted.is_due("compacted") {
             log::warn!(
                 "history: a client was refused ({}); unless the history was compacted on purpose, \
                  raise storage.history_bytes or storage.history_ms",
@@ -63,8 +66,4 @@ impl SharedState {
             );
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,6 +1,5 @@
 //! Builds the status that clients see.
 
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -12,7 +11,7 @@ use quorate_state::kv::copy::{CopyState, Stage};
 use quorate_state::levels::V0_5;
 
 use super::View;
-use crate::runtime::clock::millis;
+use crate::runtime::clock::{millis, unix_ms};
 
 /// The answer to `GET /v1/time`.
 #[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
@@ -29,7 +28,7 @@ pub struct ClusterTime {
 impl View {
     /// Adds the progress of each follower's snapshot.
     fn show_snapshots(&self, peers: &mut [PeerStatus]) {
-        let sending = self.transfers.sending.lock().unwrap_or_else(PoisonError::into_inner);
+        let sending = self.transfers.sending.get();
         for peer in peers {
             if let Some(percent) = sending.get(&NodeId(peer.id)) {
                 peer.state = format!("snapshot {percent}%");
@@ -40,10 +39,10 @@ impl View {
     /// The time of day, as the leader would record it.
     pub fn cluster_time(&self) -> ClusterTime {
         let leader = self.raft().leader;
-        let clocks = self.findings.lock().clocks.clone();
+        let clocks = self.findings.get().clocks.clone();
         let lead = leader.and_then(|id| clocks.get(&id)).map_or(0, |offset| offset.millis());
         ClusterTime {
-            leader_ms: super::timeline::unix_ms().saturating_add_signed(lead),
+            leader_ms: unix_ms().saturating_add_signed(lead),
             difference_ms: widest_difference(&clocks),
             led_ms: millis(self.leadership.since_change(self.clock.now())),
         }
@@ -51,8 +50,8 @@ impl View {
 
     /// See [`client::Status::data_level`].
     fn data_level(&self, mark: &Mark) -> u64 {
-        let for_lost_values = if self.findings.lock().stores_lost_value { V0_5 } else { 0 };
-        let for_entries = self.identity.directory_level.max(mark.used_level);
+        let for_lost_values = if self.findings.get().stores_lost_value { V0_5 } else { 0 };
+        let for_entries = self.directory_level().max(mark.used_level);
         for_entries.max(mark.stored_level).max(for_lost_values)
     }
 
@@ -69,10 +68,10 @@ impl View {
             let causes = signs.causes();
             (signs.alarms(&causes), causes)
         });
-        let since = |alarm: &String| (alarm.clone(), self.events.timeline.alarm_since(alarm));
+        let since = |alarm: &String| (alarm.clone(), self.observer.alarm_since(alarm));
         let alarms_since = alarms.iter().map(since).collect();
-        let never_met = self.findings.lock().never_met.clone();
-        let archives = self.findings.lock().archives.rows(super::timeline::unix_ms());
+        let never_met = self.directory.never_met(&self.raft());
+        let archives = self.findings.get().archives.rows(unix_ms());
         client::Status {
             archives,
             data_level: Some(self.data_level(&mark)),

@@ -1,42 +1,41 @@
 //! The tokens that this node has applied, shared with the code that authenticates callers.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_protocol::types::Position;
 use quorate_state::kv::Access;
+use quorate_sync::Published;
 
 /// The newest tokens, and how many times they have changed.
 #[derive(Debug, Default)]
 pub struct AppliedAccess {
-    newest: Mutex<Newest>,
+    newest: Published<Newest>,
     changes: AtomicU64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Newest {
     access: Arc<Access>,
     /// A log entry that changes the tokens and is not applied yet.
     awaited: Option<Position>,
+    changes: u64,
 }
 
 impl AppliedAccess {
-    fn lock(&self) -> MutexGuard<'_, Newest> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Withholds the tokens until `entry` is applied. At startup the state is older than the log.
     pub(crate) fn wait_for(&self, entry: Option<Position>) {
-        self.lock().awaited = entry;
+        self.newest.update(|newest| newest.awaited = entry);
     }
 
     /// Publishes the applied tokens. Call it before answering any request from the new state.
     pub(crate) fn show(&self, access: &Arc<Access>, applied: Position) {
-        let mut newest = self.lock();
-        let has_come = newest.awaited.take_if(|awaited| *awaited <= applied).is_some();
-        if has_come || !Arc::ptr_eq(&newest.access, access) {
-            newest.access.clone_from(access);
-            self.changes.fetch_add(1, Ordering::SeqCst);
+        let old = self.newest.get();
+        let awaited = old.awaited.filter(|awaited| *awaited > applied);
+        if awaited != old.awaited || !Arc::ptr_eq(&old.access, access) {
+            let changes = old.changes + 1;
+            self.newest.set(Newest { access: Arc::clone(access), awaited, changes });
+            self.changes.store(changes, Ordering::SeqCst);
         }
     }
 
@@ -47,7 +46,7 @@ impl AppliedAccess {
 
     /// The tokens and their change counter; `None` if they are not known yet.
     pub fn get(&self) -> Option<(Arc<Access>, u64)> {
-        let newest = self.lock();
-        newest.awaited.is_none().then(|| (Arc::clone(&newest.access), self.changes()))
+        let newest = self.newest.get();
+        newest.awaited.is_none().then(|| (Arc::clone(&newest.access), newest.changes))
     }
 }

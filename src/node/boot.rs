@@ -356,12 +356,8 @@ fn damaged(node: &Node, error: &StoreError) -> Error {
 struct StoredIncarnations(DataDir);
 
 impl quorate_protocol::store::Incarnations for StoredIncarnations {
-    fn known(&self, node: NodeId, added: Index) -> Option<u64> {
-        self.0.known_incarnation(node, added)
-    }
-
-    fn met(&self, node: NodeId, incarnation: u64) -> bool {
-        self.0.met(node, incarnation)
+    fn known(&self) -> quorate_protocol::store::KnownDisks {
+        self.0.known_disks()
     }
 
     fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> std::io::Result<()> {
@@ -372,11 +368,11 @@ impl quorate_protocol::store::Incarnations for StoredIncarnations {
         self.0.level()
     }
 
-    fn require_level(&mut self, level: u64) -> quorate_protocol::store::DeferredWrite {
+    fn require_level(&mut self, level: u64) -> std::io::Result<()> {
         self.0.require_level(level)
     }
 
-    fn remember_level(&mut self, level: u64) -> quorate_protocol::store::DeferredWrite {
+    fn remember_level(&mut self, level: u64) -> std::io::Result<()> {
         self.0.remember_level(level)
     }
 }

@@ -3,8 +3,8 @@
 use std::net::TcpListener;
 
 use quorate_actors::checkup::{Inspector, Notes, Reloaded};
+use quorate_actors::events::timeline::{Earlier, Unsaved};
 use quorate_actors::settings::Settings;
-use quorate_actors::view::timeline::{Record, Unsaved};
 use quorate_config::{Config, Node};
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::Membership;
@@ -30,7 +30,7 @@ pub(crate) struct Files {
 }
 
 impl Inspector for Files {
-    fn load_timeline(&self) -> Vec<Record> {
+    fn load_timeline(&self) -> Earlier {
         timeline_file::load(&self.node.data_dir)
     }
 

@@ -4,10 +4,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use quorate_actors::board::first_start::FirstStart;
+use quorate_actors::board::leadership::KnownLeader;
 use quorate_actors::lifecycle::Start;
 use quorate_actors::runtime::fatal::{Fate, attempt};
-use quorate_actors::view::first_start::FirstStart;
-use quorate_actors::view::leadership::KnownLeader;
 use quorate_client::{Builder, Client, NodeId, Security};
 use quorate_config::this_machine;
 use quorate_protocol::types::ClusterId;

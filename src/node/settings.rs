@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_actors::peer::secrets::Secrets;
+use quorate_actors::settings::Secrets;
 use quorate_actors::settings::{FurtherAddress, Queues, Settings, Web};
 use quorate_config::{Config, MOST_THREADS, Node, without_scheme};
 use quorate_protocol::types::{ClusterId, Member, Membership, NodeId};

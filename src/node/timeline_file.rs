@@ -1,29 +1,37 @@
 //! The file `events` in a data directory: the node's timeline, as one JSON object on each line.
 //!
-//! It is never synced, and a line that cannot be read is skipped: no data depends on it.
+//! It is never synced, and a line that cannot be read is skipped: no data depends on it. A running
+//! node keeps the modification time current, which dates a crash.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_actors::view::timeline::{Record, Unsaved};
+use quorate_actors::events::timeline::{Earlier, Record, Unsaved};
+use quorate_actors::runtime::clock::millis;
 
 /// Beyond this size, the file is written anew with the records that are still kept.
 const MOST_BYTES: u64 = 4 << 20;
 
-pub(crate) fn load(dir: &Path) -> Vec<Record> {
+pub(crate) fn load(dir: &Path) -> Earlier {
     let mut bytes = Vec::new();
     let _ =
         File::open(dir.join("events")).map(|it| it.take(2 * MOST_BYTES).read_to_end(&mut bytes));
     let lines = bytes.split(|byte| *byte == b'\n');
-    lines.filter_map(|line| serde_json::from_slice(line).ok()).collect()
+    let records = lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
+    let modified = fs::metadata(dir.join("events")).and_then(|it| it.modified());
+    let seen = modified.unwrap_or(UNIX_EPOCH).min(SystemTime::now());
+    Earlier { records, seen_ms: seen.duration_since(UNIX_EPOCH).map_or(0, millis) }
 }
 
 /// Saves the records. Returns whether the file is so large that the next save should rewrite it.
 pub(crate) fn save(dir: &Path, unsaved: &Unsaved) -> io::Result<bool> {
     let path = dir.join("events");
     match unsaved {
-        Unsaved::More(records) if records.is_empty() => Ok(false),
+        Unsaved::More(records) if records.is_empty() => {
+            File::open(path)?.set_modified(SystemTime::now()).map(|()| false)
+        }
         Unsaved::More(records) => {
             let mut file = File::options().append(true).open(path)?;
             file.write_all(&lines(records)?)?;
@@ -58,6 +66,6 @@ mod tests {
         save(dir.path(), &Unsaved::More(vec![record(2), record(3)])).unwrap();
         let file = File::options().write(true).open(dir.path().join("events")).unwrap();
         file.set_len(file.metadata().unwrap().len() - 5).unwrap();
-        assert_eq!(load(dir.path()), [record(1), record(2)]);
+        assert_eq!(load(dir.path()).records, [record(1), record(2)]);
     }
 }

@@ -1,5 +1,6 @@
 //! A node's disk: its errors, its free space, and its records of the other members.
 
+use std::collections::BTreeMap;
 use std::{fmt, io};
 
 use crate::types::{Index, NodeId};
@@ -93,12 +94,8 @@ pub trait FreeSpace: fmt::Debug + Send + Sync {
 
 /// What this node remembers of the other members' disks.
 pub trait Incarnations: Send {
-    /// The member's incarnation on first contact. `added` is the index of the entry that added the
-    /// member: a node that is removed and added again counts as a new member.
-    fn known(&self, node: NodeId, added: Index) -> Option<u64>;
-
-    /// Whether the node was ever seen with this incarnation, in any membership.
-    fn met(&self, node: NodeId, incarnation: u64) -> bool;
+    /// All that are recorded.
+    fn known(&self) -> KnownDisks;
 
     /// Durably records a member's incarnation.
     ///
@@ -106,26 +103,25 @@ pub trait Incarnations: Send {
     /// On a disk error, which is fatal.
     fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()>;
 
-    /// The members' common level, as last recorded. A store
-    /// that does not outlive its process need not keep it.
-    fn level(&self) -> u64 {
-        0
-    }
+    /// The members' common level, as last recorded.
+    fn level(&self) -> u64;
 
-    /// Returns the write that makes Quorate versions below this level refuse to use the disk.
-    fn require_level(&mut self, _level: u64) -> DeferredWrite {
-        Box::new(|| Ok(()))
-    }
+    /// Makes versions below this level refuse the disk.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn require_level(&mut self, level: u64) -> io::Result<()>;
 
-    /// Returns the write that durably records the members' common level.
-    fn remember_level(&mut self, _level: u64) -> DeferredWrite {
-        Box::new(|| Ok(()))
-    }
+    /// Durably records the members' common level.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn remember_level(&mut self, level: u64) -> io::Result<()>;
 }
 
-/// A write that the caller runs after it has unlocked the [`Incarnations`], so that a hanging disk
-/// does not block handshakes.
-pub type DeferredWrite = Box<dyn FnOnce() -> io::Result<()> + Send>;
+/// Each member's incarnation on first contact, by its id and the index of the entry that added it. A
+/// node that is removed and added again counts as a new member.
+pub type KnownDisks = BTreeMap<(NodeId, Index), u64>;
 
 /// A request for a new admin token, which somebody has put into a node's data directory.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

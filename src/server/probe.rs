@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
+use quorate_actors::board::leadership::KnownLeader;
 use quorate_actors::runtime::supervisor;
-use quorate_actors::view::leadership::KnownLeader;
 use quorate_protocol::types::{ClusterId, Index, Membership};
 use quorate_protocol::wire::client::{Failure, Status};
 use tokio::sync::watch;
@@ -66,7 +66,7 @@ impl Probe {
         let Parts { actors, settings, .. } = self.0.get()?;
         let view = &actors.gateway.view;
         (!view.shared.is_directory_lost()).then(|| {
-            let raft = view.lock();
+            let raft = view.raft();
             (settings.cluster_id, raft.last_index, raft.membership.clone())
         })
     }

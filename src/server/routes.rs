@@ -46,9 +46,9 @@ pub(crate) struct Parts {
 
 impl Parts {
     pub(crate) fn of(actors: Actors, connections: Connections) -> Self {
-        let Actors { gateway, dialler, raft, snapshots, .. } = actors.clone();
+        let Actors { gateway, dialler, raft, snapshots, upkeep, .. } = actors.clone();
         let settings = Arc::clone(&dialler.settings);
-        let reporter = Reporter { gateway: gateway.clone(), process: settings.process };
+        let reporter = Reporter { gateway: gateway.clone(), process: settings.process, upkeep };
         let arriving = Arriving::new(settings.queues.arriving_bytes);
         Self {
             collector: Collector::new(reporter.clone(), dialler.clone()),
@@ -56,8 +56,7 @@ impl Parts {
             acceptor: Acceptor {
                 reporter,
                 settings: dialler.settings,
-                view: dialler.view,
-                incarnations: dialler.incarnations,
+                board: dialler.board,
                 raft,
                 snapshots,
                 complained: Arc::default(),

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use actix_web::dev::{Server, ServerHandle};
 use futures_util::future::{join_all, try_join_all};
+use quorate_actors::board::first_start::FirstStart;
 use quorate_actors::lifecycle::{self, Start};
 use quorate_actors::runtime::fatal::{Fate, guard};
 use quorate_actors::runtime::{supervisor, tasks};
-use quorate_actors::view::first_start::FirstStart;
 use quorate_sync::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -134,12 +134,13 @@ async fn end(running: &OnceLock<Parts>, servers: &[ServerHandle], close_wait: Du
     log::info!("node: stopping");
     if let Some(parts) = running.get() {
         let departure = &parts.actors.gateway.view.departure;
-        departure.announce();
+        parts.actors.announce_stop();
         sleep(parts.settings.web.stop_delay).await;
         departure.leave();
         parts.etcd.unfinished.finish().await;
         parts.actors.stop().await;
         parts.clients.close_all();
+        parts.actors.save_timeline().await;
     }
     let mut stopped = pin!(join_all(servers.iter().map(|server| server.stop(true))));
     if timeout(close_wait, &mut stopped).await.is_err() {

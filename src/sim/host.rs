@@ -169,7 +169,9 @@ impl<R: Address, Q> replica::Host for Host<R, Q> {
                 reply: proposal.reply.clone(),
                 failure: failure.clone(),
             }),
-            Observation::Published { .. } | Observation::RaisesRevision { .. } => {}
+            Observation::Publishes { .. }
+            | Observation::Published { .. }
+            | Observation::RaisesRevision { .. } => {}
         }
     }
 }

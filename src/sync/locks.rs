@@ -1,5 +1,4 @@
-//! The standard library's locks, each with its [`Rank`]. They ignore poisoning, because a panic halts
-//! the whole node anyway.
+//! The standard library's locks, each with its [`Rank`].
 
 #![allow(clippy::disallowed_types, reason = "this is the wrapper")]
 
@@ -25,9 +24,9 @@ pub struct Guard<G> {
 
 impl<G> Guard<G> {
     #[track_caller]
-    fn take(rank: Rank, lock: impl FnOnce() -> sync::LockResult<G>) -> Self {
+    fn take(rank: Rank, lock: impl FnOnce() -> G) -> Self {
         let held = Held::begin(rank);
-        Self { guard: lock().unwrap_or_else(PoisonError::into_inner), _held: held }
+        Self { guard: lock(), _held: held }
     }
 }
 
@@ -56,10 +55,10 @@ impl<T> Mutex<T> {
         Self(sync::Mutex::new(value))
     }
 
-    /// Waits for the lock.
+    /// Waits for the lock. It ignores poisoning, because destructors lock while a node halts.
     #[track_caller]
     pub fn lock(&self) -> MutexGuard<'_, T> {
-        Guard::take(Rank::Leaf, || self.0.lock())
+        Guard::take(Rank::Leaf, || self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -80,12 +79,24 @@ impl<T> RwLock<T> {
     /// Waits until no thread writes.
     #[track_caller]
     pub fn read(&self) -> RwLockReadGuard<'_, T> {
-        Guard::take(self.rank, || self.inner.read())
+        Guard::take(self.rank, || whole(self.inner.read()))
+    }
+
+    /// Reads, unless that would wait.
+    #[track_caller]
+    pub fn try_read(&self) -> Option<RwLockReadGuard<'_, T>> {
+        let held = Held::begin(self.rank);
+        Some(Guard { guard: self.inner.try_read().ok()?, _held: held })
     }
 
     /// Waits until no thread reads or writes.
     #[track_caller]
     pub fn write(&self) -> RwLockWriteGuard<'_, T> {
-        Guard::take(self.rank, || self.inner.write())
+        Guard::take(self.rank, || whole(self.inner.write()))
     }
+}
+
+/// A writer that panics leaves the value half changed, and nobody may be answered from that.
+fn whole<G>(locked: sync::LockResult<G>) -> G {
+    locked.expect("no thread has failed while it changed this")
 }

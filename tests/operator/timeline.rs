@@ -1,10 +1,11 @@
 //! `quorate events`, and the steps that follow a diagnosis.
 
 use std::process::Stdio;
+use std::time::SystemTime;
 
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::{Cluster, Running, split, wait_until};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::looking_back::{json, run};
 use super::quorate;
@@ -44,6 +45,7 @@ async fn a_night_with_three_incidents_can_be_read_after_a_restart() {
         &format!("removed {keys} keys"),
         "rollback of \"app/1\" to revision 20 begins",
         "has ended at revision",
+        "is stopping",
         "leads in term",
         "has started",
     ] {
@@ -52,6 +54,45 @@ async fn a_night_with_three_incidents_can_be_read_after_a_restart() {
     let last = night.lines().rfind(|line| line.contains("has started")).unwrap();
     let later = cluster.quorate(&["events", "--since", last.split("  ").next().unwrap()]).success();
     assert!(later.contains(last) && !later.contains("backup"), "{later}");
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn an_incident_has_its_beginning_once_also_after_a_crash_and_a_stop() {
+    let mut cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    run(&cluster, "quota set small/ 1000").success();
+    for _ in 0..3 {
+        client.put("small/key", "v".repeat(2_000)).await.unwrap_err();
+    }
+    let etcd = Gateway::at(cluster.endpoint(1));
+    etcd.ok("/lease/grant", &json!({"ID": "7", "TTL": "10"}));
+    let put = |key| json!({"request_put": {"key": b64(&format!("k{key}")), "lease": "7"}});
+    etcd.ok("/kv/txn", &json!({"success": (0..120).map(put).collect::<Vec<_>>()}));
+    let file = cluster.data_dir(1).join("events");
+    wait_until("the saved expiry", || {
+        std::fs::read_to_string(&file).is_ok_and(|text| text.contains("Expired"))
+    });
+    let seen_alive = SystemTime::now();
+    wait_until("a sign of life", || file.metadata().unwrap().modified().unwrap() > seen_alive);
+    cluster.kill(1);
+    let seen_dead = SystemTime::now();
+    cluster.start_node(1);
+    run(&cluster, "put after crash").success();
+    cluster.stop(1);
+    cluster.start_node(1);
+
+    wait_until("the node", || run(&cluster, "events").code == Some(0));
+    let events = run(&cluster, "events").out;
+    let crash = "ended without a recorded stop";
+    for text in ["quota of \"small/\" refuses", "leases removed 120 keys", crash, "is stopping"] {
+        assert_eq!(events.matches(text).count(), 1, "{text}:\n{events}");
+    }
+    let saved = std::fs::read_to_string(&file).unwrap();
+    let record: Value = saved.lines().find(|line| line.contains(crash)).unwrap().parse().unwrap();
+    let ms = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_millis();
+    let crashed = u128::from(record["time_ms"].as_u64().unwrap());
+    assert!((ms(seen_alive)..=ms(seen_dead)).contains(&crashed), "{events}");
 }
 
 #[tokio::test]

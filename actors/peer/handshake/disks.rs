@@ -1,13 +1,13 @@
 //! Checks that a member still has the disk that it had on first contact.
 
 use quorate_core::wire::peer::{PeerHello, Refused, RefusedWhy};
-use quorate_protocol::store::Incarnations;
+use quorate_protocol::store::KnownDisks;
 use quorate_protocol::types::{Index, Membership, NodeId};
 
 use super::refused;
-use crate::runtime::fatal::{exit, fatal};
+use crate::board::directory::Write;
+use crate::board::{Board, Standing};
 use crate::settings::Settings;
-use crate::view::Standing;
 
 /// The identity of a peer's disk.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,27 @@ impl Disk {
     }
 }
 
-/// Decides whether an authenticated peer may take part with its id and disk.
+/// Checks an authenticated peer's disk. On first contact, it waits until the disk is durably recorded.
+///
+/// # Errors
+/// The reason for refusing the peer.
+pub async fn judge_disk(board: &Board, disk: Disk) -> Result<(), Refused> {
+    // Judge again after the write: another disk may have been first, or the members have changed.
+    loop {
+        let (standing, membership) = board.membership();
+        let new = judge_member(&board.directory.disks.get(), standing, &membership, disk)?;
+        // A node that waits for its first start relies on no peer's disk yet, and must not refuse
+        // the real disk later. A node that has lost its directory records nothing either, because
+        // the failed write would halt it.
+        let records = !board.first_start.is_closed() && !board.shared.is_directory_lost();
+        let Some(added) = new.filter(|_| records) else { return Ok(()) };
+        let written = board.directory.remember((disk.node, added), disk.incarnation).await;
+        written.ok_or_else(|| refused(RefusedWhy::Malformed, "the node is stopping".into()))?;
+    }
+}
+
+/// Decides whether an authenticated peer may take part with its id and disk. If the disk must be
+/// recorded first, returns the index of the entry that added the peer.
 ///
 /// A removed node is refused. An unknown node is accepted, because this node's membership may be
 /// out of date. A peer that was added again by an entry that this node lacks is accepted too. Such
@@ -47,28 +67,29 @@ impl Disk {
 ///
 /// # Errors
 /// The reason for refusing the peer.
-pub fn judge_member(
-    known: &mut dyn Incarnations,
+pub(super) fn judge_member(
+    known: &KnownDisks,
     Standing { committed, leads }: Standing,
     membership: &Membership,
     Disk { node, incarnation, added }: Disk,
-) -> Result<(), Refused> {
+) -> Result<Option<Index>, Refused> {
     if let Some(member) = membership.member(node) {
         if added.is_some_and(|added| added < member.added) {
-            return if committed || leads { Err(former_disk(node)) } else { Ok(()) };
+            return if committed || leads { Err(former_disk(node)) } else { Ok(None) };
         }
         let added = member.added.max(added.unwrap_or_default());
         return judge_incarnation(known, node, added, incarnation);
     }
     // A removed node with a new disk may have been added again without this node knowing.
-    if committed && membership.removed.contains(&node) && known.met(node, incarnation) {
+    let was_met = known.iter().any(|((id, _), met)| *id == node && *met == incarnation);
+    if committed && membership.removed.contains(&node) && was_met {
         let text = format!(
             "node {node} was removed from this cluster. To bring it back: quorate member add {node} --peer ... --client ..., \
              and start it with an empty data directory and cluster.join"
         );
         return Err(refused(RefusedWhy::Removed, text));
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Checks an empty node that starts from the cluster's original member list. Removed nodes of that
@@ -86,8 +107,9 @@ pub fn judge_founder(membership: &Membership, node: NodeId) -> Result<(), Refuse
 /// Stops this node if it believes that it has always been its cluster's only member, but a peer was
 /// added to that cluster. This node has then lost its disk, and would serve an empty store next to
 /// the real one.
-pub fn stop_if_outlived(settings: &Settings, membership: &Membership, peer: Disk) {
+pub async fn stop_if_outlived(settings: &Settings, board: &Board, peer: Disk) {
     let Some(file) = &settings.outlived_file else { return };
+    let (_, membership) = board.membership();
     let was_always_alone = membership.removed.is_empty()
         && matches!(&membership.members[..], [only] if only.id == settings.id && only.added == Index(0));
     if was_always_alone && peer.added > Some(Index(0)) {
@@ -97,9 +119,8 @@ pub fn stop_if_outlived(settings: &Settings, membership: &Membership, peer: Disk
              this directory, and start this node with --initial-cluster-state existing",
             peer.node
         );
-        // The node stops even if it cannot save the reason.
-        drop(std::fs::write(file, &text));
-        fatal(exit::WRONG_DATA_DIRECTORY, text);
+        board.directory.write(Write::Halt { why: text, file: Some(file.clone()) });
+        std::future::pending::<()>().await;
     }
 }
 
@@ -115,14 +136,14 @@ fn former_disk(node: NodeId) -> Refused {
 ///
 /// # Errors
 /// A refusal that explains to the operator what to do.
-pub fn judge_incarnation(
-    known: &mut dyn Incarnations,
+fn judge_incarnation(
+    known: &KnownDisks,
     node: NodeId,
     added: Index,
     incarnation: u64,
-) -> Result<(), Refused> {
-    match known.known(node, added) {
-        Some(first) if first == incarnation => Ok(()),
+) -> Result<Option<Index>, Refused> {
+    match known.get(&(node, added)) {
+        Some(first) if *first == incarnation => Ok(None),
         Some(_) => Err(refused(
             RefusedWhy::Incarnation,
             format!(
@@ -131,16 +152,6 @@ pub fn judge_incarnation(
                  member replace {node}, then start it with an empty data directory and cluster.join"
             ),
         )),
-        None => {
-            known.remember(node, added, incarnation).unwrap_or_else(|error| {
-                fatal(
-                    exit::DISK,
-                    format_args!(
-                        "disk error: cannot remember the incarnation of node {node}: {error}"
-                    ),
-                )
-            });
-            Ok(())
-        }
+        None => Ok(Some(added)),
     }
 }

@@ -11,12 +11,12 @@ use quorate_protocol::types::{Index, NodeId};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
+use crate::board::Board;
 use crate::settings::Settings;
-use crate::view::View;
 
 mod disks;
 
-pub use disks::{Disk, judge_founder, judge_incarnation, judge_member, stop_if_outlived};
+pub use disks::{Disk, judge_disk, judge_founder, stop_if_outlived};
 
 /// The header in which a dialler sends [`Settings::restored_history`]. Older versions ignore it.
 pub const RESTORED_HEADER: &str = "x-quorate-restored-history";
@@ -198,13 +198,13 @@ pub(super) fn compare_timeouts(hello: &PeerHello, challenge: &Challenge) {
 /// If the certificate names another member or host.
 pub fn judge_certificate(
     settings: &Settings,
-    view: &View,
+    board: &Board,
     certificate: &CertificateDer<'_>,
     (peer, claimed): (NodeId, &str),
 ) -> Result<(), String> {
     let mut addresses = Vec::new();
     if settings.tls.as_ref().is_some_and(|tls| tls.accepts_hosts) {
-        let raft = view.lock();
+        let raft = board.raft();
         addresses.extend(raft.membership.member(peer).map(|member| member.peer.clone()));
         addresses.extend(settings.configured.get(&peer).cloned());
         // A node that is new or far behind must be able to hear a leader that it does not know.
@@ -222,4 +222,4 @@ pub fn refused(why: RefusedWhy, reason: String) -> Refused {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

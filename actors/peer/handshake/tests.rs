@@ -1,64 +1,23 @@
 //! Tests of each reason for refusing a peer.
 
-use std::collections::BTreeMap;
-
-use quorate_protocol::store::Incarnations;
+use quorate_protocol::store::KnownDisks;
 use quorate_protocol::types::{ClusterId, Membership};
-use quorate_raft as raft;
 
+use super::disks::judge_member;
 use super::*;
-use crate::view::Standing;
+use crate::board::Standing;
+use crate::settings::fixture::settings;
 
-#[derive(Default)]
-struct Memory(BTreeMap<(NodeId, Index), u64>);
-
-impl Incarnations for Memory {
-    fn known(&self, node: NodeId, added: Index) -> Option<u64> {
-        self.0.get(&(node, added)).copied()
-    }
-    fn met(&self, node: NodeId, incarnation: u64) -> bool {
-        self.0.iter().any(|((id, _), met)| *id == node && *met == incarnation)
-    }
-    fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> std::io::Result<()> {
-        self.0.insert((node, added), incarnation);
-        Ok(())
-    }
-}
-
-pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
-    Settings {
-        id: NodeId(id),
-        cluster: "demo".into(),
-        cluster_id: ClusterId(7),
-        restored_history: None,
-        incarnation: 100 + id,
-        directory_level: 1,
-        joined: false,
-        version: "0".into(),
-        client_address: "127.0.0.1:1".into(),
-        peer_address: "127.0.0.1:2".into(),
-        client_advertise: "127.0.0.1:1".into(),
-        peer_advertise: "127.0.0.1:2".into(),
-        transfer_on_stop: std::time::Duration::ZERO,
-        dial: BTreeMap::new(),
-        configured: BTreeMap::new(),
-        tls: None,
-        secrets: crate::peer::secrets::Secrets::new(secret.map(<[u8]>::to_vec), None),
-        step_aside: true,
-        raft: raft::Config::new(NodeId(id), 1),
-        limits: quorate_protocol::wire::client::Limits::default(),
-        queues: crate::settings::Queues::default(),
-        web: crate::settings::Web::default(),
-        metrics: true,
-        client_threads: 1,
-        min_free_bytes: 0,
-        room: Default::default(),
-        slow_sync: std::time::Duration::from_millis(100),
-        close_wait: std::time::Duration::from_secs(1),
-        playground: None,
-        outlived_file: None,
-        process: Default::default,
-    }
+/// Judges a disk, and records it if it is new.
+fn meet(
+    known: &mut KnownDisks,
+    standing: Standing,
+    membership: &Membership,
+    disk: Disk,
+) -> Result<(), Refused> {
+    let new = judge_member(known, standing, membership, disk)?;
+    known.extend(new.map(|added| ((disk.node, added), disk.incarnation)));
+    Ok(())
 }
 
 fn why(hello: &PeerHello) -> Option<RefusedWhy> {
@@ -87,26 +46,28 @@ fn each_difference_is_refused_by_its_own_reason() {
 
 #[test]
 fn a_disk_is_known_from_the_first_meeting_on_and_another_is_refused() {
-    let mut memory = Memory::default();
-    assert_eq!(judge_incarnation(&mut memory, NodeId(2), Index(0), 5), Ok(()));
-    assert_eq!(judge_incarnation(&mut memory, NodeId(2), Index(0), 5), Ok(()));
-    let wiped = judge_incarnation(&mut memory, NodeId(2), Index(0), 6);
+    let mut memory = KnownDisks::new();
+    let member = quorate_protocol::types::Member::voter(NodeId(2), "p", "c");
+    let membership = Membership::of(vec![member]);
+    assert_eq!(meet(&mut memory, standing(true), &membership, disk(2, 5, 0)), Ok(()));
+    assert_eq!(meet(&mut memory, standing(true), &membership, disk(2, 5, 0)), Ok(()));
+    let wiped = meet(&mut memory, standing(true), &membership, disk(2, 6, 0));
     assert_eq!(wiped.map_err(|refused| refused.why), Err(RefusedWhy::Incarnation));
 }
 
 #[test]
 fn a_removed_node_is_refused_and_an_unknown_node_is_accepted() {
-    let mut memory = Memory::default();
+    let mut memory = KnownDisks::new();
     let member = quorate_protocol::types::Member::voter(NodeId(2), "p", "c");
     let membership = Membership { removed: vec![NodeId(3)], ..Membership::of(vec![member]) };
     let mut why = |committed, node| {
-        let judged = judge_member(&mut memory, standing(committed), &membership, disk(node, 5, 0));
+        let judged = meet(&mut memory, standing(committed), &membership, disk(node, 5, 0));
         judged.err().map(|refused| refused.why)
     };
     assert_eq!(why(true, 3), None, "with a disk that was never met it may have been added again");
-    memory.remember(NodeId(3), Index(0), 5).unwrap();
+    memory.insert((NodeId(3), Index(0)), 5);
     let mut why = |committed, node| {
-        let judged = judge_member(&mut memory, standing(committed), &membership, disk(node, 5, 0));
+        let judged = meet(&mut memory, standing(committed), &membership, disk(node, 5, 0));
         judged.err().map(|refused| refused.why)
     };
     assert_eq!(why(true, 3), Some(RefusedWhy::Removed));
@@ -128,12 +89,12 @@ fn disk(node: u64, incarnation: u64, added: u64) -> Disk {
 #[test]
 fn the_disk_from_before_a_member_was_added_again_does_not_pass_for_its_new_one() {
     // This node has seen neither disk before.
-    let mut memory = Memory::default();
+    let mut memory = KnownDisks::new();
     let mut member = quorate_protocol::types::Member::voter(NodeId(2), "p", "c");
     member.added = Index(57);
     let membership = Membership::of(vec![member]);
     let mut why = |disk| {
-        let judged = judge_member(&mut memory, standing(true), &membership, disk);
+        let judged = meet(&mut memory, standing(true), &membership, disk);
         judged.err().map(|refused| refused.why)
     };
     let empty = |incarnation| Disk { added: None, ..disk(2, incarnation, 0) };
@@ -147,12 +108,12 @@ fn the_disk_from_before_a_member_was_added_again_does_not_pass_for_its_new_one()
 /// Two leaders may each have added the node again, at different indexes. Only one entry commits.
 #[test]
 fn only_the_leader_refuses_a_disk_because_of_an_uncommitted_entry() {
-    let mut memory = Memory::default();
+    let mut memory = KnownDisks::new();
     let mut member = quorate_protocol::types::Member::voter(NodeId(2), "p", "c");
     member.added = Index(57);
     let membership = Membership::of(vec![member]);
     let mut why = |committed, leads, disk| {
-        let judged = judge_member(&mut memory, Standing { committed, leads }, &membership, disk);
+        let judged = meet(&mut memory, Standing { committed, leads }, &membership, disk);
         judged.err().map(|refused| refused.why)
     };
     assert_eq!(why(false, false, disk(2, 5, 46)), None);
@@ -163,11 +124,11 @@ fn only_the_leader_refuses_a_disk_because_of_an_uncommitted_entry() {
 
 #[test]
 fn a_lagging_node_accepts_a_replaced_member_but_not_a_wiped_disk() {
-    let mut memory = Memory::default();
+    let mut memory = KnownDisks::new();
     let member = quorate_protocol::types::Member::voter(NodeId(2), "p", "c");
     let membership = Membership::of(vec![member]);
     let mut why = |disk| {
-        let judged = judge_member(&mut memory, standing(true), &membership, disk);
+        let judged = meet(&mut memory, standing(true), &membership, disk);
         judged.err().map(|refused| refused.why)
     };
     assert_eq!(why(disk(2, 5, 0)), None);

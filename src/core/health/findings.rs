@@ -16,14 +16,12 @@ pub(super) const SLOW_ALARM: Duration = Duration::from_secs(10);
 const SLOW_TROUBLE: Duration = Duration::from_secs(60);
 
 /// The latest findings.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Findings {
     /// Why the node would not come back after a restart.
     pub restart: Option<String>,
     /// The nodes in the configuration.
     pub listed: Vec<NodeId>,
-    /// The members that it has never been connected to.
-    pub never_met: Vec<NodeId>,
     /// What is wrong with the files of large values.
     pub values: Option<String>,
     /// Whether this node's snapshot would contain a lost value, which a follower of version 0.4.0

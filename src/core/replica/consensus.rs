@@ -52,8 +52,7 @@ impl<H: Host> Consensus<H> {
         self.follow_state();
     }
 
-    /// Reports the state to the levels. It locks them only if something has changed, since client
-    /// threads need that lock too.
+    /// Reports the state to the levels, if something has changed.
     fn follow_state(&mut self) {
         let is_current = self.node.has_applied_earlier_terms();
         if self.followed != Some(is_current) {
@@ -119,10 +118,10 @@ impl<H: Host> Consensus<H> {
     }
 
     pub(super) fn publish_status(&mut self) {
-        let status = self.node.status();
-        let mut new = self.shared.status();
-        let old = std::mem::replace(&mut *new, status);
-        self.host.observe(Observation::Published { old: &old, new: &new });
+        let (old, new) = (self.shared.status(), self.node.status());
+        self.host.observe(Observation::Publishes { old: &old, new: &new });
+        self.shared.set_status(new);
+        self.host.observe(Observation::Published { old: &old, new: &self.shared.status() });
     }
 
     /// Begins or ends the seclusion.

@@ -51,7 +51,14 @@ pub enum Observation<'a, R> {
     HoldsBack(&'a Persist),
     /// It refuses a command without asking Raft.
     Refuses(&'a Proposal<R>, &'a Failure),
-    /// It has replaced the published status, which is still locked.
+    /// It is about to replace the published status.
+    Publishes {
+        /// The current status.
+        old: &'a Status,
+        /// The next status.
+        new: &'a Status,
+    },
+    /// It has replaced the published status.
     Published {
         /// The previous status.
         old: &'a Status,

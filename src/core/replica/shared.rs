@@ -2,10 +2,9 @@
 //!
 //! Raft's status may be a few milliseconds old here, so use it only for decisions that the replica
 //! checks again. The mark and the read index are exact: each is published before anything is answered
-//! that depends on it. The status is always locked before the levels and the capacities.
+//! that depends on it. Nothing here waits for another thread.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::refusals;
 use crate::capacity::Capacities;
@@ -19,6 +18,7 @@ use quorate_raft::{Refusal, RoleKind, Status};
 use quorate_state::kv::copy::CopyState;
 use quorate_state::kv::{Reach, ReadOp, Retention, StateMachine, Summary, WriteOp};
 use quorate_state::levels::V0_4;
+use quorate_sync::{Current, Published};
 
 /// How far the state has got. It changes before any reader sees the new state.
 #[derive(Clone, Copy, Debug)]
@@ -75,21 +75,15 @@ impl Mark {
 /// The part of a replica that all threads of its node can read.
 #[derive(Debug)]
 pub struct Shared {
-    status: Mutex<Status>,
-    mark: Mutex<Mark>,
-    levels: Mutex<Levels>,
-    /// Lets requests skip the locks when no upgrade is in progress.
-    allows_everything: AtomicBool,
-    capacities: Mutex<Capacities>,
+    status: Published<Status>,
+    mark: Published<Mark>,
+    levels: Published<Levels>,
+    capacities: Published<Capacities>,
     /// On a leader, the highest index that any node may have applied.
     read_index: AtomicU64,
     /// See [`Freshness::confirmed`].
     confirmed: AtomicU64,
     is_directory_lost: AtomicBool,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Shared {
@@ -99,11 +93,10 @@ impl Shared {
     pub fn new(status: Status, levels: Levels, capacities: Capacities) -> Self {
         let empty = Mark::of(&StateMachine::new(), Floor::default());
         Self {
-            status: Mutex::new(status),
-            mark: Mutex::new(Mark { is_above_floor: false, ..empty }),
-            levels: Mutex::new(levels),
-            allows_everything: AtomicBool::new(false),
-            capacities: Mutex::new(capacities),
+            status: Published::new(status),
+            mark: Published::new(Mark { is_above_floor: false, ..empty }),
+            levels: Published::new(levels),
+            capacities: Published::new(capacities),
             read_index: AtomicU64::new(0),
             confirmed: AtomicU64::new(0),
             is_directory_lost: AtomicBool::new(false),
@@ -113,8 +106,12 @@ impl Shared {
     // ---- Raft ----
 
     /// The latest published status.
-    pub fn status(&self) -> MutexGuard<'_, Status> {
-        lock(&self.status)
+    pub fn status(&self) -> Current<Status> {
+        self.status.get()
+    }
+
+    pub(super) fn set_status(&self, status: Status) {
+        self.status.set(status);
     }
 
     /// This node's id.
@@ -167,15 +164,15 @@ impl Shared {
 
     /// How far the state has got.
     pub fn mark(&self) -> Mark {
-        *lock(&self.mark)
+        self.mark.copy()
     }
 
     /// Call it before anything is answered from a new state.
     pub fn set_mark(&self, mark: Mark) {
-        let mut known = lock(&self.mark);
+        let known = self.mark.get();
         // Keep the highest level seen, because a snapshot does not record which level its entries
         // needed.
-        *known = Mark { used_level: mark.used_level.max(known.used_level), ..mark };
+        self.mark.set(Mark { used_level: mark.used_level.max(known.used_level), ..mark });
     }
 
     pub(super) fn set_read_index(&self, index: Index) {
@@ -225,33 +222,34 @@ impl Shared {
 
     // ---- the members' versions ----
 
-    /// Reads or changes what is known of the members' levels.
-    pub fn levels<T>(&self, change: impl FnOnce(&mut Levels) -> T) -> T {
-        let mut levels = lock(&self.levels);
-        let result = change(&mut levels);
-        self.allows_everything.store(levels.allows_everything(), Ordering::Relaxed);
-        result
+    /// What is known of the members' levels.
+    pub fn levels(&self) -> Current<Levels> {
+        self.levels.get()
+    }
+
+    /// Changes that knowledge. `change` may run more than once.
+    pub fn change_levels<T>(&self, change: impl FnMut(&mut Levels) -> T) -> T {
+        self.levels.update(change)
     }
 
     /// Whether all features are allowed.
     pub fn allows_everything(&self) -> bool {
-        self.allows_everything.load(Ordering::Relaxed)
+        self.levels().allows_everything()
     }
 
-    /// Asks a question that depends on the members' versions. It takes no lock unless an upgrade is
-    /// in progress.
+    /// Asks a question that depends on the members' versions.
     pub fn with_upgrade<T>(&self, ask: impl FnOnce(Upgrade<'_>) -> T) -> T {
         if self.allows_everything() {
             return ask(None);
         }
         let status = self.status();
-        ask(Some((&lock(&self.levels), &status.membership)))
+        ask(Some((&self.levels.get(), &status.membership)))
     }
 
     /// Whether all members support this level, as far as this node knows.
     pub fn members_reach(&self, level: u64) -> bool {
         let status = self.status();
-        lock(&self.levels).reach(level, &status.membership)
+        self.levels.get().reach(level, &status.membership)
     }
 
     /// See [`Levels::numbers_sessions`].
@@ -277,22 +275,27 @@ impl Shared {
     /// See [`Levels::follow`]. Returns whether the store has its number.
     pub(super) fn follow_state(&self, is_current: bool) -> bool {
         let store = self.mark().store;
-        self.levels(|levels| levels.follow(store, is_current));
+        self.change_levels(|levels| levels.follow(store, is_current));
         store.is_known()
     }
 
     pub(super) fn follow_members(&self) {
         if !self.allows_everything() {
             let status = self.status();
-            self.levels(|levels| levels.follow_members(&status));
+            self.change_levels(|levels| levels.follow_members(&status));
         }
     }
 
     // ---- the quota ----
 
     /// What is known of the members' capacities.
-    pub fn capacities(&self) -> MutexGuard<'_, Capacities> {
-        lock(&self.capacities)
+    pub fn capacities(&self) -> Current<Capacities> {
+        self.capacities.get()
+    }
+
+    /// Changes that knowledge. `change` may run more than once.
+    pub fn change_capacities(&self, change: impl FnMut(&mut Capacities)) {
+        self.capacities.update(change);
     }
 
     pub(super) fn wanted_retention(&self, history: &Reach) -> Retention {

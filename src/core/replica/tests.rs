@@ -153,7 +153,7 @@ impl Solo {
     }
 
     fn set_capacity(&self, capacity: Capacity) {
-        self.shared.capacities().learn(NodeId(1), capacity);
+        self.shared.change_capacities(|all| all.learn(NodeId(1), capacity));
     }
 
     fn put(&mut self) {

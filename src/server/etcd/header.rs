@@ -33,7 +33,7 @@ impl Call {
         let view = &self.gateway().view;
         // The store's number changes with a restore, which makes clients drop their caches.
         let cluster_id = view.store_or_stand_in().0 | HIGH_BIT;
-        let raft = view.lock();
+        let raft = view.raft();
         ResponseHeader {
             cluster_id,
             member_id: Api::member_id(raft.id),

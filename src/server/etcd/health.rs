@@ -124,7 +124,7 @@ impl Probe {
             }
             Self::LinearizableRead => gateway.catch_up().await.map(drop).map_err(|it| it.message),
             Self::DataCorruption => {
-                unless(gateway.view.lock().lacks_state, "the state was lost, and needs a snapshot")
+                unless(gateway.view.raft().lacks_state, "the state was lost, and needs a snapshot")
             }
             Self::NonLearner => {
                 let node = gateway.settings.id;

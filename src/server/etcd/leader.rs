@@ -20,7 +20,7 @@ impl Api {
     pub(super) fn stream_patience(&self) -> Duration {
         let timeout = self.settings.raft.election_timeout;
         let usual = (timeout * AS_ON_ETCD.0).min(AS_ON_ETCD.1).max(timeout * ELECTION_TIMEOUTS);
-        usual + self.gateway.view.lock().write_delay * 2
+        usual + self.gateway.view.raft().write_delay * 2
     }
 
     /// Waits out a transfer of leadership. etcd's clients never retry a watch after `no leader`. A
@@ -31,7 +31,7 @@ impl Api {
         let view = &self.gateway.view;
         let timeout = self.settings.raft.election_timeout;
         let began = Instant::now();
-        while view.lock().leader.is_none() {
+        while view.raft().leader.is_none() {
             match view.since_leader_lost() {
                 Some(time) if time >= timeout => return Err(Error::NO_LEADER),
                 None if !is_stream => return Err(Error::NO_LEADER),

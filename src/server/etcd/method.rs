@@ -163,8 +163,8 @@ impl Method {
     /// are refused by the forwarder, unless they need no leader. A watch without a leader is
     /// allowed, as in etcd.
     fn would_wait_in_vain(&self, api: &Api) -> bool {
-        let inability = || api.gateway.view.lock().inability;
         let is_stuck = || supervisor::refusal().is_some();
+        let inability = || api.gateway.view.raft().inability;
         match self.handler {
             Handler::Unary(_) => {
                 self.waits && !self.is_open && (is_stuck() || inability().is_some())

@@ -11,9 +11,9 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::ConstGauge;
-use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-use quorate_actors::view::traffic::PeerTraffic;
+use quorate_actors::board::traffic::PeerTraffic;
+use quorate_actors::runtime::histogram::Histogram;
 use quorate_etcd::{Code, Error};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Status};
@@ -86,9 +86,7 @@ impl Series {
             methods: METHODS.iter().map(of_method).collect(),
             started,
             handled,
-            seconds: Family::new_with_constructor(|| {
-                Histogram::new(exponential_buckets(0.000_25, 2.0, 16))
-            }),
+            seconds: Family::new_with_constructor(|| Histogram::doubling(0.000_25)),
             requests: Family::default(),
             by_version: Default::default(),
             failed_writes: Counter::default(),

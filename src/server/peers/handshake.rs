@@ -1,14 +1,13 @@
 //! The accepting side of the peers' handshake.
 
 use std::net::SocketAddr;
-use std::sync::PoisonError;
 
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_actors::peer::handshake::{
-    Disk, judge_certificate, judge_founder, judge_hello, judge_member as judge_disk, judge_restore,
-    nonce, proof_holds, prove, refused, stop_if_outlived,
+    Disk, judge_certificate, judge_disk, judge_founder, judge_hello, judge_restore, nonce,
+    proof_holds, prove, refused, stop_if_outlived,
 };
 use quorate_core::wire::peer::{
     Challenge, Handshake, PeerHello, Prover, Refused, RefusedWhy, decode_handshake,
@@ -43,19 +42,19 @@ impl Acceptor {
                 // does not, and neither does a node without data, which exits.
                 let is_listed = self.settings.configured.contains_key(&hello.from);
                 if is_listed && !is_empty && hello.cluster == self.settings.cluster {
-                    self.view.peers.conflicts.refused(hello.from, refused.why);
+                    self.board.peers.conflicts.refused(hello.from, refused.why);
                 }
             },
         )?;
         // This check runs only without a secret. It cannot wait for the proof, because a peer of
         // the real cluster would refuse this node's disk before sending one.
         if self.settings.secrets.own().is_none() {
-            stop_if_outlived(&self.settings, &self.view.membership().1, Disk::of(&hello));
+            stop_if_outlived(&self.settings, &self.board, Disk::of(&hello)).await;
         }
         if let Some(PeerCertificate(certificate)) = shown {
             judge_certificate(
                 &self.settings,
-                &self.view,
+                &self.board,
                 certificate,
                 (hello.from, &hello.address),
             )
@@ -67,9 +66,9 @@ impl Acceptor {
             return Err(refused(RefusedWhy::Malformed, "a proof was expected".into()));
         };
         self.judge_proof(&hello, &challenge, &proof)?;
-        self.judge_disk(&hello)?;
+        self.judge_disk(&hello).await?;
         if is_empty {
-            judge_founder(&self.view.membership().1, hello.from)?;
+            judge_founder(&self.board.membership().1, hello.from)?;
         }
         say(session, &Handshake::Welcome).await?;
         Ok(hello)
@@ -80,7 +79,7 @@ impl Acceptor {
         let election_timeout_ms =
             quorate_actors::runtime::clock::millis(settings.raft.election_timeout);
         let nonce = nonce();
-        let added = self.view.added();
+        let added = self.board.added();
         let incarnation = settings.incarnation;
         let proof = Bytes::new();
         let mut challenge = Challenge { incarnation, added, election_timeout_ms, nonce, proof };
@@ -108,10 +107,8 @@ impl Acceptor {
         Err(refused(RefusedWhy::Secret, text))
     }
 
-    pub(super) fn judge_disk(&self, hello: &PeerHello) -> Result<(), Refused> {
-        let (standing, membership) = self.view.membership();
-        let mut known = self.incarnations.lock().unwrap_or_else(PoisonError::into_inner);
-        judge_disk(&mut *known, standing, &membership, Disk::of(hello))
+    pub(super) async fn judge_disk(&self, hello: &PeerHello) -> Result<(), Refused> {
+        judge_disk(&self.board, Disk::of(hello)).await
     }
 }
 

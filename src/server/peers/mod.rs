@@ -1,7 +1,7 @@
 //! The accepting side of a peer connection. One task for each connection authenticates the peer,
 //! then forwards its messages to RaftActor.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
@@ -9,6 +9,10 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::{HttpRequest, HttpResponse, Route, web};
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, CloseReason, Session};
 use futures_util::StreamExt;
+use quorate_actors::board::Board;
+use quorate_actors::board::first_start;
+use quorate_actors::board::levels;
+use quorate_actors::board::names;
 use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
 use quorate_actors::peer::complaints::plain_end;
 use quorate_actors::peer::handshake::RESTORED_HEADER;
@@ -20,11 +24,9 @@ use quorate_actors::runtime::tasks;
 use quorate_actors::settings::{Settings, peer_frame_bytes};
 use quorate_actors::snapshot::SnapshotActor;
 use quorate_actors::sockets::guard::{FrameLimit, guarded};
-use quorate_actors::view::{View, first_start, levels, names};
 use quorate_core::wire::peer::{
     HANDSHAKE_BYTES, Handshake, PeerHello, decode_messages, encode_handshake,
 };
-use quorate_protocol::store::Incarnations;
 use quorate_protocol::types::{Moment, NodeId};
 
 use crate::accept::PeerCertificate;
@@ -41,9 +43,7 @@ pub(crate) struct Acceptor {
     /// The node's settings.
     pub settings: Arc<Settings>,
     /// Provides the current membership.
-    pub view: Arc<View>,
-    /// The recorded identities of the peers' disks.
-    pub incarnations: Arc<Mutex<dyn Incarnations>>,
+    pub board: Arc<Board>,
     /// Receives Raft messages.
     pub raft: Addr<RaftActor>,
     /// Receives snapshots.
@@ -144,27 +144,27 @@ async fn serve(
     };
     limit.set(peer_frame_bytes(&acceptor.settings));
     let peer = hello.from;
-    acceptor.view.learn_level(peer, level.as_ref().map(HeaderValue::as_bytes));
-    acceptor.view.peers.names.learn(peer, name.as_ref().map(HeaderValue::as_bytes));
+    acceptor.board.learn_level(peer, level.as_ref().map(HeaderValue::as_bytes));
+    acceptor.board.peers.names.learn(peer, name.as_ref().map(HeaderValue::as_bytes));
     let ended = match lane {
         Lane::Raft => {
             log::info!("peer: node {peer} connected from {address}");
             acceptor.raft.do_send(Introduced { peer, address: hello.address.clone() });
-            acceptor.view.peers.duplicates.opened(acceptor.view.clock.now(), peer, &address);
-            let returning = acceptor.view.peers.return_paths.serve(peer, session.clone());
+            acceptor.board.peers.duplicates.opened(acceptor.board.clock.now(), peer, &address);
+            let returning = acceptor.board.peers.return_paths.serve(peer, session.clone());
             let ended = tokio::select! {
                 biased;
                 ended = acceptor.receive(&hello, &address, &mut session, &mut stream, &limit) => ended,
                 () = returning => "connection lost".to_owned(),
             };
             acceptor.raft.do_send(Silenced { peer });
-            acceptor.view.peers.duplicates.closed(peer, &address);
-            acceptor.view.shared.capacities().forget(peer);
+            acceptor.board.peers.duplicates.closed(peer, &address);
+            acceptor.board.shared.change_capacities(|all| all.forget(peer));
             ended
         }
         Lane::Snapshot
-            if acceptor.view.first_start.is_closed()
-                || acceptor.view.shared.is_directory_lost() =>
+            if acceptor.board.first_start.is_closed()
+                || acceptor.board.shared.is_directory_lost() =>
         {
             "not ready for a snapshot".to_owned()
         }
@@ -172,7 +172,7 @@ async fn serve(
             snapshots::receive(peer, &acceptor.snapshots, &mut session, &mut stream).await
         }
         Lane::Forward => {
-            let is_member = || acceptor.judge_disk(&hello).is_ok();
+            let is_member = async || acceptor.judge_disk(&hello).await.is_ok();
             acceptor.reporter.gateway.serve_peer(peer, &mut session, &mut stream, is_member).await
         }
         Lane::Picture => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
@@ -197,8 +197,8 @@ impl Acceptor {
         limit: &FrameLimit,
     ) -> String {
         let peer = hello.from;
-        let gate = &self.view.first_start;
-        let received_bytes = self.view.peers.traffic.of(peer).received_bytes;
+        let gate = &self.board.first_start;
+        let received_bytes = self.board.peers.traffic.of(peer).received_bytes;
         // The loop below checks the peer's disk again: it was not recorded if `gate` was closed
         // during the handshake.
         let mut judged = None;
@@ -217,12 +217,12 @@ impl Acceptor {
             if gate.is_closed()
                 && let Ok(Some(Ok(AggregatedMessage::Binary(frame)))) = &next
             {
-                gate.overheard(self.view.clock.now(), &decode_messages(frame).unwrap_or_default());
+                gate.overheard(self.board.clock.now(), &decode_messages(frame).unwrap_or_default());
             }
             // Disconnect a removed peer, even a silent one; it learns why when it dials again. Its
             // messages must be ignored, because its id may have been added again since.
-            let changed = (!gate.is_closed()).then(|| self.view.leadership.members_changed());
-            if changed != judged && self.judge_disk(hello).is_err() {
+            let changed = (!gate.is_closed()).then(|| self.board.leadership.members_changed());
+            if changed != judged && self.judge_disk(hello).await.is_err() {
                 return "it was removed, or came back with another disk".to_owned();
             }
             judged = changed;
@@ -239,8 +239,8 @@ impl Acceptor {
                     }
                 }
                 Ok(AggregatedMessage::Ping(bytes)) => {
-                    self.view.peers.duplicates.pinged(self.view.clock.now(), peer, from);
-                    drop(session.pong(&answer_ping(&self.view, peer, &bytes)).await);
+                    self.board.peers.duplicates.pinged(self.board.clock.now(), peer, from);
+                    drop(session.pong(&answer_ping(&self.board, peer, &bytes)).await);
                 }
                 Ok(AggregatedMessage::Pong(_)) => {}
                 Ok(AggregatedMessage::Text(_)) => return "a text frame".to_owned(),
@@ -252,7 +252,7 @@ impl Acceptor {
 
     /// Reports that a part of a message has arrived, at most twice per heartbeat interval.
     fn report_bytes(&self, peer: NodeId, reported: &mut Moment) {
-        let now = self.view.clock.now();
+        let now = self.board.clock.now();
         if now.since(*reported) >= self.settings.raft.heartbeat / 2 {
             *reported = now;
             self.raft.do_send(BytesArrived(peer));

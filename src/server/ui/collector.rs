@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
+use quorate_actors::events::Event;
 use quorate_actors::peer::dial::{Dial, Dialler, Socket};
 use quorate_actors::peer::link::connect;
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::runtime::tasks;
-use quorate_actors::view::events::Event;
 use quorate_core::wire::peer::{decode_picture, encode_picture};
 use quorate_protocol::types::NodeId;
 use quorate_sync::{Mutex, MutexGuard};
@@ -149,14 +149,15 @@ impl Collector {
         while self.keeps_polling() {
             let since = self.lock().states.get(&own).map_or(0, NodeState::last_event);
             if let Some(mut report) = self.0.reporter.report(ReportRequest::since(since)).await {
-                report.events = self.0.dialler.view.events.since(since, KEPT);
+                report.events =
+                    self.0.dialler.board.observer.recall(since, KEPT, None).await.events;
                 self.lock().states.entry(own).or_default().update(report, 0, 0);
             }
             if let Some(playground) = &self.0.playground {
                 let proof = playground.send(PROOF).await.ok();
                 self.lock().proof = proof;
             }
-            let members = self.0.dialler.view.membership().1.members;
+            let members = self.0.dialler.board.membership().1.members;
             tasks.retain(|id, task: &mut tokio::task::JoinHandle<()>| {
                 let stays = members.iter().any(|member| member.id == *id);
                 if !stays {
@@ -193,14 +194,14 @@ impl Collector {
     async fn poll_socket(&self, peer: NodeId, socket: &mut Socket) -> String {
         loop {
             let since = self.lock().states.get(&peer).map_or(0, NodeState::last_event);
-            let asked = self.0.dialler.view.clock.now().0;
+            let asked = self.0.dialler.board.clock.now().0;
             let answer = timeout(TIMEOUT, ask(socket, ReportRequest::since(since))).await;
             let report = match answer {
                 Ok(Ok(report)) => report,
                 Ok(Err(why)) => return why,
                 Err(_) => return "no answer".to_owned(),
             };
-            let answered = self.0.dialler.view.clock.now().0;
+            let answered = self.0.dialler.board.clock.now().0;
             let has_more = report.events.len() >= EVENTS;
             self.lock().states.entry(peer).or_default().update(report, asked, answered);
             if !has_more {

@@ -4,18 +4,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use actix_ws::{AggregatedMessageStream, Session};
+use quorate_actors::board::NOT_RECEIVING;
+use quorate_actors::board::observer::Past;
 use quorate_actors::census::{Holder, Question, Scope, Top};
+use quorate_actors::events::Event;
+use quorate_actors::events::timeline::Record;
 use quorate_actors::gateway::Gateway;
 use quorate_actors::runtime::clock::millis;
+use quorate_actors::runtime::tasks::{self, OwnThread};
 use quorate_actors::settings::ProcessUse;
 use quorate_actors::sockets::next_frame;
 use quorate_actors::sockets::tls::first_end;
-use quorate_actors::view::NOT_RECEIVING;
-use quorate_actors::view::events::Event;
-use quorate_actors::view::timeline::{self, Record};
 use quorate_core::wire::peer::{decode_picture, encode_picture};
 use quorate_protocol::wire::client::Status;
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
 
 /// The most events in one report, which keeps the message short.
 pub(super) const EVENTS: usize = 64;
@@ -98,6 +101,8 @@ pub struct Reporter {
     pub gateway: Arc<Gateway>,
     /// Returns the resource usage of the process.
     pub process: fn() -> ProcessUse,
+    /// Builds the reports for peers, whose sockets are on Raft's thread.
+    pub upkeep: OwnThread,
 }
 
 impl Reporter {
@@ -116,6 +121,8 @@ impl Reporter {
             Some(question) => Some(Box::new(self.gateway.top(question).await?)),
             None => None,
         };
+        let Past { events, timeline, backup_ms } =
+            self.gateway.view.observer.recall(since, EVENTS, timeline_ms).await;
         let status = self.gateway.figures();
         let view = &self.gateway.view;
         let metrics = &self.gateway.metrics;
@@ -134,14 +141,22 @@ impl Reporter {
             entries: metrics.applied_entries.get(),
             cpu_ms: std::time::Duration::try_from_secs_f64(used.cpu_seconds).map_or(0, millis),
             memory: used.resident_bytes.unwrap_or(0),
-            events: view.events.since(since, EVENTS),
+            events,
             top,
             has_closed,
-            timeline: timeline_ms.map(|time_ms| view.events.timeline.since(time_ms)),
+            timeline,
             holders,
-            backup_ms: view.events.timeline.last(timeline::BACKUP),
+            backup_ms,
             certificate_ends: first_end(&view.tls),
         })
+    }
+
+    fn report_on_upkeep(self, request: ReportRequest) -> oneshot::Receiver<Option<Report>> {
+        let (done, report) = oneshot::channel();
+        self.upkeep.clone().call(|| {
+            tasks::spawn(async move { drop(done.send(self.report(request).await)) });
+        });
+        report
     }
 
     /// Answers a peer's requests until the connection ends. Returns the reason.
@@ -159,7 +174,7 @@ impl Reporter {
                 Ok(ask) => ask,
                 Err(error) => return format!("cannot decode a frame: {error}"),
             };
-            let Some(report) = self.report(ask).await else {
+            let Ok(Some(report)) = self.clone().report_on_upkeep(ask).await else {
                 return "the node is stopping".to_owned();
             };
             if session.binary(encode_picture(&report)).await.is_err() {

@@ -3,8 +3,8 @@
 
 use futures_util::future::join_all;
 use quorate_actors::census::{Holder, Question, Scope, Top};
+use quorate_actors::events::timeline::Record;
 use quorate_actors::peer::link::connect;
-use quorate_actors::view::timeline::Record;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Status};
 use serde::{Deserialize, Serialize};
@@ -71,7 +71,7 @@ impl Collector {
         let request = ReportRequest { top: Some(question), ..ReportRequest::default() };
         let (nodes, tops) = self.ask_all(request, |report| report.top).await?;
         Ok(ClusterTop {
-            cluster: self.0.dialler.view.cluster().to_owned(),
+            cluster: self.0.dialler.board.cluster().to_owned(),
             is_limited: question.scope != Scope::All,
             nodes,
             top: Top::of_nodes(tops.into_iter().map(|(_, top)| *top).collect(), question.order),
@@ -128,14 +128,14 @@ impl Collector {
         let mut statuses: Vec<Status> = answers.filter(|status| status.node != 0).collect();
         // Older versions do not report the members.
         for status in statuses.iter_mut().filter(|status| status.members.is_empty()) {
-            status.members = self.0.dialler.view.members();
+            status.members = self.0.dialler.board.members();
         }
         statuses
     }
 
     /// The members, and this node even if it is still joining or was removed.
     fn all_nodes(&self) -> Vec<NodeId> {
-        let view = &self.0.dialler.view;
+        let view = &self.0.dialler.board;
         let mut ids: Vec<NodeId> = view.members().iter().map(|member| member.id).collect();
         ids.extend(Some(view.node()).filter(|own| !ids.contains(own)));
         ids
@@ -148,7 +148,7 @@ impl Collector {
         address: &str,
         scope: Scope,
     ) -> Result<(), Failure> {
-        let view = &self.0.dialler.view;
+        let view = &self.0.dialler.board;
         if node != view.node() && view.members().iter().all(|member| member.id != node) {
             return Err(Failure::new(ErrorCode::NotFound, format!("n{node} is not a member")));
         }
@@ -180,7 +180,7 @@ impl Collector {
                 let report = self.0.reporter.report(request).await;
                 return report.ok_or_else(|| "is stopping".to_owned());
             }
-            let address = dialler.view.membership().1.member(id).map(|member| member.peer.clone());
+            let address = dialler.board.membership().1.member(id).map(|member| member.peer.clone());
             let mut dial = dialler.picture(id, address.ok_or("was removed")?);
             match connect(&mut dial, TIMEOUT).await {
                 Ok(mut socket) => ask(&mut socket, request).await,

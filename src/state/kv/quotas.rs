@@ -193,6 +193,15 @@ fn shortened(prefix: &[u8]) -> &[u8] {
     prefix.split_last().map_or(&[], |(_, rest)| rest)
 }
 
+impl Quota {
+    /// The quoted prefix whose quota has caused this failure, if one has.
+    #[must_use]
+    pub fn exceeded_in(failure: &Failure) -> Option<&str> {
+        let (_, rest) = failure.message.split_once("the keys under ")?;
+        Some(rest.rsplit_once(" have a quota of ")?.0).filter(|_| failure.is_out_of_space())
+    }
+}
+
 /// The error for an exceeded quota. It omits the size: the writer may have no right to some keys.
 fn exceeded(prefix: &[u8], quota: &Quota) -> Failure {
     Failure::out_of_space(&format!(

@@ -22,7 +22,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_core::wal;
-use quorate_protocol::store::DeferredWrite;
 use quorate_protocol::types::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -213,11 +212,12 @@ impl DataDir {
         text.trim().parse().unwrap_or(0)
     }
 
-    /// Returns the write that durably records the members' common level.
-    #[must_use]
-    pub fn remember_level(&self, level: u64) -> DeferredWrite {
-        let path = self.path.clone();
-        Box::new(move || write(&path, "level", &format!("{level}\n")))
+    /// Durably records the members' common level.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn remember_level(&self, level: u64) -> io::Result<()> {
+        write(&self.path, "level", &format!("{level}\n"))
     }
 
     /// The lowest level that a version of Quorate needs to open this directory.
@@ -226,16 +226,16 @@ impl DataDir {
         self.identity.format
     }
 
-    /// Returns the write that makes versions below this level refuse the directory.
-    #[must_use]
-    pub fn require_level(&mut self, level: u64) -> DeferredWrite {
+    /// Makes versions below this level refuse the directory.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn require_level(&mut self, level: u64) -> io::Result<()> {
         if level <= self.identity.format {
-            return Box::new(|| Ok(()));
+            return Ok(());
         }
         self.identity.format = level;
-        let path = self.path.clone();
-        let text = toml_of(&self.identity);
-        Box::new(move || write(&path, "identity.toml", &text))
+        write(&self.path, "identity.toml", &toml_of(&self.identity))
     }
 
     /// Locks an existing directory and reads its identity, whichever node it belongs to. The disk may

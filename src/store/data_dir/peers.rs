@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use quorate_protocol::store::KnownDisks;
 use quorate_protocol::types::{Index, NodeId};
 
 use super::files::{parse, read, toml_of, write};
@@ -13,20 +14,10 @@ use super::{DataDir, DataDirError};
 const CHECKSUM: &str = "# checksum ";
 
 impl DataDir {
-    /// The incarnation that a member had at first contact. `added` is the index of the entry that
-    /// added the member, or 0 for a founding member.
+    /// The incarnations that the members had at first contact.
     #[must_use]
-    pub fn known_incarnation(&self, node: NodeId, added: Index) -> Option<u64> {
-        self.peers.get(&peer_key(node, added)).copied()
-    }
-
-    /// Whether this node has ever seen `node` with this incarnation.
-    #[must_use]
-    pub fn met(&self, node: NodeId, incarnation: u64) -> bool {
-        let plain = node.to_string();
-        let again = format!("{node}@");
-        let of_node = |key: &String| *key == plain || key.starts_with(&again);
-        self.peers.iter().any(|(key, known)| of_node(key) && *known == incarnation)
+    pub fn known_disks(&self) -> KnownDisks {
+        self.peers.iter().filter_map(|(key, disk)| Some((member_of(key)?, *disk))).collect()
     }
 
     /// Remembers a member's incarnation, durably.
@@ -50,6 +41,11 @@ impl DataDir {
 /// The key in `peers.toml`. A member that was removed and added again gets a new key.
 fn peer_key(node: NodeId, added: Index) -> String {
     if added == Index(0) { node.to_string() } else { format!("{node}@{added}") }
+}
+
+fn member_of(key: &str) -> Option<(NodeId, Index)> {
+    let (node, added) = key.split_once('@').unwrap_or((key, "0"));
+    Some((NodeId(node.parse().ok()?), Index(added.parse().ok()?)))
 }
 
 pub(super) fn read_peers(path: &Path) -> Result<BTreeMap<String, u64>, DataDirError> {

@@ -43,9 +43,8 @@ fn a_directory_remembers_its_identity_and_its_peers() {
     let other_id = Wanted { cluster_id: ClusterId(6), ..wanted(1, "demo") };
     let again = DataDir::open(dir.path(), &other_id).unwrap();
     assert_eq!((again.cluster_id(), again.incarnation()), (ClusterId(5), incarnation));
-    assert_eq!(again.known_incarnation(NodeId(2), Index(0)), Some(42));
-    assert_eq!(again.known_incarnation(NodeId(2), Index(9)), Some(43));
-    assert_eq!(again.known_incarnation(NodeId(3), Index(0)), None);
+    let known = [((NodeId(2), Index(0)), 42), ((NodeId(2), Index(9)), 43)];
+    assert_eq!(again.known_disks(), known.into());
     assert!(again.initialized());
 }
 

@@ -1,6 +1,7 @@
 //! Lays a report out as lines of text.
 
-use quorate_actors::census::{Busy, ClientRow, Habit, SlowRow, Who, is_unprintable};
+use quorate_actors::census::{Busy, ClientRow, Habit, SlowRow, Who};
+use quorate_actors::runtime::logging::is_unprintable;
 use quorate_server::ui::ClusterTop;
 
 use super::columns::Cell::{Number, Text};

@@ -282,6 +282,6 @@ fn fill(
     begin().map_err(disk)?;
     // Older versions could see this checkpoint as damaged. The level also turns on recording of times.
     let level = if state.has_quotas() { V0_5 } else { V0_4 };
-    data.require_level(level)().map_err(|error| nothing_restored(&error))?;
+    data.require_level(level).map_err(|error| nothing_restored(&error))?;
     data.set_initialized().map_err(|error| refused(&error))
 }

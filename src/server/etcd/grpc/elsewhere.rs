@@ -44,7 +44,7 @@ impl Elsewhere {
         is_stream: bool,
     ) -> Error {
         let (is_unable, has_leader) = {
-            let raft = view.lock();
+            let raft = view.raft();
             (raft.inability.is_some(), raft.leader.is_some())
         };
         // A unary call fails when its attempts run out. But the client reopens a stream for ever,

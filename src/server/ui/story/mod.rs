@@ -24,7 +24,7 @@ mod tests;
 mod timeline;
 
 pub(super) use film::Film;
-pub(super) use quorate_actors::view::sentences::sentence;
+pub(super) use quorate_actors::events::sentences::sentence;
 use timeline::{Timeline, silent_since};
 
 /// A smaller change of the wall clock, in microseconds, is not worth sending all times again.

@@ -237,14 +237,14 @@ impl Cluster {
         let is_upgraded = self.plan.upgrade_ms.is_empty();
         levels.restore_common(if is_upgraded { LEVEL } else { machine.common_level });
         levels.learn(node, self.level(node));
-        process.shared.levels(|known| *known = levels);
+        process.shared.change_levels(|known| known.clone_from(&levels));
     }
 
     /// Both ends of a new connection report their level.
     pub(crate) fn exchange_levels(&self, one: NodeId, other: NodeId) {
         for (from, to) in [(one, other), (other, one)] {
             if let Some(shared) = self.shared(to) {
-                shared.levels(|levels| levels.learn(from, self.level(from)));
+                shared.change_levels(|levels| levels.learn(from, self.level(from)));
             }
         }
     }
@@ -252,7 +252,7 @@ impl Cluster {
     pub(crate) fn save_common_level(&mut self, node: NodeId) {
         let machine = self.machine_mut(node);
         let Some(process) = &machine.process else { return };
-        machine.common_level = process.shared.levels(|levels| levels.common());
+        machine.common_level = process.shared.levels().common();
     }
 
     /// The failure for a request that this node's own version does not support, if any.

@@ -271,7 +271,7 @@ impl Cluster {
         let Some(process) = &mut self.machine_mut(node).process else { return };
         process.has_quota = is_able;
         if is_able {
-            *process.shared.capacities() = Capacities::new(node, own, policy);
+            process.shared.change_capacities(|all| *all = Capacities::new(node, own, policy));
         }
         let quota_bytes = own.quota_bytes;
         let is_chosen = policy.has_own_quota;
@@ -300,7 +300,7 @@ impl Cluster {
         let Some((sender, receiver)) = able(from).zip(able(to)) else { return };
         let bytes = sender.shared.capacities().own().encode();
         let capacity = Capacity::decode(&bytes).expect("a report arrives as it was sent");
-        receiver.shared.capacities().learn(from, capacity);
+        receiver.shared.change_capacities(|all| all.learn(from, capacity));
         let quota_bytes = capacity.quota_bytes;
         self.observer.tell(self.now, &Fact::QuotaHeard { node: to, from, quota_bytes });
     }

@@ -209,6 +209,7 @@ impl Builder {
         let sessions_here = self.sessions;
         let state = StateMachine {
             used_level: 0,
+            expired_keys: 0,
             applied,
             store,
             awaits_revision,

@@ -70,6 +70,7 @@ impl StateMachine {
         let changes = Changes::since(data.revision());
         Self {
             used_level: 0,
+            expired_keys: 0,
             applied: self.applied,
             store: StoreId::UNKNOWN,
             awaits_revision: jump == Jump::ToClock,

@@ -50,6 +50,8 @@ pub struct StateMachine {
     pub(super) changes: Changes,
     /// See [`StateMachine::used_level`].
     pub(super) used_level: u64,
+    /// See [`StateMachine::expired_keys`].
+    pub(super) expired_keys: u64,
 }
 
 impl Clone for StateMachine {
@@ -91,6 +93,7 @@ impl StateMachine {
             access: Arc::default(),
             changes: Changes::since(Data::default().revision()),
             used_level: 0,
+            expired_keys: 0,
         }
     }
 
@@ -108,6 +111,7 @@ impl StateMachine {
             access: Arc::clone(&self.access),
             changes: self.changes.of_copy(self.data.revision()),
             used_level: self.used_level,
+            expired_keys: self.expired_keys,
         }
     }
 
@@ -116,6 +120,12 @@ impl StateMachine {
     #[must_use]
     pub fn used_level(&self) -> u64 {
         self.used_level
+    }
+
+    /// How many keys have expired since the state was loaded. It is neither stored nor hashed.
+    #[must_use]
+    pub fn expired_keys(&self) -> u64 {
+        self.expired_keys
     }
 
     /// The level that a version needs to read a checkpoint of this state. The entries that raised
@@ -362,7 +372,7 @@ impl StateMachine {
             return self.data.leases.restart(&expired, &mut self.changes);
         }
         for lease in expired {
-            self.data.end_lease(lease, &mut self.changes);
+            self.expired_keys += self.data.end_lease(lease, &mut self.changes).unwrap_or(0);
         }
     }
 

@@ -5,7 +5,7 @@ use quorate_protocol::types::{Index, Membership};
 use quorate_protocol::wire::client::MemberInfo;
 use quorate_raft::RoleKind;
 
-use super::View;
+use super::Board;
 
 /// How far this node can rely on its current membership.
 #[derive(Clone, Copy, Debug)]
@@ -16,17 +16,17 @@ pub struct Standing {
     pub leads: bool,
 }
 
-impl View {
+impl Board {
     /// The current membership, and how far it can be relied on.
     pub fn membership(&self) -> (Standing, Membership) {
-        let raft = self.lock();
+        let raft = self.raft();
         let leads = raft.role == RoleKind::Leader;
         (Standing { committed: raft.membership_committed, leads }, raft.membership.clone())
     }
 
     /// The index of the entry that added this node, if known; see `PeerHello::added`.
     pub fn added(&self) -> Option<Index> {
-        self.lock().added
+        self.raft().added
     }
 
     /// Whether all members support this level, as far as this node knows.
@@ -36,6 +36,6 @@ impl View {
 
     /// The members, as rows of the answer to a `members` request.
     pub fn members(&self) -> Vec<MemberInfo> {
-        member_rows(&self.lock().membership)
+        member_rows(&self.raft().membership)
     }
 }

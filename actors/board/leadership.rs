@@ -27,17 +27,26 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    pub(crate) fn follow(&self, old: &Status, new: &Status, now: Moment) {
-        let leader = new.leader.map(|leader| (leader, new.term));
-        if self.known.send_if_modified(|known| std::mem::replace(known, leader) != leader) {
+    /// Records what a reader of the new status relies on, before that status is published.
+    pub(crate) fn prepare(&self, old: &Status, new: &Status, now: Moment) {
+        if *self.known.borrow() != leader_of(new) {
             self.changed.store(now.0, Ordering::Relaxed);
         }
         if old.leader.is_some() && new.leader.is_none() {
             self.lost.store(now.0, Ordering::Relaxed);
         }
+        if old.membership != new.membership {
+            self.former.remember(&old.membership, now);
+        }
+    }
+
+    /// Announces the changes, after the new status is published.
+    pub(crate) fn announce(&self, old: &Status, new: &Status) {
+        if *self.known.borrow() != leader_of(new) {
+            self.known.send_replace(leader_of(new));
+        }
         let standing = |it: &Status| (it.membership_committed, it.role == RoleKind::Leader);
         if standing(old) != standing(new) || old.membership != new.membership {
-            self.former.remember(&old.membership, now);
             self.members_changed.fetch_add(1, Ordering::SeqCst);
         }
     }
@@ -63,4 +72,8 @@ impl Leadership {
     pub fn members_changed(&self) -> u64 {
         self.members_changed.load(Ordering::SeqCst)
     }
+}
+
+fn leader_of(status: &Status) -> KnownLeader {
+    status.leader.map(|leader| (leader, status.term))
 }

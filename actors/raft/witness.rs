@@ -12,9 +12,9 @@ use quorate_protocol::wire::client::DISK_HANGS;
 use quorate_raft::{Message, Note, RoleKind, Status, StepDownReason};
 use quorate_state::kv::in_words;
 
-use super::events::{Event, EventKind};
-use super::sentences::sentence;
-use super::{View, timeline};
+use crate::board::Board;
+use crate::events::sentences::sentence;
+use crate::events::{Event, EventKind, timeline};
 
 /// A longer gap between two ticks means that the process did not run.
 const STANDSTILL: Duration = Duration::from_millis(500);
@@ -23,7 +23,7 @@ const STANDSTILL: Duration = Duration::from_millis(500);
 const MISSED_TIMEOUTS: u32 = 4;
 
 pub(crate) struct Witness {
-    view: Arc<View>,
+    board: Arc<Board>,
     /// The last other node that this node followed, and when it was last heard as the leader.
     leader: Option<(NodeId, Moment)>,
     /// On a leader, when a quorum was last heard.
@@ -45,15 +45,13 @@ enum Contact {
 }
 
 impl Witness {
-    pub(crate) fn new(view: &Arc<View>) -> Self {
-        view.events.add(view.clock.now(), Event::about(EventKind::Starts, NodeId(0)));
-        let (node, version) = (view.node(), view.version());
-        view.events
-            .timeline
-            .add(timeline::NODE, &format!("n{node} has started, with version {version}."));
+    pub(crate) fn new(board: &Arc<Board>) -> Self {
+        let start = Event::about(EventKind::Starts, NodeId(0));
+        board.observer.add_event(Event { at: board.clock.now().0, ..start });
+        board.observer.record(timeline::NODE, timeline::started(board.node(), board.version()));
         Self {
-            quota: (view.shared.capacities().own().quota_bytes, false),
-            view: Arc::clone(view),
+            quota: (board.shared.capacities().own().quota_bytes, false),
+            board: Arc::clone(board),
             leader: None,
             quorum_heard: None,
             followers: BTreeMap::new(),
@@ -63,7 +61,7 @@ impl Witness {
     }
 
     pub(crate) fn received(&mut self, from: NodeId, messages: &[Message]) {
-        let now = self.view.clock.now();
+        let now = self.board.clock.now();
         let is_leader = self.leader.is_some_and(|(leader, _)| leader == from);
         for message in messages {
             match message {
@@ -92,11 +90,11 @@ impl Witness {
     }
 
     pub(crate) fn lost(&mut self, peer: NodeId) {
-        let missed = Contact::Missed(self.view.clock.now());
+        let missed = Contact::Missed(self.board.clock.now());
         let before = self.followers.get_mut(&peer).map(|it| std::mem::replace(it, missed));
         if matches!(before, Some(Contact::Heard(_))) {
-            let text = sentence(&[self.view.node().0], &Event::about(EventKind::Lost, peer));
-            self.view.events.timeline.add(timeline::NODE, &text);
+            let text = sentence(&[self.board.node().0], &Event::about(EventKind::Lost, peer));
+            self.board.observer.record(timeline::NODE, text);
         }
         self.add(EventKind::Lost, peer, None);
     }
@@ -108,7 +106,7 @@ impl Witness {
             // This node was paused, so the followers are not to blame for the silence.
             self.followers.retain(|_, contact| matches!(contact, Contact::Missed(_)));
         }
-        self.log_disk(status.disk_hangs(now) && !self.view.shared.is_directory_lost());
+        self.log_disk(status.disk_hangs(now) && !self.board.shared.is_directory_lost());
         self.log_quota();
         if status.role != RoleKind::Leader {
             return;
@@ -126,9 +124,9 @@ impl Witness {
     }
 
     fn log_quota(&mut self) {
-        let account = self.view.shared.mark().summary.account;
+        let account = self.board.shared.mark().summary.account;
         let size = account.total();
-        let quota = self.view.shared.quota_bytes();
+        let quota = self.board.shared.quota_bytes();
         let (logged_quota, is_full) = &mut self.quota;
         if std::mem::replace(logged_quota, quota) != quota {
             log::info!("quota: {}, the lowest of the members", in_words(quota));
@@ -166,7 +164,7 @@ impl Witness {
     /// Records a note of the core, together with what this node knew at the time.
     pub(crate) fn note(&mut self, note: &Note) {
         log_note(note);
-        let now = self.view.clock.now();
+        let now = self.board.clock.now();
         let mut event = Event::of(note);
         match note {
             Note::Follows { leader: Some(leader), .. } => self.leader = Some((*leader, now)),
@@ -181,7 +179,7 @@ impl Witness {
             _ => {}
         }
         if event.what.is_about_votes() {
-            let status = self.view.raft();
+            let status = self.board.raft();
             event.since = self.leader.map(|(_, heard)| heard.0);
             event.last_index = Some(status.last_index.0);
             event.count = Some(status.membership.voters().count() as u64);
@@ -196,7 +194,7 @@ impl Witness {
             EventKind::Leads | EventKind::StepsDown | EventKind::HandsOver => {
                 Some(timeline::ELECTION)
             }
-            EventKind::Members if self.view.leads() => Some(timeline::MEMBERS),
+            EventKind::Members if self.board.leads() => Some(timeline::MEMBERS),
             EventKind::Misses | EventKind::StoodStill | EventKind::InstalledSnapshot => {
                 Some(timeline::NODE)
             }
@@ -204,16 +202,16 @@ impl Witness {
             _ => None,
         };
         if let Some(kind) = kind {
-            self.view.events.timeline.add(kind, &sentence(&[self.view.node().0], &event));
+            self.board.observer.record(kind, sentence(&[self.board.node().0], &event));
         }
-        self.view.events.add(Moment(event.at), event);
+        self.board.observer.add_event(event);
     }
 
     fn add(&self, what: EventKind, other: NodeId, since: Option<Moment>) {
         // A version that does not know the kind shows its name followed by `why`.
         let why = if other == NodeId(0) { String::new() } else { format!("n{other}") };
         let event = Event { since: since.map(|since| since.0), why, ..Event::about(what, other) };
-        self.record(Event { at: self.view.clock.now().0, ..event });
+        self.record(Event { at: self.board.clock.now().0, ..event });
     }
 }
 

@@ -2,12 +2,12 @@
 //! that was founded twice. Conflicts are only reported; no decision depends on them.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_core::wire::peer::RefusedWhy;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::Conflict;
+use quorate_sync::Published;
 
 /// How long a conflict is remembered. Nodes dial each other more than once a second.
 const KEPT: Duration = Duration::from_secs(2);
@@ -16,9 +16,9 @@ type ConflictMap = BTreeMap<(NodeId, &'static str), Seen>;
 
 /// The conflicts of one node.
 #[derive(Debug, Default)]
-pub struct Conflicts(Mutex<ConflictMap>);
+pub struct Conflicts(Published<ConflictMap>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Seen {
     at: Instant,
     /// Only a repeated conflict is reported, because many nodes exit at their first refusal.
@@ -38,12 +38,12 @@ impl Conflicts {
 
     /// A handshake with the peer has succeeded.
     pub(crate) fn clear(&self, peer: NodeId) {
-        self.recent().retain(|(id, _), _| *id != peer);
+        self.0.update(|all| all.retain(|(id, _), _| *id != peer));
     }
 
-    pub(super) fn rows(&self) -> Vec<Conflict> {
-        let recent = self.recent();
-        let lasting = recent.iter().filter(|(_, seen)| seen.repeated);
+    pub(crate) fn rows(&self) -> Vec<Conflict> {
+        let all = self.0.get();
+        let lasting = all.iter().filter(|(_, seen)| seen.repeated && seen.at.elapsed() < KEPT);
         lasting.map(|(&(id, kind), _)| Conflict { id, kind: kind.to_owned() }).collect()
     }
 
@@ -57,14 +57,10 @@ impl Conflicts {
             | RefusedWhy::Secret
             | RefusedWhy::Malformed => return,
         };
-        let mut recent = self.recent();
-        let repeated = recent.contains_key(&(peer, kind));
-        recent.insert((peer, kind), Seen { at: Instant::now(), repeated });
-    }
-
-    fn recent(&self) -> MutexGuard<'_, ConflictMap> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|_, seen| seen.at.elapsed() < KEPT);
-        known
+        self.0.update(|all| {
+            all.retain(|_, seen| seen.at.elapsed() < KEPT);
+            let repeated = all.contains_key(&(peer, kind));
+            all.insert((peer, kind), Seen { at: Instant::now(), repeated });
+        });
     }
 }

@@ -17,7 +17,7 @@ use quorate_core::capacity::Capacity;
 use quorate_protocol::store::FreeSpace;
 use quorate_state::kv::ValueStore;
 
-use super::View;
+use super::Board;
 use crate::runtime::tasks;
 
 mod inodes;
@@ -234,7 +234,7 @@ fn mib(bytes: u64) -> String {
 /// How often free space is measured.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-impl View {
+impl Board {
     /// Measures the free space, which may block.
     pub(crate) fn measure_disk(&self) {
         self.space.measure(self.space.log_bytes.load(Ordering::Relaxed));
@@ -244,7 +244,8 @@ impl View {
         let history_disk_bytes = self.space.history_room(self.shared.mark().summary.state_bytes);
         let node = self.node();
         let own = self.shared.capacities().own();
-        self.shared.capacities().learn(node, Capacity { history_disk_bytes, ..own });
+        self.shared
+            .change_capacities(|all| all.learn(node, Capacity { history_disk_bytes, ..own }));
         self.space.wants_checkpoint.store(self.space.values.wants_checkpoint(), Ordering::Relaxed);
     }
 
@@ -252,15 +253,15 @@ impl View {
     pub(crate) fn watch_disk(self: &Arc<Self>) {
         self.measure_disk();
         self.space.count_damaged();
-        let view = Arc::clone(self);
+        let board = Arc::clone(self);
         tasks::spawn_thread("space", move || {
             loop {
-                view.measure_memory();
-                view.measure_disk();
-                view.measure_values();
+                board.measure_memory();
+                board.measure_disk();
+                board.measure_values();
                 // Damage is found only at startup, so the count can only fall.
-                if view.space.damaged_checkpoints() > 0 {
-                    view.space.count_damaged();
+                if board.space.damaged_checkpoints() > 0 {
+                    board.space.count_damaged();
                 }
                 if !tasks::pause(POLL_INTERVAL) {
                     return;

@@ -1,11 +1,14 @@
-//! This node's recent Raft events with their times, for the web UI.
+//! What has happened on a node: Raft's recent events for the web UI, and the [`timeline`] for
+//! operators. ObserverActor owns both.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_protocol::types::{Moment, NodeId, Term};
+use quorate_protocol::types::{NodeId, Term};
 use quorate_raft::{NoVote, Note, TransferCause};
 use serde::{Deserialize, Serialize};
+
+pub mod sentences;
+pub mod timeline;
 
 /// The most events that are kept.
 const KEPT: usize = 4_096;
@@ -143,36 +146,27 @@ fn refusal_reason(why: &NoVote) -> String {
 
 /// The newest events.
 #[derive(Debug, Default)]
-pub struct EventLog {
-    kept: Mutex<Kept>,
-    /// The events that an operator may need later. They survive a restart.
-    pub timeline: Arc<super::timeline::Timeline>,
-}
-
-#[derive(Debug, Default)]
-struct Kept {
+pub(crate) struct EventLog {
     last: u64,
     events: VecDeque<Event>,
 }
 
 impl EventLog {
     /// Adds an event.
-    pub fn add(&self, now: Moment, event: Event) {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.last += 1;
-        let event = Event { number: kept.last, at: now.0, ..event };
-        if kept.events.len() == KEPT {
-            kept.events.pop_front();
+    pub(crate) fn add(&mut self, event: Event) {
+        self.last += 1;
+        let event = Event { number: self.last, ..event };
+        if self.events.len() == KEPT {
+            self.events.pop_front();
         }
-        kept.events.push_back(event);
+        self.events.push_back(event);
     }
 
     /// Returns up to `most` events that come after `number`.
     #[must_use]
-    pub fn since(&self, number: u64, most: usize) -> Vec<Event> {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        let from = kept.events.partition_point(|event| event.number <= number);
-        kept.events.range(from..).take(most).cloned().collect()
+    pub(crate) fn since(&self, number: u64, most: usize) -> Vec<Event> {
+        let from = self.events.partition_point(|event| event.number <= number);
+        self.events.range(from..).take(most).cloned().collect()
     }
 }
 
@@ -277,9 +271,9 @@ mod tests {
 
     #[test]
     fn the_newest_events_are_kept_in_order() {
-        let events = EventLog::default();
+        let mut events = EventLog::default();
         for term in 1..=KEPT as u64 + 5 {
-            events.add(Moment(term), Event::of(&Note::Campaigns { term: Term(term) }));
+            events.add(Event { at: term, ..Event::of(&Note::Campaigns { term: Term(term) }) });
         }
         let first = events.since(0, 3);
         assert_eq!(first.iter().map(|event| event.number).collect::<Vec<_>>(), [6, 7, 8]);

@@ -1,7 +1,6 @@
 //! Recent latencies, for the web UI. The histograms of `GET /metrics` cover the long term.
 
-use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quorate_protocol::types::Moment;
@@ -21,32 +20,38 @@ pub struct Pulses {
     pub syncs: Pulse,
 }
 
-/// The latest samples of one latency.
-#[derive(Debug, Default)]
-pub struct Pulse(Mutex<VecDeque<(Moment, Duration)>>);
+/// The latest samples of one latency, which one thread adds.
+#[derive(Debug)]
+pub struct Pulse {
+    added: AtomicUsize,
+    /// A ring. Each sample has the moment at which it expires, and its microseconds.
+    samples: Vec<(AtomicU64, AtomicU64)>,
+}
+
+impl Default for Pulse {
+    fn default() -> Self {
+        Self { added: 0.into(), samples: (0..KEPT).map(|_| (0.into(), 0.into())).collect() }
+    }
+}
 
 impl Pulse {
     /// Adds a sample.
     pub fn beat(&self, now: Moment, took: Duration) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if kept.len() == KEPT {
-            kept.pop_front();
-        }
-        kept.push_back((now, took));
+        let (expires, micros) = &self.samples[self.added.fetch_add(1, Ordering::Relaxed) % KEPT];
+        micros.store(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        expires.store((now + LATELY).0, Ordering::Release);
     }
 
     /// The median and 99th percentile of the last five seconds, in microseconds; `None` without
     /// samples.
     #[must_use]
     pub fn lately(&self, now: Moment) -> Option<[u64; 2]> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let lately = kept.iter().filter(|(at, _)| now.since(*at) < LATELY);
-        let mut times: Vec<Duration> = lately.map(|(_, took)| *took).collect();
-        drop(kept);
+        let lately =
+            self.samples.iter().filter(|(expires, _)| now.0 < expires.load(Ordering::Acquire));
+        let mut times: Vec<_> = lately.map(|(_, micros)| micros.load(Ordering::Relaxed)).collect();
         times.sort_unstable();
         let at = |percent: usize| {
-            let time = times.get((times.len() * percent).div_ceil(100).checked_sub(1)?)?;
-            u64::try_from(time.as_micros()).ok()
+            times.get((times.len() * percent).div_ceil(100).checked_sub(1)?).copied()
         };
         Some([at(50)?, at(99)?])
     }

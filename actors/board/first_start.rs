@@ -1,16 +1,15 @@
 //! Keeps a node without data out of Raft until [`Founding`] lets it begin. Dialling tasks report
 //! each attempt here, and the server checks the gate before it forwards a message.
 
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_core::founding::{Answer, Founding, Obstacle, Record, Verdict};
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_raft::Message;
+use quorate_sync::Published;
 
-use crate::runtime::fatal::{exit, fatal};
+use super::directory::{Directory, Write};
 use crate::runtime::logging::Repeated;
 use crate::runtime::tasks;
 
@@ -35,22 +34,24 @@ pub struct FirstStart {
 #[derive(Debug, Default)]
 pub struct Gate {
     closed: AtomicBool,
-    state: Mutex<Option<Progress>>,
+    /// Only Raft's thread changes it.
+    state: Published<Option<Progress>>,
+    said: Repeated,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Progress {
-    start: FirstStart,
+    founding: Founding,
+    directory: Directory,
     since: Moment,
     verdict: Verdict,
-    said: Repeated,
 }
 
 impl Gate {
     /// Closes the gate; called before any connection is made.
-    pub(crate) fn close(&self, now: Moment, start: FirstStart) {
-        let verdict = start.founding.verdict(now);
-        *self.lock() = Some(Progress { start, since: now, verdict, said: Repeated::default() });
+    pub(crate) fn close(&self, now: Moment, founding: Founding, directory: Directory) {
+        let verdict = founding.verdict(now);
+        self.state.set(Some(Progress { founding, directory, since: now, verdict }));
         self.closed.store(true, Ordering::SeqCst);
     }
 
@@ -61,7 +62,7 @@ impl Gate {
 
     /// Whether this process started without data.
     pub(crate) fn was_closed(&self) -> bool {
-        self.lock().is_some()
+        self.state.get().is_some()
     }
 
     /// Why the node does not serve, if its first start is the reason.
@@ -69,33 +70,35 @@ impl Gate {
         if !self.is_closed() {
             return None;
         }
-        self.lock().as_ref().map(Progress::sentence)
+        self.state.copy().as_ref().map(Progress::sentence)
     }
 
     /// Notes how an attempt to connect has ended; `why` is the reason of a failure.
     pub(crate) fn answered(&self, now: Moment, peer: NodeId, answer: Answer, why: &str) {
-        let mut state = self.lock();
-        let Some(state) = state.as_mut() else { return };
-        let FirstStart { founding, record } = &mut state.start;
+        let Some(mut state) = self.state.copy() else { return };
+        let founding = &mut state.founding;
         let is_known = founding.refused_by().contains(&peer);
         founding.answered(now, peer, answer);
         if !is_known && founding.refused_by().contains(&peer) {
-            stored(record.refused(founding.refused_by()));
+            state.directory.write(Write::RefusedBy(founding.refused_by().clone()));
         }
         let verdict = founding.verdict(now);
         if matches!(verdict, Verdict::End(_)) && !matches!(state.verdict, Verdict::End(_)) {
             state.verdict = verdict;
             self.closed.store(true, Ordering::SeqCst);
-            tasks::spawn(end(format!("node {peer} refuses this node: {why}")));
+            let why = format!("node {peer} refuses this node: {why}");
+            tasks::spawn(end(state.directory.clone(), why));
         }
-        self.reconsider(now, state);
+        self.reconsider(now, &mut state);
+        self.state.set(Some(state));
     }
 
     /// Notes the messages of a peer, which may show that the cluster runs already.
     pub fn overheard(&self, now: Moment, messages: &[Message]) {
-        if let Some(state) = self.lock().as_mut() {
-            messages.iter().for_each(|message| state.start.founding.overheard(message));
-            self.reconsider(now, state);
+        if let Some(mut state) = self.state.copy() {
+            messages.iter().for_each(|message| state.founding.overheard(message));
+            self.reconsider(now, &mut state);
+            self.state.set(Some(state));
         }
     }
 
@@ -103,20 +106,16 @@ impl Gate {
         if !matches!(state.verdict, Verdict::Wait(_)) {
             return;
         }
-        state.verdict = state.start.founding.verdict(now);
+        state.verdict = state.founding.verdict(now);
         let sentence = state.sentence();
         if let Verdict::Begin { without } = &state.verdict {
-            stored(state.start.record.begun());
+            state.directory.write(Write::Begun);
             self.closed.store(false, Ordering::SeqCst);
             let level = if without.is_empty() { log::Level::Info } else { log::Level::Warn };
             log::log!(level, "node: {sentence}");
-        } else if now.since(state.since) >= QUIET && state.said.is_due(&sentence) {
+        } else if now.since(state.since) >= QUIET && self.said.is_due(&sentence) {
             log::warn!("node: {sentence}");
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Progress>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -138,31 +137,23 @@ impl Progress {
                 "waiting for node {node}, which runs and may have data, but fails the handshake. \
                  Correct its TLS, secret or address (the log says which), or stop it"
             ),
-            Verdict::Wait(Obstacle::Silent(nodes))
-                if self.start.founding.wait() == Duration::MAX =>
-            {
+            Verdict::Wait(Obstacle::Silent(nodes)) if self.founding.wait() == Duration::MAX => {
                 format!("waiting for {}, which may have data (cluster.first_start)", named(nodes))
             }
             Verdict::Wait(Obstacle::Silent(nodes)) => format!(
                 "waiting for {}, which may have data. A majority begins without the others after \
                  {}s (cluster.first_start_wait_ms)",
                 named(nodes),
-                self.start.founding.wait().as_secs_f64()
+                self.founding.wait().as_secs_f64()
             ),
         };
         format!("first start: {what}")
     }
 }
 
-async fn end(why: String) {
+async fn end(directory: Directory, why: String) {
     tokio::time::sleep(LINGER).await;
-    fatal(exit::WRONG_DATA_DIRECTORY, why)
-}
-
-fn stored(result: io::Result<()>) {
-    if let Err(error) = result {
-        fatal(exit::DISK, format_args!("disk error: cannot record the first start: {error}"));
-    }
+    directory.write(Write::Halt { why, file: None });
 }
 
 fn named(nodes: &[NodeId]) -> String {

@@ -1,11 +1,12 @@
 //! Collects what the node's checks of itself have found, for the table of alarms.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_core::health::{Findings, Signs};
+use quorate_sync::{Current, Published};
 
-use super::View;
+use super::Board;
+use crate::runtime::clock::unix_ms;
 use crate::runtime::supervisor;
 use crate::sockets::tls::ends_soon;
 
@@ -13,7 +14,7 @@ use crate::sockets::tls::ends_soon;
 #[derive(Debug, Default)]
 pub struct SharedFindings {
     files_changed: AtomicBool,
-    found: Mutex<Findings>,
+    found: Published<Findings>,
 }
 
 impl SharedFindings {
@@ -26,17 +27,21 @@ impl SharedFindings {
         self.files_changed.swap(false, Ordering::Relaxed)
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Findings> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn get(&self) -> Current<Findings> {
+        self.found.get()
+    }
+
+    /// See [`Published::update`].
+    pub(crate) fn update<R>(&self, change: impl FnMut(&mut Findings) -> R) {
+        self.found.update(change);
     }
 }
 
-impl View {
+impl Board {
     /// Records what is wrong with the data directory, if anything is.
-    pub(crate) fn set_directory(&self, fault: Option<String>) {
-        let mut findings = self.findings.lock();
+    pub(crate) fn set_directory(&self, fault: Option<&str>) {
+        self.findings.update(|found| found.directory = fault.map(str::to_owned));
         self.shared.set_directory_lost(fault.is_some());
-        findings.directory = fault;
     }
 
     /// Asks a question about the node's alarms.
@@ -45,7 +50,7 @@ impl View {
         let log_bytes = self.space.log_bytes.load(Ordering::Relaxed);
         ask(&Signs {
             now,
-            unix_ms: super::timeline::unix_ms(),
+            unix_ms: unix_ms(),
             raft: &raft,
             lacks_bytes: self.space.lacks_bytes(log_bytes),
             inode_shortage: self.space.inode_shortage(log_bytes),
@@ -53,7 +58,7 @@ impl View {
             certificate_ends: ends_soon(&self.tls),
             stuck: supervisor::stuck(),
             duplicate: self.peers.duplicates.find(now),
-            findings: &self.findings.lock(),
+            findings: &self.findings.get(),
         })
     }
 }

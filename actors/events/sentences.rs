@@ -1,6 +1,6 @@
 //! Puts events into words.
 
-use super::events::{Event, EventKind};
+use super::{Event, EventKind};
 
 /// Describes an event in one sentence.
 #[must_use]

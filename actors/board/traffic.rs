@@ -1,16 +1,18 @@
 //! Counts what the Raft connections to each peer carry.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use quorate_protocol::types::NodeId;
+use quorate_sync::Published;
+
+use crate::runtime::histogram::Histogram;
 
 /// The counters of all peers.
 #[derive(Debug, Default)]
-pub struct Traffic(Mutex<BTreeMap<NodeId, PeerTraffic>>);
+pub struct Traffic(Published<BTreeMap<NodeId, PeerTraffic>>);
 
 /// The counters of one peer, which clones share.
 #[derive(Clone, Debug)]
@@ -35,13 +37,9 @@ impl Traffic {
             received_bytes: Counter::default(),
             failures: Counter::default(),
             is_down: Arc::default(),
-            round_trip_seconds: Histogram::new(exponential_buckets(0.000_1, 2.0, 16)),
+            round_trip_seconds: Histogram::doubling(0.000_1),
         };
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(peer)
-            .or_insert_with(new)
-            .clone()
+        let known = self.0.get().get(&peer).cloned();
+        known.unwrap_or_else(|| self.0.update(|all| all.entry(peer).or_insert_with(new).clone()))
     }
 }

@@ -11,8 +11,13 @@ use quorate_raft as raft;
 use quorate_state::kv::Page;
 use quorate_state::watch::Bounds;
 
-use crate::peer::secrets::Secrets;
 use crate::sockets::tls::Tls;
+
+#[cfg(test)]
+pub(crate) mod fixture;
+mod secrets;
+
+pub use secrets::Secrets;
 
 /// A node's settings.
 #[derive(Clone)]

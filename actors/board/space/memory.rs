@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_core::capacity::Capacity;
 use quorate_state::kv::in_words;
 
+use crate::board::Board;
 use crate::settings::{Memory, Room};
-use crate::view::View;
 
 /// The node's memory.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl MemoryGauge {
     }
 }
 
-impl View {
+impl Board {
     /// How much memory the node may use.
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.identity.memory.limit_bytes.load(Ordering::Relaxed)
@@ -55,8 +55,11 @@ impl View {
         let node = self.node();
         let own = self.shared.capacities().own();
         let (own, limit) = gauge.follow(own, measure());
-        self.shared.capacities().learn(node, own);
-        self.findings.lock().low_memory_of = own.lacks_memory.then_some(limit);
+        self.shared.change_capacities(|all| all.learn(node, own));
+        let low = own.lacks_memory.then_some(limit);
+        if self.findings.get().low_memory_of != low {
+            self.findings.update(|found| found.low_memory_of = low);
+        }
     }
 }
 

@@ -4,10 +4,10 @@
 //! sending pings while a newer one is open, the two belong to different processes.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_protocol::types::{Moment, NodeId};
+use quorate_sync::Published;
 
 /// A connection that was given up can still deliver a late ping or two.
 const PINGS: u32 = 3;
@@ -18,9 +18,9 @@ const SILENCE: Duration = Duration::from_secs(10);
 
 /// The incoming Raft connections, by peer and in the order of their opening.
 #[derive(Debug, Default)]
-pub struct Duplicates(Mutex<BTreeMap<NodeId, Vec<Connection>>>);
+pub struct Duplicates(Published<BTreeMap<NodeId, Vec<Connection>>>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Connection {
     from: String,
     /// The pings since a newer connection was opened.
@@ -32,41 +32,40 @@ impl Duplicates {
     /// Notes a connection from this socket address.
     pub fn opened(&self, now: Moment, peer: NodeId, from: &str) {
         let connection = Connection { from: from.to_owned(), pings: 0, pinged: now };
-        self.lock().entry(peer).or_default().push(connection);
+        self.0.update(|all| all.entry(peer).or_default().push(connection.clone()));
     }
 
     /// Notes a ping on that connection.
     pub fn pinged(&self, now: Moment, peer: NodeId, from: &str) {
-        let mut all = self.lock();
-        let Some(open) = all.get_mut(&peer) else { return };
-        let is_newest = open.last().is_some_and(|it| it.from == from);
-        if let Some(it) = open.iter_mut().find(|it| it.from == from)
-            && now.since(it.pinged) >= APART
-        {
-            it.pings = if is_newest { 0 } else { it.pings + 1 };
-            it.pinged = now;
-        }
+        self.0.update(|all| {
+            let Some(open) = all.get_mut(&peer) else { return };
+            let is_newest = open.last().is_some_and(|it| it.from == from);
+            if let Some(it) = open.iter_mut().find(|it| it.from == from)
+                && now.since(it.pinged) >= APART
+            {
+                it.pings = if is_newest { 0 } else { it.pings + 1 };
+                it.pinged = now;
+            }
+        });
     }
 
     /// Notes the end of that connection.
     pub fn closed(&self, peer: NodeId, from: &str) {
-        self.lock().retain(|id, open| {
-            open.retain(|it| *id != peer || it.from != from);
-            !open.is_empty()
+        self.0.update(|all| {
+            all.retain(|id, open| {
+                open.retain(|it| *id != peer || it.from != from);
+                !open.is_empty()
+            });
         });
     }
 
     /// A member that runs as two processes, and the addresses that they connect from.
     pub(super) fn find(&self, now: Moment) -> Option<(NodeId, [String; 2])> {
-        self.lock().iter().find_map(|(peer, open)| {
+        self.0.get().iter().find_map(|(peer, open)| {
             let mut alive = open.iter().filter(|it| now.since(it.pinged) < SILENCE);
             let older = alive.find(|it| it.pings >= PINGS)?;
             Some((*peer, [older.from.clone(), alive.next()?.from.clone()]))
         })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Vec<Connection>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

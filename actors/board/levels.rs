@@ -4,9 +4,6 @@
 //! Each side of a connection between nodes sends its level in a header of the websocket's upgrade.
 //! Version 0.1.0 neither sends nor reads it, so a node without the header is at level 0.
 
-use std::sync::{Arc, Mutex, PoisonError};
-
-use quorate_protocol::store::{DeferredWrite, Incarnations};
 use quorate_protocol::types::{Membership, NodeId};
 use quorate_protocol::wire::client::MemberLevel;
 use quorate_state::kv::drawn;
@@ -15,24 +12,24 @@ use quorate_state::levels::V0_1;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 
-use super::View;
-use crate::runtime::tasks;
+use super::Board;
+use super::directory::Write;
 
 /// The header that carries a node's level.
 pub const HEADER: &str = "x-quorate-level";
 
-impl View {
+impl Board {
     /// Records the level from an authenticated peer's header.
     pub fn learn_level(&self, node: NodeId, header: Option<&[u8]>) {
         let level = level_in(header);
-        if self.shared.levels(|levels| levels.learn(node, level)) && level < LEVEL {
+        if self.shared.change_levels(|levels| levels.learn(node, level)) && level < LEVEL {
             log::info!("peer: node {node} runs an older version: newer features are held back");
         }
     }
 
     /// The level that each member has reported, or is assumed to have.
     pub fn level_rows(&self, members: &Membership) -> Vec<MemberLevel> {
-        self.shared.levels(|levels| levels.rows(members))
+        self.shared.levels().rows(members)
     }
 }
 
@@ -45,15 +42,11 @@ fn level_in(header: Option<&[u8]>) -> u64 {
 pub(crate) struct SavedLevels {
     common: u64,
     used: u64,
-    disk: Arc<Mutex<dyn Incarnations>>,
-    /// Held while a level is saved, so that two saves never overlap.
-    saving: Arc<Mutex<()>>,
 }
 
 impl SavedLevels {
-    pub(crate) fn new(view: &View, disk: Arc<Mutex<dyn Incarnations>>) -> Self {
-        let common = view.shared.levels(|levels| levels.common());
-        Self { common, used: V0_1, disk, saving: Arc::default() }
+    pub(crate) fn new(board: &Board) -> Self {
+        Self { common: board.shared.levels().common(), used: V0_1 }
     }
 
     /// Saves a change in the background. Call it at each tick.
@@ -61,43 +54,22 @@ impl SavedLevels {
     /// Saving the level that the data uses makes older versions refuse the disk with a clear
     /// message. Safety does not depend on it: otherwise they stop at the first entry that they
     /// cannot read.
-    pub(crate) fn follow(&mut self, view: &View) {
-        let used = view.shared.mark().used_level;
+    pub(crate) fn follow(&mut self, board: &Board) {
+        let used = board.shared.mark().used_level;
         if used > self.used {
             self.used = used;
-            self.save("which level the data needs", move |disk| disk.require_level(used));
+            board.directory.write(Write::RequiredLevel(used));
         }
-        let common = view.shared.levels(|levels| levels.common());
+        let common = board.shared.levels().common();
         if std::mem::replace(&mut self.common, common) != common {
-            // Saves may run in any order, so each writes the newest level.
-            let shared = Arc::clone(&view.shared);
-            self.save("which version the members run", move |disk| {
-                disk.remember_level(shared.levels(|levels| levels.common()))
-            });
+            board.directory.write(Write::CommonLevel(common));
         }
-    }
-
-    /// Saves in the background. `disk` is not locked during the write itself, because handshakes
-    /// take that lock on the network threads.
-    fn save(
-        &self,
-        what: &'static str,
-        prepare: impl FnOnce(&mut dyn Incarnations) -> DeferredWrite + Send + 'static,
-    ) {
-        let (disk, saving) = (Arc::clone(&self.disk), Arc::clone(&self.saving));
-        tasks::spawn_blocking(move || {
-            let _saving = saving.lock().unwrap_or_else(PoisonError::into_inner);
-            let write = prepare(&mut *disk.lock().unwrap_or_else(PoisonError::into_inner));
-            if let Err(error) = write() {
-                log::warn!("node: cannot save {what}: {error}");
-            }
-        });
     }
 }
 
 /// The number of a new session; 0 if it must be named by its log index.
-pub(crate) fn session_number(view: &View) -> u64 {
-    if view.shared.numbers_sessions() { draw() } else { 0 }
+pub(crate) fn session_number(board: &Board) -> u64 {
+    if board.shared.numbers_sessions() { draw() } else { 0 }
 }
 
 /// Builds a websocket request to a peer, with this node's level in a header.

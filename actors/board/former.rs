@@ -2,10 +2,10 @@
 //! such an address may still use this node.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_protocol::types::{Membership, Moment};
+use quorate_sync::Published;
 
 /// How long an address is remembered. It cannot be trusted forever, because another server may get
 /// it.
@@ -13,23 +13,21 @@ const GRACE: Duration = Duration::from_secs(600);
 
 /// When each address was last a member's.
 #[derive(Debug, Default)]
-pub struct FormerAddresses(Mutex<BTreeMap<String, Moment>>);
+pub struct FormerAddresses(Published<BTreeMap<String, Moment>>);
 
 impl FormerAddresses {
     /// Records the addresses of a membership that is being replaced.
     pub(super) fn remember(&self, old: &Membership, now: Moment) {
-        self.unexpired(now).extend(old.members.iter().map(|member| (member.client.clone(), now)));
+        self.0.update(|all| {
+            all.retain(|_, last| now < *last + GRACE);
+            all.extend(old.members.iter().map(|member| (member.client.clone(), now)));
+        });
     }
 
     /// The addresses that members had within the grace period.
     pub fn recent(&self, now: Moment) -> Vec<String> {
-        self.unexpired(now).keys().cloned().collect()
-    }
-
-    fn unexpired(&self, now: Moment) -> MutexGuard<'_, BTreeMap<String, Moment>> {
-        let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        addresses.retain(|_, last| now < *last + GRACE);
-        addresses
+        let all = self.0.get();
+        all.iter().filter(|(_, last)| now < **last + GRACE).map(|(it, _)| it.clone()).collect()
     }
 }
 

@@ -1,7 +1,6 @@
 //! The round trip to each peer, and the means to send on the connections that peers have dialled.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use actix_ws::Session;
@@ -10,6 +9,7 @@ use quorate_core::wire::peer::encode_message;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::RoundTrip;
 use quorate_raft::Message;
+use quorate_sync::Published;
 use tokio::sync::watch;
 
 /// If a round trip takes at least this long, extra messages are sent to avoid a round trip.
@@ -17,12 +17,12 @@ const DISTANT: Duration = Duration::from_millis(1);
 
 /// The current round trip to each peer; `None` if its last ping went unanswered.
 #[derive(Debug, Default)]
-pub struct RoundTrips(Mutex<BTreeMap<NodeId, Option<Duration>>>);
+pub struct RoundTrips(Published<BTreeMap<NodeId, Option<Duration>>>);
 
 impl RoundTrips {
     /// All round trips, sorted by peer.
     pub fn all(&self) -> Vec<(NodeId, Duration)> {
-        self.lock().iter().filter_map(|(peer, time)| Some((*peer, (*time)?))).collect()
+        self.0.get().iter().filter_map(|(peer, time)| Some((*peer, (*time)?))).collect()
     }
 
     pub(crate) fn rows(&self) -> Vec<RoundTrip> {
@@ -31,39 +31,35 @@ impl RoundTrips {
     }
 
     pub(crate) fn is_distant(&self, peer: NodeId) -> bool {
-        self.lock().get(&peer).is_some_and(|time| *time >= Some(DISTANT))
+        self.0.get().get(&peer).is_some_and(|time| *time >= Some(DISTANT))
     }
 
     pub(crate) fn set(&self, peer: NodeId, time: Duration) {
-        self.lock().insert(peer, Some(time));
+        self.0.update(|all| all.insert(peer, Some(time)));
     }
 
     /// The peers whose connection is open but carries nothing, as through a stalled proxy.
     pub(crate) fn silent(&self) -> Vec<NodeId> {
-        self.lock().iter().filter(|(_, time)| time.is_none()).map(|(peer, _)| *peer).collect()
+        self.0.get().iter().filter(|(_, time)| time.is_none()).map(|(peer, _)| *peer).collect()
     }
 
     pub(crate) fn set_silent(&self, peer: NodeId) {
-        self.lock().insert(peer, None);
+        self.0.update(|all| all.insert(peer, None));
     }
 
     pub(crate) fn forget(&self, peer: NodeId) {
-        self.lock().remove(&peer);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Option<Duration>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.update(|all| all.remove(&peer));
     }
 }
 
 /// The newest message for each peer. A new message replaces an earlier one that is not written yet.
 #[derive(Debug, Default)]
-pub struct ReturnPaths(Mutex<BTreeMap<NodeId, watch::Sender<Bytes>>>);
+pub struct ReturnPaths(Published<BTreeMap<NodeId, watch::Sender<Bytes>>>);
 
 impl ReturnPaths {
     /// Sends a message if the peer is connected.
     pub(crate) fn send(&self, to: NodeId, message: &Message) {
-        if let Some(path) = self.lock().get(&to) {
+        if let Some(path) = self.0.get().get(&to) {
             let mut frame = BytesMut::new();
             encode_message(&mut frame, message);
             path.send_replace(frame.freeze());
@@ -72,17 +68,15 @@ impl ReturnPaths {
 
     /// Writes the peer's messages to its connection, until that closes.
     pub async fn serve(&self, peer: NodeId, mut session: Session) {
-        self.lock().retain(|_, path| !path.is_closed());
-        let mut frames = self.lock().entry(peer).or_default().subscribe();
+        let mut frames = self.0.update(|all| {
+            all.retain(|_, path| !path.is_closed());
+            all.entry(peer).or_default().subscribe()
+        });
         while frames.changed().await.is_ok() {
             let frame = frames.borrow_and_update().clone();
             if session.binary(frame).await.is_err() {
                 return;
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, watch::Sender<Bytes>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
