@@ -13,6 +13,7 @@ const RARE: [(&str, &[&str]); 3] = [
             "examples/kubernetes/",
             "packaging/container/",
             "packaging/kubernetes/",
+            "src/backup/",
             "src/cli/cluster/",
             "src/cli/repair/",
             "src/etcd/",

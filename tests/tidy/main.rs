@@ -232,6 +232,7 @@ fn the_libraries_take_nothing_that_belongs_to_the_process() {
         ["process::exit", "process::abort", "set_hook", "setrlimit", "set_logger", "set_var"];
     let libraries = [
         "actors/",
+        "src/backup/",
         "src/client/",
         "src/config/",
         "src/net/",

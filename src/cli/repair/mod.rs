@@ -1,6 +1,5 @@
 //! The commands that examine, back up, move and repair a store.
 
-pub(crate) mod archive;
 pub mod backup;
 pub mod doctor;
 pub mod du;

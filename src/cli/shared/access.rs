@@ -192,12 +192,12 @@ pub(crate) fn http_tls_of(files: &Files) -> TlsConfig {
 }
 
 /// ureq uses the process's default crypto provider (`ureq:tls/rustls.rs`).
-pub(crate) fn install_crypto() {
+fn install_crypto() {
     let _ = (*tls::provider()).clone().install_default();
 }
 
 /// The certificates in a file; none if it cannot be read.
-pub(crate) fn certificates(file: &Path) -> Vec<ureq::tls::Certificate<'static>> {
+fn certificates(file: &Path) -> Vec<ureq::tls::Certificate<'static>> {
     let pem = pem::read(file, Content::Certificates).unwrap_or_default().into_bytes();
     let certificate = |item| match item {
         Ok(PemItem::Certificate(certificate)) => Some(certificate),

@@ -132,6 +132,25 @@ impl From<quorate_node::Error> for Failed {
     }
 }
 
+impl From<quorate_backup::Error> for Failed {
+    fn from(error: quorate_backup::Error) -> Self {
+        use quorate_backup::Cause;
+        let (exit, code) = match error.cause {
+            Cause::Usage => (exit::USAGE, "usage"),
+            Cause::File => (exit::DISK, "file"),
+            Cause::InUse => (exit::IN_USE, "in_use"),
+            Cause::Damaged => (exit::DAMAGED, "damaged"),
+            Cause::NotPermitted => (exit::NOT_PERMITTED, "permission_denied"),
+            Cause::UnusableArchive => (exit::CONFIG, "archive"),
+            Cause::S3Settings => (exit::CONFIG, "s3"),
+            Cause::WrongCluster => (exit::CONFIG, "wrong_cluster"),
+            Cause::NotCovered => (exit::NO, "not_covered"),
+            Cause::ClocksDiffer => (exit::NO, "clocks_differ"),
+        };
+        Self::new(exit, code, error.message)
+    }
+}
+
 impl From<quorate_client::Error> for Failed {
     fn from(error: quorate_client::Error) -> Self {
         use quorate_client::Error;

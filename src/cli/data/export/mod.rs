@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use crate::cli::args::{Common, ExportArgs, Then};
 use crate::cli::data::range::warn_if_torn;
-use crate::cli::repair::backup::{Source, saved};
+use crate::cli::repair::backup::{self, saved};
 use crate::cli::shared::connect::{key, run, short};
 use crate::cli::shared::output::{Failed, exit, insert_bytes, is_read, print_line};
 use crate::cli::shared::{private, times};
@@ -21,7 +21,7 @@ pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
     private::restrict_or_warn(std::io::stdout(), "standard output", common.json());
     if let Some(file) = &args.from {
         let to = args.revision.map(Then::Revision).or(args.at.clone().map(Then::Time));
-        let source = Source::new(file, &args.identity, to.or(args.to.clone()));
+        let source = backup::source(file, &args.identity, to.or(args.to.clone()));
         return saved::each_entry(common, &source, &prefix, |it| print_entry(&it.key, &it.value))
             .map(drop);
     }

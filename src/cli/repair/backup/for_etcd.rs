@@ -4,14 +4,14 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_backup::encryption::Recipients;
+use quorate_backup::etcd::{Input, Snapshot};
+use quorate_backup::spool::Spool;
 use quorate_etcd::file::{EtcdFile, locks_out_root};
 use quorate_etcd::messages::{Empty, SnapshotResponse};
 use quorate_state::kv::users::ROOT;
 use tokio::time::timeout;
 
-use super::encryption::Recipients;
-use super::etcd::{Input, Snapshot};
-use super::spool::Spool;
 use super::{begin, finish, name};
 use crate::cli::args::Common;
 use crate::cli::repair::migrate::Target;

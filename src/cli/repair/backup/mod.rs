@@ -1,13 +1,15 @@
-//! `backup`: saves the state of a running cluster to a file that `restore` can read.
+//! The `backup` commands: their arguments, their requests to nodes and their output.
+//! [`quorate_backup`] has the formats, archives, S3 and encryption.
 
-mod dated;
-pub(crate) mod encryption;
-pub(crate) mod etcd;
+mod archive;
+mod complaints;
+pub(crate) mod fits;
+mod follow;
 mod for_etcd;
-mod input;
+mod keys;
+mod nodes;
+pub(crate) mod progress;
 pub(crate) mod saved;
-pub(crate) mod spool;
-pub(crate) mod verified;
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -15,21 +17,19 @@ use std::io::{self, BufWriter, IntoInnerError, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressDrawTarget};
+use quorate_backup::archive::{Goal, is_archive};
+use quorate_backup::encryption::Recipients;
+use quorate_backup::spool::Spool;
+use quorate_backup::verified::{copy_verified, read_head};
+use quorate_backup::{Source, dated};
 use quorate_client::Consistency;
-use quorate_client::download::{self, NotCopied, NotSent, Request, exact_reader};
-use quorate_state::kv::backup::{Head, Reader, Writer};
-use quorate_state::kv::{Outline, StateMachine};
+use quorate_client::download::{NotCopied, NotSent, Request};
+use quorate_state::kv::StateMachine;
+use quorate_state::kv::backup::{Head, Writer};
 use serde_json::json;
 
-use self::encryption::Recipients;
-use self::etcd::{Input, Snapshot};
-pub(crate) use self::input::Source;
-use self::input::{Opened, damaged, not_read};
-use self::spool::Spool;
-use crate::cli::args::{BackupCommand, BackupFormat, Common};
+use crate::cli::args::{BackupCommand, BackupFormat, Common, Identity, Then};
 use crate::cli::cluster::status::{Survey, admitted};
-use crate::cli::repair::archive;
 use crate::cli::shared::access;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
 use crate::cli::shared::connect::refusal::{of_status, plain, refused};
@@ -45,7 +45,7 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
     match command {
         BackupCommand::Save { file, keep, format, stale, encrypt } => {
             access::prepare_backup(common)?;
-            let recipients = Recipients::of(&encrypt.encrypt_to)?;
+            let recipients = keys::recipients(&encrypt.encrypt_to)?;
             let save = |file: &Path| match format {
                 BackupFormat::Quorate => save(common, file, *stale, &recipients),
                 BackupFormat::Etcd => for_etcd::save(common, file, &recipients),
@@ -53,41 +53,43 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
             keep.map_or_else(|| save(file), |keep_ms| dated::save_in(file, keep_ms, save))
         }
         BackupCommand::Follow(args) => {
-            access::prepare_backup(common).and_then(|()| archive::follow::follow(common, args))
+            access::prepare_backup(common).and_then(|()| follow::follow(common, args))
         }
-        BackupCommand::Forget => archive::follow::reports::forget(common),
+        BackupCommand::Forget => archive::forget(common),
         BackupCommand::Verify { file, identity } => {
-            inspect(common, &Source::new(file, identity, None), true)
+            inspect(common, &source(file, identity, None), true)
         }
         BackupCommand::Show { file, identity } => {
-            inspect(common, &Source::new(file, identity, None), false)
+            inspect(common, &source(file, identity, None), false)
         }
     }
 }
 
-fn inspect(common: &Common, source: &Source<'_>, verifies: bool) -> Result<(), Failed> {
-    let path = source.path;
-    if archive::is_archive(path) {
-        return archive::inspect::inspect(common, source, verifies);
-    }
-    let Opened { from, file, is_etcds } = input::open(source)?;
-    let mut verdict = "whole: every checksum and the state's hash are right";
-    let head = match is_etcds {
-        // etcd's files have no head, so only reading them shows what they hold.
-        true => {
-            let input = Input::of(path, file, from, &std::env::temp_dir())?;
-            let (snapshot, outline) = Snapshot::read(common, path, input, 0)?;
-            if !snapshot.file.has_checksum {
-                verdict = "its structure is whole, but it has no checksum that would show a damaged value";
-            }
-            snapshot.head(&outline)
+/// Converts the arguments that name a backup.
+pub(crate) fn source<'a>(path: &'a Path, identity: &'a Identity, to: Option<Then>) -> Source<'a> {
+    let goal = |then: &Then| match then {
+        Then::Revision(revision) => Goal::Revision(*revision),
+        Then::Time(time) => {
+            Goal::Time(time.local.timestamp().as_millisecond().try_into().unwrap_or(0))
         }
-        false if verifies => {
-            copy_verified(common, from, io::sink()).map_err(|error| not_read(path, error))?.0
-        }
-        false => Reader::new(exact_reader(from)).map_err(|what| damaged(path, &what))?.head,
     };
-    print_summary(common, &head, if verifies { verdict } else { "" }, false)
+    let identities = Box::new(|| keys::identities(identity.identity.as_deref()));
+    Source { path, identities, to: to.map(|then| (goal(&then), then.to_string())) }
+}
+
+fn inspect(common: &Common, source: &Source<'_>, verifies: bool) -> Result<(), Failed> {
+    if is_archive(source.path) {
+        return archive::show(common, source, verifies);
+    }
+    let (head, has_checksum) = read_head(common, source, verifies)?;
+    let verdict = match (verifies, has_checksum) {
+        (false, _) => "",
+        (true, true) => "whole: every checksum and the state's hash are right",
+        (true, false) => {
+            "its structure is whole, but it has no checksum that would show a damaged value"
+        }
+    };
+    print_summary(common, &head, verdict, false)
 }
 
 /// Prints a line to standard output, or to standard error if standard output carries the backup.
@@ -122,28 +124,6 @@ fn print_summary(
     );
     line(to_stderr, about)?;
     if verdict.is_empty() { Ok(()) } else { line(to_stderr, verdict) }
-}
-
-fn bar(common: &Common, records: u64) -> ProgressBar {
-    let bar = ProgressBar::new(records);
-    if common.json() {
-        bar.set_draw_target(ProgressDrawTarget::hidden());
-    }
-    bar
-}
-
-/// Verifies a backup while it copies it, and shows the progress.
-fn copy_verified(
-    common: &Common,
-    from: impl Read,
-    to: impl Write,
-) -> Result<(Head, Outline), NotCopied> {
-    let mut shown = None;
-    let copied = download::copy_verified(from, to, |done, records| {
-        shown.get_or_insert_with(|| bar(common, records)).set_position(done);
-    });
-    shown.iter().for_each(ProgressBar::finish_and_clear);
-    copied
 }
 
 /// Downloads and verifies the state from the first node that answers. The file gets its final name
@@ -199,7 +179,7 @@ fn save(
 }
 
 /// Converts the error, so that it is explained as in the other commands that use HTTP.
-pub(crate) fn not_sent(error: NotSent) -> ureq::Error {
+fn not_sent(error: NotSent) -> ureq::Error {
     match error {
         NotSent::Refused(status, message) => of_status(status, message),
         NotSent::Unreachable(error) => ureq::Error::Io(error),

@@ -1,11 +1,11 @@
 //! Reads the keys of one prefix from a backup, an archive or a snapshot of etcd, without a cluster.
 
+use quorate_backup::verified::Verified;
+use quorate_backup::{Source, damaged};
 use quorate_protocol::wire::client::KeyValue;
 use quorate_state::kv::Record;
 use quorate_state::kv::backup::Head;
 
-use super::verified::Verified;
-use super::{Source, damaged};
 use crate::cli::args::Common;
 use crate::cli::shared::output::{Failed, escape};
 use crate::cli::shared::say::say;
@@ -32,7 +32,7 @@ pub(crate) fn each_entry(
                 found(entry)?;
             }
         }
-        Ok(())
+        Ok::<_, Failed>(())
     })?;
     Ok(head.clone())
 }

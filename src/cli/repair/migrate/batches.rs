@@ -1,12 +1,13 @@
 //! Packs changes into steps. A step has only whole revisions, so that readers never see half of
 //! one.
 
+use quorate_backup::etcd::Longest;
 use quorate_etcd::messages::CopyReport;
 use quorate_state::kv::copy::{CopyStep, Removal, Version, keys_digest};
 
 use super::Halt;
 use super::target::Target;
-use crate::cli::repair::backup::etcd::Longest;
+use crate::cli::repair::backup::fits::check_lengths;
 
 /// The usual size of a step.
 const STEP_BYTES: u64 = 1 << 20;
@@ -45,7 +46,8 @@ impl<'a> Batches<'a> {
     pub(super) async fn add(&mut self, change: Version) -> Result<(), Halt> {
         // If a change is too large, the copy restarts from a later state. That fails if the key is
         // still too large in that state.
-        let fits = Longest::of(&change).check(self.limits.key_bytes, self.limits.value_bytes);
+        let fits =
+            check_lengths(&Longest::of(&change), self.limits.key_bytes, self.limits.value_bytes);
         fits.map_err(|_| Halt::TooLarge(change.mod_revision))?;
         if self.open.last().is_some_and(|last| last.mod_revision < change.mod_revision) {
             self.close_revision().await?;

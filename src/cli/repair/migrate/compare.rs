@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_backup::etcd::Snapshot;
 use quorate_etcd::file::version_of;
 use quorate_etcd::messages::{RangeRequest, RangeResponse};
 use quorate_state::kv::copy::Version;
@@ -13,7 +14,7 @@ use super::batches::size_of;
 use super::events::Events;
 use super::source::RANGE;
 use super::{Halt, Migration, unreadable};
-use crate::cli::repair::backup::etcd::{Snapshot, bytes_bar};
+use crate::cli::repair::backup::progress::bytes_bar;
 use crate::cli::shared::output::{Failed, escape, exit};
 
 const PAGE_BYTES: u64 = 1 << 20;

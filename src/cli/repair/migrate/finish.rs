@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_backup::etcd::Snapshot;
 use quorate_state::kv::copy::{CopyState, CopyStep, Stage, leases_digest};
 use quorate_state::kv::users::Users;
 
@@ -10,7 +11,7 @@ use super::compare::{KeysHash, different};
 use super::freeze::and;
 use super::members::Members;
 use super::{Halt, Migration, unreadable};
-use crate::cli::repair::backup::etcd::Snapshot;
+use crate::cli::repair::backup::fits::check_users;
 use crate::cli::shared::access::LOGINS_APPLY;
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::cli::shared::signals;
@@ -99,7 +100,7 @@ impl Migration<'_> {
         let (snapshot, _) = Snapshot::of(self.common, file, 0).map_err(unreadable)?;
         let (_, copy) = self.advance(Some(snapshot.scan.revision)).await?;
         self.compare_keys(&snapshot).await?;
-        snapshot.check_users()?;
+        check_users(&snapshot)?;
         let leases = &snapshot.file.leases;
         self.target.set_leases(copy.attempt, leases, &[].into()).await.map_err(Halt::failed)?;
         self.leases.replace(leases.clone());

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use quorate_backup::etcd::{Input, Longest, Snapshot};
 use quorate_etcd::file::EtcdFile;
 use quorate_etcd::messages::CopyReport;
 use quorate_state::kv::copy::{Begin, CopyOp, CopyStep, Version};
 
 use super::batches::{Batches, room, size_of};
 use super::{Halt, Migration, unreadable};
-use crate::cli::repair::backup::etcd::{Input, Longest, Snapshot, bytes_bar};
+use crate::cli::repair::backup::fits::{check_fits, check_lengths};
+use crate::cli::repair::backup::progress::bytes_bar;
 use crate::cli::shared::output::{Failed, exit, warn};
 
 impl Migration<'_> {
@@ -18,8 +20,11 @@ impl Migration<'_> {
         let file = self.source.snapshot(self.common).await?;
         let (snapshot, outline) = Snapshot::of(self.common, file, 0).map_err(unreadable)?;
         let (limits, _) = self.target.report().await?;
-        snapshot
-            .check_fits(&outline, [limits.key_bytes, limits.value_bytes, limits.quota_bytes])?;
+        check_fits(
+            &snapshot,
+            &outline,
+            [limits.key_bytes, limits.value_bytes, limits.quota_bytes],
+        )?;
         if snapshot.file.served_users().is_enabled && limits.is_open {
             let text = "etcd asks for a login, but anybody can read this copy until --finish \
                 copies etcd's users. To prevent that: quorate auth init";
@@ -94,7 +99,9 @@ impl Migration<'_> {
 /// The last revision after `start` that writes, replaces or removes a key or value which is too long.
 /// The keys that exist now were checked before.
 fn last_too_long(file: &EtcdFile<Input>, limits: &CopyReport, start: u64) -> Result<u64, Failed> {
-    let fits = |it: &Version| Longest::of(it).check(limits.key_bytes, limits.value_bytes).is_ok();
+    let fits = |it: &Version| {
+        check_lengths(&Longest::of(it), limits.key_bytes, limits.value_bytes).is_ok()
+    };
     let scan = file.scan(start, 0, |_| ()).map_err(unreadable)?;
     let mut too_long = BTreeSet::new();
     let mut last = 0;

@@ -7,6 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use prost::Message;
+use quorate_backup::etcd::Input;
+use quorate_backup::spool::Spool;
 use quorate_client::Security;
 use quorate_etcd::file::{EtcdFile, ttl_ms};
 use quorate_etcd::messages::{
@@ -18,8 +20,7 @@ use quorate_net::tls::Pair;
 use tokio::time::timeout;
 
 use crate::cli::args::{Common, MigrateArgs};
-use crate::cli::repair::backup::etcd::{Input, bytes_bar};
-use crate::cli::repair::backup::spool::Spool;
+use crate::cli::repair::backup::progress::bytes_bar;
 use crate::cli::shared::access::of_files;
 use crate::cli::shared::connect::read_bounded;
 use crate::cli::shared::grpc::{Login, Refused, Remote, silent};

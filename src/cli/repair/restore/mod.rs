@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_backup::etcd::Snapshot;
+use quorate_backup::verified::Verified;
 use quorate_core::wal::Keep;
 use quorate_node::founding::lock_if_unused;
 use quorate_node::settings::{cluster_id, membership, quota_bytes};
@@ -15,9 +17,8 @@ use quorate_state::levels::{V0_4, V0_5};
 use self::members::Evidence;
 use crate::cli::args::{Common, RestoreArgs};
 use crate::cli::cluster::etcd::saved::describe;
-use crate::cli::repair::backup::Source;
-use crate::cli::repair::backup::etcd::Snapshot;
-use crate::cli::repair::backup::verified::Verified;
+use crate::cli::repair::backup;
+use crate::cli::repair::backup::fits::check_fits;
 use crate::cli::shared::config_file::load;
 use crate::cli::shared::output::{Failed, exit, print_line, warn};
 use crate::config::{Config, Node};
@@ -45,7 +46,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let first_dir = nodes.first().map_or(Path::new("."), |node| &node.data_dir);
     let asked = if args.planned_move { Some(0) } else { args.revision_jump };
     let history_bytes = if asked == Some(0) { config.storage.history_bytes } else { 0 };
-    let source = Source::new(&args.file, &args.identity, args.to.clone());
+    let source = backup::source(&args.file, &args.identity, args.to.clone());
     let (backup, state) = Verified::read(common, &source, first_dir, history_bytes)?;
     check_members(common, args, &config, &backup, &state)?;
     let jump = jump(asked, state.summary().revision)?;
@@ -132,7 +133,7 @@ fn check_etcds(
     state: &Outline,
 ) -> Result<(), Failed> {
     let limits = [config.limits.key_bytes, config.limits.value_bytes, quota_bytes(config)];
-    snapshot.check_fits(state, limits)?;
+    check_fits(snapshot, state, limits)?;
     if !args.planned_move && !args.after_loss && args.revision_jump.is_none() {
         return Err(Failed::usage(format!(
             "this file comes from etcd, at revision {}. If etcd took no write after that, add \

@@ -16,7 +16,7 @@ use self::report::{SHOWN, Summary, counted};
 use self::selection::Wanted;
 use self::write::Written;
 use crate::cli::args::{Common, RollbackArgs, Then};
-use crate::cli::repair::backup::{Source, saved};
+use crate::cli::repair::backup::{self, saved};
 use crate::cli::shared::confirm::confirm;
 use crate::cli::shared::connect::http::{Nodes, percent};
 use crate::cli::shared::connect::{builder, key, run};
@@ -164,7 +164,7 @@ impl Rollback<'_> {
             let add_selected = |it: KeyValue| {
                 if head.wanted.has(&it.key) { add(it) } else { Ok(()) }
             };
-            let source = Source::new(backup, &args.identity, args.to.clone());
+            let source = backup::source(backup, &args.identity, args.to.clone());
             let saved = saved::each_entry(common, &source, b"", add_selected)?;
             self.warn_of_another_cluster(&saved);
         } else {

@@ -2,6 +2,8 @@
 
 use std::io::{self, BufRead};
 
+use quorate_backup::packed::{ZIP, packer};
+
 /// The most bytes to read for detection. Reading also stops at a newline, since a pipe may be slow.
 const HEAD_BYTES: usize = 64;
 
@@ -16,17 +18,6 @@ pub(super) enum Form {
 
 /// Follows the first page header in a file of bbolt, etcd's storage engine.
 const BOLT_MAGIC: &[u8] = b"\xed\xda\x0c\xed";
-
-const ZIP: &str = "a ZIP archive";
-
-/// Compressed formats: their magic bytes, their name and the command that unpacks them.
-const PACKED: [(&[u8], &str, &str); 5] = [
-    (b"\x1f\x8b", "gzip", "zcat"),
-    (b"\x28\xb5\x2f\xfd", "zstd", "zstdcat"),
-    (b"\xfd7zXZ", "xz", "xzcat"),
-    (b"BZh", "bzip2", "bzcat"),
-    (b"PK\x03\x04", ZIP, "unzip -p"),
-];
 
 /// Reads the start of the input, at most to the end of its first line that is not blank.
 pub(super) fn head(source: &mut impl BufRead) -> io::Result<Vec<u8>> {
@@ -79,12 +70,6 @@ pub(super) fn detect_form(head: &[u8]) -> Result<(Form, usize), String> {
     let empty_array = text == b"[]";
     let form = if in_array || spread || empty_array { Form::Objects } else { Form::Lines };
     Ok((form, mark))
-}
-
-/// The kind of a compressed file, and the command that unpacks it.
-pub(crate) fn packer(head: &[u8]) -> Option<(&'static str, &'static str)> {
-    let found = PACKED.iter().find(|(magic, ..)| head.starts_with(magic));
-    found.map(|(_, kind, command)| (*kind, *command))
 }
 
 /// Detects UTF-16 by its byte order mark, or by the zero in every second byte of ASCII text.

@@ -1,0 +1,94 @@
+//! What a follower needs from the program that runs it: requests to nodes, and its messages.
+
+use std::time::Duration;
+
+use quorate_client::download::Download;
+use quorate_core::log_feed::{Excerpt, Mark};
+use quorate_protocol::types::{Index, StoreId};
+
+/// The program that runs a follower.
+pub trait Host: Send + Sync {
+    /// A client of the nodes, with connections of its own.
+    fn connect(&self) -> Box<dyn Nodes>;
+
+    /// Reports a step.
+    fn note(&self, text: &str);
+
+    /// Warns of a single event.
+    fn warn(&self, text: &str);
+
+    /// The warnings of one task that is retried.
+    fn complaints(&self) -> Box<dyn Complaints>;
+
+    /// Makes a name from an archive's file safe to show.
+    fn escape(&self, name: &str) -> String;
+}
+
+/// Warns of a lasting failure without repeating itself at each attempt.
+pub trait Complaints {
+    /// Records a failure.
+    fn complain(&mut self, text: &str);
+
+    /// Records a success. Returns whether a failure had been reported before it.
+    fn end(&mut self) -> bool;
+}
+
+/// A follower's requests, each to the node at `address`.
+pub trait Nodes: Sync {
+    /// The next entries after an index, and the node's present state. A node with another store
+    /// sends no entries.
+    ///
+    /// # Errors
+    /// If the node refuses, or does not answer in time.
+    fn log(
+        &self,
+        address: &str,
+        after: (StoreId, Index),
+        patience: Duration,
+    ) -> Result<(Excerpt, Mark), String>;
+
+    /// Begins to download a base.
+    ///
+    /// # Errors
+    /// If the node refuses, or does not answer in time.
+    fn base(&self, address: &str, store: StoreId, patience: Duration) -> Result<Download, String>;
+
+    /// Sends a report, and returns the members' addresses from the answer.
+    fn report(&self, address: &str, report: &Report<'_>) -> Option<Vec<String>>;
+}
+
+/// The first answers of a cluster, from which a follower chooses its line.
+#[derive(Debug)]
+pub struct Contact {
+    /// The cluster's name.
+    pub cluster: String,
+    /// Its store.
+    pub store: StoreId,
+    /// Its present state.
+    pub mark: Mark,
+    /// The node that has reported that state.
+    pub address: String,
+    /// All nodes, in the order in which to ask them.
+    pub addresses: Vec<String>,
+}
+
+/// How far an archive is.
+#[derive(Debug)]
+pub struct Report<'a> {
+    /// The store that is archived.
+    pub store: StoreId,
+    /// The number in the archive's label.
+    pub id: u64,
+    /// The archive's location.
+    pub name: &'a str,
+    /// The archive's log reaches this index.
+    pub index: Index,
+    /// The newest revision that can be restored; 0 for none.
+    pub revision: u64,
+    /// The lag that raises the alarm.
+    pub patience: Duration,
+    /// The age of the newest moment that can be restored.
+    pub lag_ms: Option<u64>,
+    /// Why files cannot be written now.
+    pub trouble: Option<String>,
+}

@@ -1,0 +1,293 @@
+//! Copies the committed log into the archive.
+
+use std::collections::VecDeque;
+use std::io::{self, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use quorate_core::log_feed::{Excerpt, FORMAT, Head, Mark, fingerprint};
+use quorate_protocol::types::{Entry, Index, Payload};
+use quorate_state::kv::Command;
+
+use super::super::names::{File, Kind, Moment};
+use super::super::reader::failed;
+use super::super::storage::write_whole;
+use super::host::{Complaints, Nodes};
+use super::job::{Job, weight};
+use super::line::Start;
+use crate::error::Error;
+
+/// Pending entries are written to a log file as soon as they reach this size.
+const FILE_BYTES: usize = 4 << 20;
+/// While the cluster has no writes, a log file is written at this multiple of `--within`.
+const IDLE: u32 = 6;
+/// The most marks that wait for their entries.
+const MOST_MARKS: usize = 1_024;
+/// How many rounds to wait for a silent node before recording a gap. That node may have entries
+/// that the others lack.
+const GAP_ROUNDS: usize = 10;
+/// How long a node may take in a first round. Each further round waits longer.
+const PATIENCE: Duration = Duration::from_secs(2);
+const LONGEST_PATIENCE: Duration = Duration::from_secs(30);
+
+pub(super) enum Ended {
+    Stopped(Result<(), Error>),
+    OtherStore,
+    WentBack,
+}
+
+/// The failed requests since a node last continued the log.
+#[derive(Default)]
+struct Misses {
+    count: usize,
+    /// In this round, the state of each node that no longer has the next entry.
+    trimmed: Vec<Mark>,
+    has_other_store: bool,
+}
+
+pub(super) struct Tail<'a> {
+    job: &'a Job,
+    nodes: Box<dyn Nodes>,
+    /// The entries that the archive lacks so far.
+    pending: Excerpt,
+    pending_bytes: usize,
+    /// Whether they change something that a restore keeps.
+    has_writes: bool,
+    /// The fingerprint of the last entry, and the newest known moment up to that entry.
+    fingerprint: u32,
+    moment: Moment,
+    /// States that nodes have reported, which wait until all entries up to them have arrived.
+    marks: VecDeque<Mark>,
+    written: Instant,
+    /// The node to ask.
+    turn: usize,
+    misses: Misses,
+    complaints: Box<dyn Complaints>,
+}
+
+impl<'a> Tail<'a> {
+    pub(super) fn new(job: &'a Job, start: &Start) -> Self {
+        let (store, after) = (job.line.store(), start.index);
+        let head = Head {
+            format: FORMAT,
+            store,
+            after,
+            after_fingerprint: start.fingerprint,
+            marks: vec![],
+        };
+        Self {
+            job,
+            nodes: job.host.connect(),
+            pending: Excerpt { head, entries: Vec::new() },
+            pending_bytes: 0,
+            has_writes: false,
+            fingerprint: start.fingerprint,
+            moment: start.moment,
+            marks: VecDeque::new(),
+            written: Instant::now(),
+            turn: start.addresses.iter().position(|it| *it == start.address).unwrap_or(0),
+            misses: Misses::default(),
+            complaints: job.host.complaints(),
+        }
+    }
+
+    pub(super) fn run(mut self, stops: &AtomicBool) -> Ended {
+        let mut stopped = None;
+        loop {
+            if stops.load(Ordering::Relaxed) {
+                stopped.get_or_insert_with(Instant::now);
+            }
+            let asked = if self.pending_bytes < FILE_BYTES { self.ask() } else { Ok(true) };
+            let is_behind = matches!(asked, Ok(true));
+            // After a stop signal, first archive the writes made so far, but only for a limited
+            // time.
+            let is_last = stopped.is_some_and(|at| !is_behind || at.elapsed() > self.job.within);
+            let written = self.write_if_due(is_last || asked.is_err());
+            match (asked, written) {
+                (_, written) if is_last => {
+                    return Ended::Stopped(written.map_err(|it| failed(&*self.job.storage, &it)));
+                }
+                (Err(ended), Ok(())) => return ended,
+                (_, Ok(())) if is_behind => continue,
+                (_, Ok(())) => {}
+                (_, Err(error)) => self.note_trouble(failed(&*self.job.storage, &error).message),
+            }
+            std::thread::sleep(self.job.pause());
+        }
+    }
+
+    /// Asks one node. Returns whether to ask again at once.
+    fn ask(&mut self) -> Result<bool, Ended> {
+        let (addresses, line) = (self.job.progress().addresses.clone(), self.job.line);
+        let address = &addresses[self.turn % addresses.len()];
+        let rounds = u32::try_from(self.misses.count / addresses.len()).unwrap_or(u32::MAX);
+        let patience = LONGEST_PATIENCE.min(PATIENCE.saturating_mul(rounds.saturating_add(1)));
+        let last = self.pending.last();
+        let why = match self.nodes.log(address, (line.store(), last), patience) {
+            Ok((excerpt, _)) if excerpt.head.store != line.store() => {
+                self.misses.has_other_store = true;
+                "it has another store".to_owned()
+            }
+            Ok((excerpt, mark)) if mark.index < last || self.differs(&excerpt) => {
+                let text = "the cluster has gone back to an earlier state, so a new line begins in \
+                    the archive";
+                self.job.host.warn(text);
+                return Err(Ended::WentBack);
+            }
+            Ok((excerpt, mark)) if excerpt.head.after == last => {
+                self.heard(address, mark);
+                self.add(excerpt.entries, mark);
+                return Ok(self.pending.last() < mark.index);
+            }
+            Ok((_, mark)) => {
+                self.heard(address, mark);
+                self.misses.trimmed.push(mark);
+                "it no longer has the next entry".to_owned()
+            }
+            Err(why) => why,
+        };
+        self.miss(format!("no node provides its log ({address}: {why})"))
+    }
+
+    fn differs(&self, excerpt: &Excerpt) -> bool {
+        let both = [excerpt.head.after_fingerprint, self.fingerprint];
+        !both.contains(&0) && both[0] != both[1]
+    }
+
+    fn heard(&self, address: &str, mark: Mark) {
+        let mut progress = self.job.progress();
+        progress.is_compared = true;
+        progress.clock = (mark.time_ms, Instant::now());
+        address.clone_into(&mut progress.address);
+    }
+
+    /// Turns to the next node. Once all have been asked, decides whether to record a gap, end the
+    /// line or keep trying.
+    fn miss(&mut self, why: String) -> Result<bool, Ended> {
+        self.turn += 1;
+        self.misses.count += 1;
+        let nodes = self.job.progress().addresses.len();
+        if !self.misses.count.is_multiple_of(nodes) {
+            return Ok(true);
+        }
+        let trimmed = std::mem::take(&mut self.misses.trimmed);
+        let is_sure = trimmed.len() == nodes || self.misses.count >= GAP_ROUNDS * nodes;
+        let present = trimmed.last().copied().filter(|_| is_sure);
+        match (present, std::mem::take(&mut self.misses.has_other_store) && trimmed.is_empty()) {
+            (Some(mark), _) => {
+                if let Err(error) = self.record_gap(mark) {
+                    self.note_trouble(failed(&*self.job.storage, &error).message);
+                }
+            }
+            (None, true) => return Err(Ended::OtherStore),
+            (None, false) => self.note_trouble(why),
+        }
+        Ok(false)
+    }
+
+    fn add(&mut self, entries: Vec<Entry>, mark: Mark) {
+        self.misses = Misses::default();
+        self.has_writes = self.has_writes || entries.iter().any(is_write);
+        self.pending_bytes += entries.iter().map(Entry::weight).sum::<usize>();
+        self.fingerprint = entries.last().map_or(self.fingerprint, fingerprint);
+        self.pending.entries.extend(entries);
+        self.marks.truncate(MOST_MARKS);
+        self.marks.push_back(mark);
+        let last = self.pending.last();
+        let reached = self.marks.iter().take_while(|mark| mark.index <= last).count();
+        for mark in self.marks.drain(..reached) {
+            // A lease that ends removes keys without a write.
+            self.has_writes |= mark.revision != self.moment.revision;
+            self.moment = mark.into();
+            self.pending.head.marks.truncate(MOST_MARKS);
+            self.pending.head.marks.push(mark);
+        }
+    }
+
+    fn write_if_due(&mut self, is_forced: bool) -> io::Result<()> {
+        let rest = if self.has_writes { self.job.within / 2 } else { self.job.within * IDLE };
+        let is_due =
+            is_forced || self.pending_bytes >= FILE_BYTES || self.written.elapsed() >= rest;
+        if is_due {
+            self.write()?;
+        }
+        if self.misses.count == 0 && (is_due || !self.has_writes) {
+            self.note_success();
+        }
+        Ok(())
+    }
+
+    fn write(&mut self) -> io::Result<()> {
+        if self.pending.entries.is_empty() && self.pending.head.marks.is_empty() {
+            return Ok(());
+        }
+        let began = Instant::now();
+        let bytes = self.pending.encode();
+        let file =
+            self.job.file(Kind::Log, self.pending.head.after, self.pending.last(), self.moment);
+        let file = File { fingerprint: self.fingerprint, bytes: bytes.len() as u64, ..file };
+        let mut out = self.job.recipients.encrypt(self.job.storage.begin(&file.name())?)?;
+        out.write_all(&bytes)?;
+        out.finish()?.finish()?;
+        self.begin_after(file.last);
+        self.written = began;
+        let mut progress = self.job.progress();
+        (progress.index, progress.weight) = (file.last, progress.weight + weight(&file));
+        Ok(())
+    }
+
+    fn begin_after(&mut self, index: Index) {
+        let Excerpt { head, entries } = &mut self.pending;
+        (head.after, head.after_fingerprint) = (index, self.fingerprint);
+        head.marks.clear();
+        entries.clear();
+        (self.pending_bytes, self.has_writes) = (0, false);
+    }
+
+    /// Records a gap and continues from the cluster's present state. The keeper then writes a base.
+    fn record_gap(&mut self, mark: Mark) -> io::Result<()> {
+        self.write()?;
+        let gap = self.job.file(Kind::Gap, self.pending.last(), mark.index, mark.into());
+        write_whole(&*self.job.storage, &gap.name(), &[])?;
+        let text = format!(
+            "the cluster no longer has the entries after {}: the archive gets a gap, and a new base",
+            self.moment
+        );
+        self.job.host.warn(&text);
+        (self.fingerprint, self.moment) = (0, mark.into());
+        self.marks.clear();
+        self.begin_after(mark.index);
+        let mut progress = self.job.progress();
+        (progress.index, progress.gaps) = (mark.index, progress.gaps + 1);
+        Ok(())
+    }
+
+    /// The archive has every write up to `moment`.
+    fn note_success(&mut self) {
+        let mut progress = self.job.progress();
+        progress.log_trouble = None;
+        if progress.based == Some(progress.gaps) {
+            progress.restorable = Some(self.moment);
+        }
+        drop(progress);
+        if self.complaints.end() {
+            self.job.host.note("the log is being archived again");
+        }
+    }
+
+    fn note_trouble(&mut self, text: String) {
+        self.complaints.complain(&text);
+        self.job.progress().log_trouble = Some(text);
+    }
+}
+
+/// Whether a restore keeps this entry's effect. Even an idle cluster has entries for sessions and
+/// the clock, and a restore drops those.
+fn is_write(entry: &Entry) -> bool {
+    let Payload::Command(bytes) = &entry.payload else { return false };
+    match Command::decode(bytes) {
+        Ok(Command::By { command, .. }) => matches!(*command, Command::Write { .. }),
+        Ok(Command::Write { .. }) | Err(_) => true,
+        Ok(_) => false,
+    }
+}

@@ -1,0 +1,43 @@
+//! The archive of `backup follow`: bases, which are backups, and the committed log between them.
+//!
+//! ```text
+//! node ─► follow ─► storage: a directory, or S3 ─► catalog: the names ─► replay ─► a state
+//! ```
+//!
+//! The names of the files say which moments they cover, so only reading a moment needs a private
+//! key. No file is ever changed.
+//!
+//! # The format
+//!
+//! `docs/storage.md` describes it. Nodes send bases and logs as they are stored here, so those two
+//! encodings are in crates that nodes use.
+//!
+//! | part | defined in |
+//! |---|---|
+//! | `archive.json` | `label.rs` |
+//! | the names of all other files | `names.rs` |
+//! | a `.base` | `src/state/kv/snapshot/backup.rs` |
+//! | a `.log` | `src/core/log_feed.rs` |
+//! | the ending `.age` | [`crate::encryption`] |
+
+mod catalog;
+pub mod follow;
+pub mod inspect;
+mod label;
+mod names;
+mod reader;
+pub(crate) mod replay;
+mod storage;
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+
+pub use catalog::Goal;
+pub use names::Moment;
+
+/// Whether a command's argument names an archive, and not a single file.
+#[must_use]
+pub fn is_archive(path: &Path) -> bool {
+    path.is_dir() || storage::is_url(path)
+}

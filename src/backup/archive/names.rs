@@ -1,0 +1,136 @@
+//! The names of an archive's files.
+//!
+//! ```text
+//! line-0001-STORE/LAST-AFTER-FINGERPRINT-rREVISION-TIME.KIND[.age]
+//! ```
+
+use std::fmt;
+
+use jiff::Timestamp;
+use jiff::fmt::strtime;
+use quorate_core::log_feed::Mark;
+use quorate_protocol::types::{Index, StoreId};
+
+const TIME: &str = "%Y%m%dT%H%M%S%.3fZ";
+
+/// Identifies a line: the part of an archive that has one store's files. A later store's line has a
+/// higher number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LineId {
+    pub(super) number: u64,
+    store: u64,
+}
+
+impl LineId {
+    pub(super) fn new(number: u64, store: StoreId) -> Self {
+        Self { number, store: store.0 }
+    }
+
+    pub(super) fn store(self) -> StoreId {
+        StoreId(self.store)
+    }
+}
+
+impl fmt::Display for LineId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line-{:04}-{:016x}", self.number, self.store)
+    }
+}
+
+/// A revision, and a time at which the store had it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Moment {
+    /// The revision.
+    pub revision: u64,
+    /// The leader's clock, in milliseconds since 1970.
+    pub time_ms: u64,
+}
+
+impl From<Mark> for Moment {
+    fn from(Mark { revision, time_ms, .. }: Mark) -> Self {
+        Self { revision, time_ms }
+    }
+}
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let time = Timestamp::from_millisecond(self.time_ms.cast_signed()).unwrap_or_default();
+        let local = time.to_zoned(jiff::tz::TimeZone::system());
+        write!(f, "{} (revision {})", local.strftime("%F %T%.1f %:z"), self.revision)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    /// The state at `last`.
+    Base,
+    /// The entries in `(after, last]`. A log without entries shows that nothing happened for a
+    /// time.
+    Log,
+    /// An empty file: the cluster no longer had the entries in `(after, last]`.
+    Gap,
+}
+
+const KINDS: [(Kind, &str); 3] = [(Kind::Base, "base"), (Kind::Log, "log"), (Kind::Gap, "gap")];
+
+/// A file of an archive. Files are ordered by line, and then by their position in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct File {
+    pub(super) line: LineId,
+    pub(super) after: Index,
+    pub(super) last: Index,
+    /// The newest moment that the file is known to reach.
+    pub(super) moment: Moment,
+    pub(super) kind: Kind,
+    /// For a log, the fingerprint of the entry at `last`; for a base, the fingerprint of the public
+    /// keys that it is encrypted to. 0 for none.
+    pub(super) fingerprint: u32,
+    pub(super) is_encrypted: bool,
+    /// Its size, which is not part of the name.
+    pub(super) bytes: u64,
+}
+
+impl File {
+    pub(super) fn name(&self) -> String {
+        let Self { line, after, last, fingerprint, moment: Moment { revision, time_ms }, .. } =
+            self;
+        let time = Timestamp::from_millisecond(time_ms.cast_signed()).unwrap_or_default();
+        let kind = KINDS.iter().find(|(kind, _)| *kind == self.kind).map_or("", |(_, word)| word);
+        format!(
+            "{line}/{:012}-{}-{fingerprint:08x}-r{revision}-{}.{kind}{}",
+            last.0,
+            after.0,
+            time.strftime(TIME),
+            if self.is_encrypted { ".age" } else { "" }
+        )
+    }
+
+    /// `None` for any name that an archive does not write.
+    pub(super) fn parse(name: &str, bytes: u64) -> Option<Self> {
+        let plain = name.strip_suffix(".age");
+        let (stem, kind) = plain.unwrap_or(name).rsplit_once('.')?;
+        let words: Vec<&str> = stem.split(['-', '/']).collect();
+        let [_, number, store, last, after, fingerprint, revision, time] = words[..] else {
+            return None;
+        };
+        let time = strtime::parse("%Y%m%dT%H%M%S%.fZ", time).ok()?.to_datetime().ok()?;
+        let time = jiff::tz::Offset::UTC.to_timestamp(time).ok()?;
+        let file = Self {
+            line: LineId {
+                number: number.parse().ok()?,
+                store: u64::from_str_radix(store, 16).ok()?,
+            },
+            after: Index(after.parse().ok()?),
+            last: Index(last.parse().ok()?),
+            moment: Moment {
+                revision: revision.strip_prefix('r')?.parse().ok()?,
+                time_ms: time.as_millisecond().try_into().ok()?,
+            },
+            kind: KINDS.iter().find(|(_, word)| *word == kind)?.0,
+            fingerprint: u32::from_str_radix(fingerprint, 16).ok()?,
+            is_encrypted: plain.is_some(),
+            bytes,
+        };
+        (file.after <= file.last && file.name() == name).then_some(file)
+    }
+}

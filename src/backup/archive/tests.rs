@@ -1,0 +1,271 @@
+//! Archives of random histories, written by two followers, damaged and pruned.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_core::log_feed::{Excerpt, FORMAT, Head, Mark};
+use quorate_protocol::random::Random;
+use quorate_protocol::types::{ClusterId, Entry, Index, Payload, StoreId, Term};
+use quorate_state::kv::backup::Writer;
+use quorate_state::kv::{Command, StateMachine, WriteOp};
+use tempfile::TempDir;
+
+use super::catalog::{Catalog, Goal};
+use super::inspect::{faults, verify};
+use super::label::Label;
+use super::names::{File, Kind, LineId, Moment};
+use super::reader::Reader;
+use super::replay::state_at;
+use super::storage::{self, write_whole};
+use crate::encryption::Identities;
+
+const STORE: StoreId = StoreId(7);
+const SEEDS: u64 = 12;
+const ENTRIES: u64 = 60;
+
+/// An archive, and what its cluster has gone through.
+struct Sample {
+    dir: TempDir,
+    reader: Reader,
+    chance: Random,
+    entries: Vec<Entry>,
+    /// The state after each entry, and a time at which the cluster had it.
+    states: Vec<(StateMachine, u64)>,
+}
+
+impl Sample {
+    fn new(seed: u64, followers: u64) -> Self {
+        let dir = TempDir::new().unwrap();
+        let storage = storage::open(dir.path()).unwrap();
+        Label::read_or_create(&*storage, "test").unwrap();
+        let reader = Reader { storage, identities: Identities::default() };
+        let states = vec![(StateMachine::new(), 0)];
+        let mut sample = Self { dir, reader, chance: Random::new(seed), entries: vec![], states };
+        sample.add(&Command::NameStore { number: STORE, revision: 0 }, 0);
+        sample.add(&Command::KeepHistory { bytes: 2_000 }, 0);
+        for index in 3..=ENTRIES {
+            let time_ms = index / 3 * 1_000;
+            let command = match index % 3 {
+                0 => Command::Time { unix_ms: time_ms },
+                _ => sample.random_command(),
+            };
+            sample.add(&command, time_ms + 100 + index % 3);
+        }
+        for index in [3, 10 + sample.chance.below(20), 30 + sample.chance.below(20)] {
+            sample.write_base(index);
+        }
+        (0..followers).for_each(|_| sample.write_logs());
+        sample
+    }
+
+    fn random_command(&mut self) -> Command {
+        let key = Bytes::from(format!("k{}", self.chance.below(5)));
+        let value = Bytes::from(self.chance.below(1_000).to_string());
+        let op = WriteOp::Put { key, value, return_previous: false, lease: 0 };
+        match self.chance.below(4) {
+            0 => Command::OpenSession { ttl_ms: 9, window: 9, max_sessions: 99, number: 0 },
+            _ => Command::Write { session: 0, id: 0, acked: 0, value_bytes: 99, op },
+        }
+    }
+
+    fn add(&mut self, command: &Command, time_ms: u64) {
+        let mut state = self.states.last().unwrap().0.clone();
+        let payload = Payload::Command(command.encode());
+        let entry = Entry { index: state.applied().next(), term: Term(1), payload };
+        state.apply(&entry);
+        self.entries.push(entry);
+        self.states.push((state, time_ms));
+    }
+
+    fn mark(&self, index: u64) -> Mark {
+        let (state, time_ms) = &self.states[usize::try_from(index).unwrap()];
+        Mark {
+            index: Index(index),
+            revision: state.revision(),
+            hash: state.hash(),
+            time_ms: *time_ms,
+        }
+    }
+
+    fn write(&self, kind: Kind, after: u64, last: u64, bytes: &[u8]) {
+        let (line, moment) = (LineId::new(1, STORE), Moment::from(self.mark(last)));
+        let (after, last) = (Index(after), Index(last));
+        let file =
+            File { line, after, last, moment, kind, fingerprint: 0, is_encrypted: false, bytes: 0 };
+        write_whole(&*self.reader.storage, &file.name(), bytes).unwrap();
+    }
+
+    fn write_base(&self, index: u64) {
+        let state = self.states[usize::try_from(index).unwrap()].0.clone();
+        let pieces: Vec<Bytes> = Writer::base(state, "test", ClusterId(1), "0").collect();
+        self.write(Kind::Base, index, index, &pieces.concat());
+    }
+
+    fn excerpt(&self, after: u64, last: u64) -> Excerpt {
+        let marks = vec![self.mark(last)];
+        let head =
+            Head { format: FORMAT, store: STORE, after: Index(after), after_fingerprint: 0, marks };
+        let entries = self.entries.iter().filter(|it| (after + 1..=last).contains(&it.index.0));
+        Excerpt { head, entries: entries.cloned().collect() }
+    }
+
+    fn write_logs(&mut self) {
+        let mut after = 2;
+        while after < ENTRIES {
+            let last = ENTRIES.min(after + self.chance.below(12));
+            self.write(Kind::Log, after, last, &self.excerpt(after, last).encode());
+            after = last;
+        }
+    }
+
+    fn catalog(&self) -> Catalog {
+        self.reader.catalog().unwrap()
+    }
+
+    /// Each moment from the first base on, with the state that it must give.
+    fn goals(&self) -> Vec<(Goal, Mark)> {
+        let marks: Vec<Mark> = (3..=ENTRIES).map(|index| self.mark(index)).collect();
+        let by_revision: BTreeMap<u64, Mark> = marks.iter().map(|it| (it.revision, *it)).collect();
+        let revisions = by_revision.into_iter().map(|(at, mark)| (Goal::Revision(at), mark));
+        let before_a_time = marks.iter().filter(|mark| mark.index.0 % 3 == 2);
+        let times = before_a_time.map(|mark| (Goal::Time(mark.time_ms + 500), *mark));
+        revisions.chain(times).chain([(Goal::Newest, self.mark(ENTRIES))]).collect()
+    }
+
+    /// Restores `goal`, and panics if the state is wrong. The error is the message of a refusal.
+    fn restore(&self, goal: Goal, wanted: Mark) -> Result<(), String> {
+        let found = state_at(&self.reader, self.catalog(), goal, |_| {});
+        let (_, state, _) = found.map_err(|failed| failed.message)?;
+        assert_eq!(state.hash(), self.mark(state.applied().0).hash, "{goal:?}");
+        assert_eq!(state.revision(), wanted.revision, "{goal:?}");
+        assert!(state.applied() == wanted.index || self.is_broken(), "{goal:?}");
+        Ok(())
+    }
+
+    fn faults(&self) -> Vec<String> {
+        let catalog = verify(&self.reader, self.catalog(), |_| {}).unwrap();
+        faults(&catalog, &catalog.all_spans())
+    }
+
+    fn is_broken(&self) -> bool {
+        !self.faults().is_empty()
+    }
+
+    /// A random log file that has entries after the first base, and is not the last log.
+    fn some_log(&mut self) -> File {
+        let files = self.catalog().files;
+        let inner = |it: &File| {
+            it.kind == Kind::Log && it.after < it.last && it.after.0 >= 3 && it.last.0 < ENTRIES
+        };
+        let files: Vec<File> = files.into_iter().filter(inner).collect();
+        files[usize::try_from(self.chance.below(files.len() as u64)).unwrap()]
+    }
+
+    fn damage(&mut self, file: File) {
+        let path = self.dir.path().join(file.name());
+        let mut bytes = std::fs::read(&path).unwrap();
+        let place = usize::try_from(self.chance.below(file.bytes)).unwrap();
+        match self.chance.below(2) {
+            0 => bytes[place] ^= 1 << self.chance.below(8),
+            _ => bytes.truncate(place),
+        }
+        std::fs::write(path, bytes).unwrap();
+    }
+}
+
+#[test]
+fn every_moment_is_restored_exactly_however_the_log_is_cut() {
+    for seed in 0..SEEDS {
+        let sample = Sample::new(seed, 1 + seed % 2);
+        assert_eq!(sample.faults(), [""; 0], "seed {seed}");
+        for (goal, wanted) in sample.goals() {
+            assert_eq!(sample.restore(goal, wanted), Ok(()), "seed {seed}, {goal:?}");
+        }
+        for goal in [Goal::Time(1), Goal::Time(u64::MAX), Goal::Revision(999)] {
+            assert!(sample.restore(goal, Mark::default()).unwrap_err().contains("nearest moment"));
+        }
+    }
+}
+
+#[test]
+fn a_damaged_or_missing_log_is_named_and_the_moments_before_it_restore() {
+    for seed in 0..SEEDS {
+        let mut sample = Sample::new(seed, 1);
+        let file = sample.some_log();
+        let named = if seed % 2 == 0 {
+            sample.damage(file);
+            file.name()
+        } else {
+            sample.reader.storage.remove(&file.name()).unwrap();
+            format!("named {:012}-", file.last.0)
+        };
+        let faults = sample.faults();
+        assert!(faults.iter().any(|fault| fault.contains(&named)), "seed {seed}: {faults:?}");
+        for (goal, wanted) in sample.goals() {
+            let restored = sample.restore(goal, wanted);
+            assert!(restored.is_ok() || wanted.index >= file.after, "seed {seed}: {restored:?}");
+        }
+    }
+}
+
+#[test]
+fn a_damaged_base_is_passed_over_for_an_older_one() {
+    for seed in 0..SEEDS {
+        let mut sample = Sample::new(seed, 1);
+        let newest = *sample.catalog().files.iter().rfind(|it| it.kind == Kind::Base).unwrap();
+        sample.damage(newest);
+        assert_eq!(sample.faults(), [format!("{} is damaged", newest.name())]);
+        assert_eq!(sample.restore(Goal::Newest, sample.mark(ENTRIES)), Ok(()));
+    }
+}
+
+#[test]
+fn a_log_that_leads_to_another_state_than_the_clusters_is_damaged() {
+    let mut sample = Sample::new(1, 1);
+    let file = sample.some_log();
+    let mut excerpt = sample.excerpt(file.after.0, file.last.0);
+    excerpt.entries[0].payload = Payload::Command(Command::LimitReplies { bytes: 5 }.encode());
+    std::fs::write(sample.dir.path().join(file.name()), excerpt.encode()).unwrap();
+    assert_eq!(sample.faults(), [format!("{} is damaged", file.name())]);
+}
+
+#[test]
+fn pruning_keeps_every_moment_from_the_horizon_on_wherever_it_is_interrupted() {
+    for seed in 0..SEEDS {
+        let mut sample = Sample::new(seed, 1 + seed % 2);
+        let index = 30 + sample.chance.below(30);
+        let horizon = sample.mark(index);
+        let obsolete = sample.catalog().obsolete(LineId::new(1, STORE), horizon.time_ms);
+        assert_eq!(obsolete[0].last, Index(3), "the first base goes first");
+        for file in obsolete {
+            sample.reader.storage.remove(&file.name()).unwrap();
+            assert_eq!(sample.faults(), [""; 0], "seed {seed}");
+        }
+        for (goal, wanted) in sample.goals().into_iter().filter(|it| it.1.index >= horizon.index) {
+            assert_eq!(sample.restore(goal, wanted), Ok(()), "seed {seed}, {goal:?}");
+        }
+    }
+}
+
+#[test]
+fn a_time_that_a_wrong_clock_has_put_in_the_log_early_is_refused() {
+    let mut sample = Sample::new(1, 0);
+    let commands = [90_000, 0, 30_000, 0].map(|unix_ms| match unix_ms {
+        0 => {
+            let op = WriteOp::Put {
+                key: "k".into(),
+                value: "v".into(),
+                return_previous: false,
+                lease: 0,
+            };
+            Command::Write { session: 0, id: 0, acked: 0, value_bytes: 99, op }
+        }
+        _ => Command::Time { unix_ms },
+    });
+    commands.iter().for_each(|command| sample.add(command, 30_000));
+    sample.add(&Command::Time { unix_ms: 60_000 }, 60_000);
+    for (after, last) in [(2, ENTRIES + 4), (ENTRIES + 4, ENTRIES + 5)] {
+        sample.write(Kind::Log, after, last, &sample.excerpt(after, last).encode());
+    }
+    assert!(sample.restore(Goal::Time(50_000), Mark::default()).unwrap_err().contains("clocks"));
+}

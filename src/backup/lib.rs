@@ -1,0 +1,29 @@
+//! Internal to Quorate: backups, continuous archives, S3 and encryption.
+//!
+//! | to find | look in |
+//! |---|---|
+//! | the format of a backup | `src/state/kv/snapshot/backup.rs`, since nodes and clients need it too |
+//! | the format of an archive, and its storage in a directory or S3 | [`archive`] |
+//! | the format of etcd's snapshots | `src/etcd/file/`, which [`etcd`] uses |
+//! | reading any of the three | [`verified`] |
+//! | writing an archive | [`archive::follow`] |
+//!
+//! The command line (`src/cli/repair/backup/`) calls this crate. It has the arguments, the requests
+//! to nodes, the printing and the exit codes.
+
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod archive;
+pub mod dated;
+pub mod encryption;
+mod error;
+pub mod etcd;
+mod input;
+mod observer;
+pub mod packed;
+pub mod spool;
+pub mod verified;
+
+pub use error::{Cause, Error};
+pub use input::{Source, damaged};
+pub use observer::{Observer, Progress};

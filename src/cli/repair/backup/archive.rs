@@ -1,0 +1,93 @@
+//! `backup show`, `backup verify` and `backup forget` for an archive.
+
+use quorate_backup::Source;
+use quorate_backup::archive::Moment;
+use quorate_backup::archive::inspect::{Covered, Summary, inspect};
+use quorate_protocol::wire::client::Status;
+use quorate_state::kv::in_words;
+use serde_json::{Value, json};
+
+use super::nodes::{prepared, url};
+use crate::cli::args::Common;
+use crate::cli::cluster::status::{Survey, admitted};
+use crate::cli::shared::connect::refusal::{plain, refused};
+use crate::cli::shared::connect::{http_agent, run};
+use crate::cli::shared::output::{Failed, exit, print_line};
+
+/// Prints the moments that are covered. Fails if a file is missing, or if `verifies` and one is
+/// damaged.
+pub(super) fn show(common: &Common, source: &Source<'_>, verifies: bool) -> Result<(), Failed> {
+    let summary = inspect(common, source, verifies)?;
+    let Summary { place, spans, faults, .. } = &summary;
+    if common.json() {
+        let spans: Value = spans.iter().map(span_as_json).collect();
+        let verified = verifies && faults.is_empty();
+        print_line(json!({"spans": spans, "faults": faults, "verified": verified}))?;
+    } else {
+        print(&summary)?;
+    }
+    if !faults.is_empty() {
+        let text = format!("damaged archive: {place}: {}", faults.join("; "));
+        return Err(Failed::new(exit::DAMAGED, "damaged", text));
+    }
+    if verifies && !common.json() {
+        print_line(
+            "whole: every checksum is right, and the replayed state has the cluster's hash",
+        )?;
+    }
+    Ok(())
+}
+
+fn print(Summary { spans, bytes, bases, logs, encrypted, .. }: &Summary) -> Result<(), Failed> {
+    for span in spans {
+        print_line(format_args!("line {}: from {} to {}", span.line, span.begin, span.end))?;
+        if let Some(why) = &span.gap {
+            print_line(format_args!("  then a gap: {why}"))?;
+        }
+    }
+    let bytes = in_words(*bytes);
+    print_line(format_args!("{bytes}; bases: {bases}, logs: {logs}, encrypted: {encrypted}"))
+}
+
+fn span_as_json(span: &Covered) -> Value {
+    let moment = |it: Moment| json!({"revision": it.revision, "time_ms": it.time_ms});
+    json!({
+        "line": span.line, "from": moment(span.begin), "to": moment(span.end),
+        "bases": span.bases, "logs": span.logs, "gap": span.gap,
+    })
+}
+
+/// Runs `quorate backup forget`.
+pub(super) fn forget(common: &Common) -> Result<(), Failed> {
+    let survey = run(Survey::take_now(common))?;
+    admitted(&survey.answers)?;
+    survey.one_cluster()?;
+    let forget_at = |address: &str, status: &Status| {
+        if status.archives.is_empty() {
+            return Ok(());
+        }
+        prepared(http_agent().delete(url(address, "/v1/archives"))).call().map(drop)
+    };
+    let mut missed = Vec::new();
+    for answer in &survey.answers {
+        let why = match answer.status.as_deref().map(|status| forget_at(&answer.address, status)) {
+            Ok(Ok(())) => continue,
+            Ok(Err(error)) => refused(&error).map_or_else(|| Ok(plain(&error)), Err)?,
+            Err(why) => why.clone(),
+        };
+        missed.push(format!("{}: {why}", answer.address));
+    }
+    if !missed.is_empty() {
+        let text = format!(
+            "some nodes still expect an archive, so run this again ({})",
+            missed.join("; ")
+        );
+        return Err(Failed::new(exit::UNREACHABLE, "unreachable", text));
+    }
+    match common.json() {
+        true => print_line(json!({"forgotten": true})),
+        false => {
+            print_line("the nodes no longer expect an archive, unless `backup follow` still runs")
+        }
+    }
+}

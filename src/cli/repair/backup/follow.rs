@@ -1,0 +1,119 @@
+//! `backup follow`: finds the cluster, and runs an archive's [`Follower`] until a signal arrives.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use quorate_backup::archive::follow::{Complaints, Contact, Follower, Host, Nodes, Settings};
+use quorate_core::log_feed::Mark;
+use quorate_protocol::types::StoreId;
+use quorate_protocol::wire::client::Status;
+use serde_json::json;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::flag;
+
+use super::complaints::OnceAMinute;
+use super::{keys, nodes};
+use crate::cli::args::{Common, FollowArgs};
+use crate::cli::shared::connect::refusal::{Refusal, plain, refused};
+use crate::cli::shared::connect::{endpoints, http, http_agent};
+use crate::cli::shared::output::{Failed, escape, exit, warn};
+use crate::cli::shared::say::say;
+
+/// Runs until SIGTERM or SIGINT.
+pub(super) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {
+    let settings = Settings {
+        recipients: keys::recipients(&args.encrypt.encrypt_to)?,
+        within: Duration::from_millis(args.within),
+        keep: Duration::from_millis(args.keep),
+        new_line: args.new_line,
+    };
+    let host = Arc::new(Process { json: common.json(), is_quiet: common.quiet });
+    let follower = Follower::new(&args.destination, settings, host)?;
+    let stops = stop_flag().map_err(|error| Failed::file("the signal handlers", &error))?;
+    let is_temporary = |failed: &Failed| matches!(failed.exit, exit::UNREACHABLE | exit::DISK);
+    follower.run(&stops, || contact(common), is_temporary)
+}
+
+struct Process {
+    json: bool,
+    is_quiet: bool,
+}
+
+impl Host for Process {
+    fn connect(&self) -> Box<dyn Nodes> {
+        Box::new(nodes::OverHttp(http_agent()))
+    }
+
+    fn note(&self, text: &str) {
+        if self.json {
+            say(json!({"follow": {"message": text}}));
+        } else if !self.is_quiet {
+            say(text);
+        }
+    }
+
+    fn warn(&self, text: &str) {
+        warn(self.json, text);
+    }
+
+    fn complaints(&self) -> Box<dyn Complaints> {
+        Box::new(OnceAMinute::new(self.json))
+    }
+
+    fn escape(&self, name: &str) -> String {
+        escape(name.as_bytes())
+    }
+}
+
+fn contact(common: &Common) -> Result<Contact, Failed> {
+    let status: Status = http::Nodes::new(common)?.try_each("/v1/status")?;
+    let addresses = addresses(common, &status)?;
+    let store = StoreId(status.store);
+    let (address, mark) = first_mark(common, &addresses, store)?;
+    Ok(Contact { cluster: status.cluster, store, mark, address, addresses })
+}
+
+/// The leader is asked last, because it has the most to do.
+fn addresses(common: &Common, status: &Status) -> Result<Vec<String>, Failed> {
+    let mut addresses = endpoints(common)?;
+    let others = status.members.iter().map(|member| member.client.clone());
+    let others: Vec<String> = others.filter(|address| !addresses.contains(address)).collect();
+    addresses.sort_by_key(|it| status.leader.as_ref().is_some_and(|leader| leader.address == *it));
+    Ok([addresses, others].concat())
+}
+
+fn first_mark(
+    common: &Common,
+    addresses: &[String],
+    store: StoreId,
+) -> Result<(String, Mark), Failed> {
+    let mut reasons = Vec::new();
+    let mut refusal = None;
+    for address in addresses {
+        match nodes::mark(&http_agent(), address, Duration::from_millis(common.timeout_ms)) {
+            Ok((found, mark)) if found == store => return Ok((address.clone(), mark)),
+            Ok(_) => reasons.push(format!("{address}: it has another store")),
+            Err(error) if Refusal::of(&error).is_some_and(|it| it.status == 404) => {
+                reasons.push(format!("{address}: it needs an upgrade to version 0.5.0"));
+            }
+            Err(error) => {
+                refusal = refusal.or_else(|| refused(&error));
+                reasons.push(format!("{address}: {}", plain(&error)));
+            }
+        }
+    }
+    let text = format!("no node provides its log ({})", reasons.join("; "));
+    Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
+}
+
+/// A flag that the first signal sets. A second signal ends the process, which is safe for the
+/// archive.
+fn stop_flag() -> std::io::Result<Arc<AtomicBool>> {
+    let stops = Arc::new(AtomicBool::new(false));
+    for signal in [SIGTERM, SIGINT] {
+        flag::register_conditional_shutdown(signal, 128 + signal, Arc::clone(&stops))?;
+        flag::register(signal, Arc::clone(&stops))?;
+    }
+    Ok(stops)
+}

@@ -1,0 +1,53 @@
+//! Reads the keys that `--encrypt-to` and `--identity` name.
+
+use std::path::Path;
+
+use quorate_backup::Error;
+use quorate_backup::encryption::{Identities, Recipients};
+
+use crate::cli::shared::connect::read_bounded;
+use crate::cli::shared::records::start::is_utf16;
+
+const KEY_FILE_BYTES: u64 = 1 << 20;
+const PRIVATE: &str = "AGE-SECRET-KEY-";
+
+/// Parses the lines of a file of keys. A line may be a secret, so no message repeats one.
+fn keys_in<T: std::str::FromStr>(path: &Path, kind: &str) -> Result<Vec<T>, Error> {
+    let name = path.to_string_lossy();
+    if name.to_ascii_uppercase().contains(PRIVATE) {
+        return Err(Error::usage(format!("a private key was given in place of a file of {kind}")));
+    }
+    let read = std::fs::File::open(path).and_then(|file| read_bounded(file, KEY_FILE_BYTES));
+    let bytes = read.map_err(|error| Error::file(&name, &error))?;
+    if is_utf16(&bytes) {
+        return Err(Error::usage(format!("{name} is in UTF-16: save it as UTF-8")));
+    }
+    let text = String::from_utf8_lossy(&bytes);
+    let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']).map(str::trim);
+    let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let keys: Option<Vec<T>> = lines.map(|line| line.parse().ok()).collect();
+    keys.filter(|keys| !keys.is_empty())
+        .ok_or_else(|| Error::usage(format!("{name} must have {kind}, one on each line")))
+}
+
+/// Each word is a key, or a file of keys.
+pub(super) fn recipients(words: &[String]) -> Result<Recipients, Error> {
+    let mut keys = Vec::new();
+    for word in words {
+        match word.trim().parse() {
+            Ok(key) => keys.push(key),
+            Err(_) if word.starts_with("age1") && !Path::new(word).exists() => {
+                return Err(Error::usage(format!(
+                    "--encrypt-to: {word} is mistyped, or is not a key that plain age-keygen makes"
+                )));
+            }
+            Err(_) => keys.extend(keys_in(Path::new(word), "public keys such as age1...")?),
+        }
+    }
+    Ok(Recipients(keys))
+}
+
+pub(super) fn identities(file: Option<&Path>) -> Result<Identities, Error> {
+    let keys = file.map(|file| keys_in(file, "private keys as age-keygen writes them"));
+    Ok(Identities(keys.transpose()?.unwrap_or_default()))
+}
