@@ -24,6 +24,7 @@
 //! $ cargo bench --features jemalloc --bench operations -- picture 4    # rounds with and without an open page
 //! $ cargo bench --features jemalloc --bench operations -- saturated 60 # seconds
 //! $ cargo bench --features jemalloc --bench operations -- stalls 100   # percent of the usual sizes
+//! $ cargo bench --features jemalloc --bench operations -- crowds       # waits beside many clients, and for a refusal
 //! $ cargo bench --features jemalloc --bench operations -- overwrites 2000 10 # MB, minutes
 //! $ cargo bench --features jemalloc --bench operations -- footprint 2000 10  # MB, rounds of overwrites
 //! $ cargo bench --features jemalloc --bench operations -- greedy 256 1000000 # MiB of memory, longest value
@@ -38,6 +39,7 @@ mod bench;
 mod catch_up;
 mod checkpoints;
 mod costs;
+mod crowds;
 mod failover;
 mod growth;
 mod hindered;
@@ -88,12 +90,13 @@ async fn main() {
         Some("picture") => picture::run(number(4)).await,
         Some("saturated") => scale::saturated(number(60)).await,
         Some("stalls") => stalls::run(number(100)).await,
+        Some("crowds") => crowds::run().await,
         Some("overwrites") => stalls::overwrites(number(2_000), word(2).unwrap_or(10)).await,
         Some("footprint") => memory::footprint(number(2_000), word(2).unwrap_or(10)).await,
         Some("greedy") => memory::greedy(number(256), word(2).unwrap_or(1_000_000)).await,
         _ => println!(
             "kills|stops|growth|pause|checkpoints|catchup|absences|replacements|newcomers|newcomer|boot|keys|values|nodes|sessions|\
-             slow|picture|saturated|stalls|overwrites|footprint|greedy|costs [NUMBER [OUTSTANDING]]"
+             slow|picture|saturated|stalls|crowds|overwrites|footprint|greedy|costs [NUMBER [OUTSTANDING]]"
         ),
     }
 }
