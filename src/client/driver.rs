@@ -1,7 +1,7 @@
 //! The client's background task, which owns the session, the socket and the clock.
 //!
 //! The session decides on retries and failover, without I/O, in `src/protocol/client/`. Its pauses
-//! are in `backoff.rs` there.
+//! are in `src/protocol/client/backoff.rs`.
 
 use std::collections::HashMap;
 use std::time::Duration;
