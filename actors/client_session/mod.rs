@@ -185,7 +185,7 @@ impl ClientSessionActor {
     /// Starts the timer for signs of life if the client waits. An idle connection has no timer.
     fn show_life(&mut self, ctx: &mut Context<Self>) {
         let is_awaited = |session: &Self| session.unanswered > 0 || session.is_arriving;
-        if self.has_sign_timer || self.relay.is_none() || !is_awaited(self) {
+        if self.has_sign_timer || !is_awaited(self) {
             return;
         }
         self.has_sign_timer = true;
@@ -195,9 +195,15 @@ impl ClientSessionActor {
             let write_delay = session.gateway.view.raft().write_delay;
             if is_awaited(session)
                 && session.output.signs.is_due(load, write_delay)
+                && session.relay.is_some()
                 && session.output.unsent() == 0
             {
                 session.output.send_sign();
+            }
+            let state_hangs = session.gateway.view.raft().state_hangs();
+            if session.unanswered > 0 && session.output.signs.waits_in_vain(state_hangs) {
+                let reason = "the node does not apply entries: connect to another one";
+                return session.close(1012, reason, ctx);
             }
             session.show_life(ctx);
         });

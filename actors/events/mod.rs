@@ -105,6 +105,7 @@ impl Event {
                     TransferCause::Priority => {
                         event.because(&format!("n{to} has a higher priority"))
                     }
+                    TransferCause::Stuck => event.because("it does not apply entries"),
                     TransferCause::Trouble => event.because("it has an alarm or little disk space"),
                 }
             }

@@ -1,5 +1,6 @@
 //! The calls that a [`Client`] makes one at a time.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use quorate_core::gateway::{RenewalCheck, Way, WriteRoute, is_lack_of_space_or_level};
@@ -15,6 +16,8 @@ use crate::messages::reply::{Outcome, Reply};
 
 /// After this time without an answer, an HTTP request's outcome is reported as unknown.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
+/// How often within that time a waiting request checks the state machine.
+const CHECKS: u32 = 20;
 
 impl Client {
     /// Executes a write at most once.
@@ -175,15 +178,27 @@ impl Client {
         let timed = batch.timed.take().map(|activity| (activity, batch.now()));
         batch.send();
         async move {
-            let text = "no outcome within 10 s: the write may still be executed";
-            let late = |_| Outcome::failed(Failure::new(ErrorCode::Timeout, text));
-            let outcome = if needs_timer {
-                Box::pin(timeout(ANSWER_TIME, outcome)).await.unwrap_or_else(late)
-            } else {
-                outcome.await
-            };
+            let outcome =
+                if needs_timer { Box::pin(self.in_time(outcome)).await } else { outcome.await };
             timed.inspect(|(activity, began)| self.finished(activity, *began));
             outcome
         }
+    }
+
+    /// Waits for an outcome, until the time is up or the state machine is known to hang.
+    async fn in_time(&self, outcome: impl Future<Output = Outcome>) -> Outcome {
+        let unknown = |text| Outcome::failed(Failure::new(ErrorCode::Timeout, text));
+        let mut outcome = pin!(outcome);
+        for _ in 0..CHECKS {
+            if let Ok(outcome) = timeout(ANSWER_TIME / CHECKS, &mut outcome).await {
+                return outcome;
+            }
+            if self.gateway.view.raft().state_hangs() {
+                return unknown(
+                    "this node does not apply entries: the write may still be executed",
+                );
+            }
+        }
+        unknown("no outcome within 10 s: the write may still be executed")
     }
 }

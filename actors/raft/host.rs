@@ -61,6 +61,7 @@ impl replica::Host for Host {
             is_short_of_space: space.is_short(log_bytes),
             wants_checkpoint: space.wants_checkpoint.swap(false, Ordering::Relaxed),
             is_stopping: self.board.departure.is_stopping(),
+            is_state_silent: supervisor::is_state_silent(),
             trouble: findings
                 .get()
                 .trouble(self.board.clock.now(), is_low)

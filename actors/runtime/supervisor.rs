@@ -4,6 +4,7 @@
 //! It restarts nothing, because a stuck thread may go on. That is left to the program that asks
 //! the liveness probe or runs the watchdog.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use quorate_core::health::threads::{Loss, ROUND, Stuck, Watch};
@@ -24,7 +25,9 @@ pub fn start() {
         let fate = Fate::current();
         let mut watch = Watch::default();
         loop {
-            fate.vitals().publish(watch.round(&fate.vitals().take_signs(), kernel::samples));
+            let signs = fate.vitals().take_signs();
+            fate.vitals().publish(watch.round(&signs, kernel::samples));
+            fate.vitals().is_state_silent.store(watch.is_state_silent(&signs), Relaxed);
             if !tasks::pause(ROUND) {
                 return;
             }
@@ -65,6 +68,11 @@ pub fn not_alive() -> Option<String> {
 /// How poor a leader its stuck threads make the node.
 pub(crate) fn trouble() -> Trouble {
     stuck().map_or(Trouble::None, |stuck| stuck.trouble())
+}
+
+/// See [`Watch::is_state_silent`].
+pub(crate) fn is_state_silent() -> bool {
+    with_vitals(|vitals| vitals.is_state_silent.load(Relaxed)) == Some(true)
 }
 
 /// Whether the supervisor has found a stuck thread. It is cheap enough for each request.

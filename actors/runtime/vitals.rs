@@ -31,6 +31,7 @@ pub(super) struct Vitals {
     verdict: Published<Option<Stuck>>,
     /// Whether the verdict names a thread. Requests read only this.
     is_any_stuck: AtomicBool,
+    pub(super) is_state_silent: AtomicBool,
     pub(super) clock: Clock,
     /// In how many seconds the verdict has been read since it was published, and the last of them.
     missed_rounds: AtomicU32,
@@ -59,6 +60,7 @@ impl Vitals {
             threads: Published::default(),
             verdict: Published::default(),
             is_any_stuck: false.into(),
+            is_state_silent: false.into(),
             clock: Clock::start(),
             missed_rounds: 0.into(),
             counted_at: 0.into(),

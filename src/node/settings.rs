@@ -200,6 +200,7 @@ fn raft(config: &Config, id: NodeId) -> raft::Config {
         inflight_bytes: size(raft.inflight_bytes),
         uncommitted_bytes: size(raft.uncommitted_bytes),
         apply_bytes: size(raft.apply_bytes),
+        unapplied_bytes: size(raft.uncommitted_bytes),
         snapshot_entries: raft.snapshot_entries,
         snapshot_bytes: size(raft.snapshot_bytes),
         trailing_entries: raft.trailing_entries,

@@ -33,6 +33,9 @@ pub struct Config {
     pub uncommitted_bytes: usize,
     /// The most bytes of entries that may be queued at the state machine.
     pub apply_bytes: usize,
+    /// The most bytes of committed entries that may wait for room in that queue. A leader then
+    /// refuses proposals. What exceeds this and `memory_bytes` together is kept on disk only.
+    pub unapplied_bytes: usize,
     /// The number of new entries that triggers a checkpoint.
     pub snapshot_entries: u64,
     /// The size of new entries that triggers a checkpoint, if it is reached first.
@@ -82,6 +85,7 @@ impl Config {
             backlog_bytes: 16 << 10,
             uncommitted_bytes: 16 << 20,
             apply_bytes: 256 << 10,
+            unapplied_bytes: 16 << 20,
             snapshot_entries: 100_000,
             snapshot_bytes: 64 << 20,
             trailing_entries: 10_000,

@@ -111,6 +111,9 @@ pub enum Input {
     },
     /// Whether the disk is short of space. If so, no entries are kept for lagging members.
     ShortOfSpace(bool),
+    /// Whether the state machine's thread has stopped responding. Without writes, nothing else
+    /// would show that.
+    StateSilent(bool),
     /// Another node reports that this index was committed in this term or an earlier one. This
     /// node can then apply it without waiting for the leader's next message.
     Committed(Position),

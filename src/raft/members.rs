@@ -235,7 +235,7 @@ impl Node {
             // only to get its log to a quorum of the voters.
             let is_settled =
                 matches!(&self.role, Role::Leader(own) if own.term_start <= self.commit);
-            let answered = self.applying.handed >= self.commit;
+            let answered = self.applying.handed >= self.commit || self.state_pace.is_late(now);
             if is_settled && answered {
                 self.leave(now);
             }

@@ -8,6 +8,7 @@ use crate::caught_up::CaughtUp;
 use crate::config::{Boot, Config};
 use crate::effects::{Effects, Fetch, Input, Install, Refusal};
 use crate::election::priority::Priorities;
+use crate::election::stuck::StatePace;
 use crate::election::transfer::Transfer;
 use crate::leader::Leader;
 use crate::leader::appends::Congestion;
@@ -50,6 +51,7 @@ pub struct Node {
     pub(super) caught_up: CaughtUp,
     pub(super) priorities: Priorities,
     pub(super) slowness: Slowness,
+    pub(super) state_pace: StatePace,
     pub(super) role: Role,
     /// The votes of this term, if the node's election has timed out and it now asks for pre-votes.
     pub(super) open_ballot: Option<Votes>,
@@ -141,6 +143,7 @@ impl Node {
             caught_up: CaughtUp::default(),
             priorities: Priorities::default(),
             slowness: Slowness::new(now, boot.hard_state.term, log.last().index),
+            state_pace: StatePace::default(),
             role: Role::Follower,
             open_ballot: None,
             leader: None,
@@ -205,6 +208,7 @@ impl Node {
             Input::Committed(position) => self.reported_commit = self.reported_commit.max(position),
             Input::Shortcuts(is_on) => self.takes_shortcuts = is_on,
             Input::Surroundings(current) => self.priorities.surroundings = current,
+            Input::StateSilent(is_silent) => self.state_pace.is_silent = is_silent,
             Input::Expedite => self.expedite(),
             Input::SnapshotStarted { peer, index } => self.snapshot_started(peer, index),
             Input::SnapshotSent { peer, index } => self.snapshot_sent(peer, index),
@@ -224,6 +228,7 @@ impl Node {
     pub fn drain(&mut self, now: Moment) -> Effects {
         self.check_deadlines(now);
         self.track_leadership(now);
+        self.check_state(now);
         self.lead(now);
         self.check_successor(now);
         self.adopt_reported_commit();
@@ -238,6 +243,7 @@ impl Node {
         }
         let persist = self.persist(now);
         let apply = self.apply(now);
+        self.unload_backlog();
         let capture = self.capture(now);
         let snapshots = self.snapshots_due();
         self.check_order();
@@ -357,6 +363,7 @@ impl Node {
         // it.
         if absent || gap > PAUSE {
             self.disk.answered = now;
+            self.state_pace.skip(gap);
         }
         self.measure_delays(now, absent);
         if absent {
@@ -413,6 +420,7 @@ impl Node {
             && self.disk.outstanding.is_empty()
             && self.loading.asked.is_none()
             && self.asking.is_empty()
+            && !self.state_pace.is_silent
             && self.handed_over.is_none()
             && !self.awaits_state()
             && !self.wants_checkpoint()

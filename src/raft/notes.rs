@@ -165,6 +165,8 @@ pub enum TransferCause {
     Priority,
     /// The leader has more [trouble](super::Trouble) than the target.
     Trouble,
+    /// The target applies entries, and the leader does not.
+    Stuck,
 }
 
 impl fmt::Display for NoVote {
@@ -261,6 +263,7 @@ impl fmt::Display for Note {
                 let why = match cause {
                     TransferCause::Asked => "",
                     TransferCause::Priority => ", which has a higher priority",
+                    TransferCause::Stuck => ", because this node does not apply entries",
                     TransferCause::Trouble => {
                         ", because this node has an alarm or little disk space"
                     }

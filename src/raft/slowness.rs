@@ -4,6 +4,7 @@
 //!
 //! * A disk has *stalled* only if another node has stored the same entries in a fraction of the
 //!   time. That cannot be true of all nodes.
+//! * State machines are compared in the same way (`election/stuck.rs`).
 //! * Each node measures the *write delay*: how long an entry takes until the node may apply it.
 //!   Every wait for a write grows with it.
 //!
@@ -18,11 +19,11 @@ use super::node::{Node, Role};
 use crate::types::{Index, Moment, NodeId, Term};
 
 /// The longest write delay that counts: two syncs of 3 s. An outage must not make waits endless.
-const LONGEST_WRITE_DELAY: Duration = Duration::from_secs(6);
+pub(super) const LONGEST_WRITE_DELAY: Duration = Duration::from_secs(6);
 
 /// How many times faster another node must be before this disk counts as stalled. Even on equal
 /// disks, a write may wait for the previous sync, and a new segment takes a second sync.
-const FASTER_BY: u32 = 4;
+pub(super) const FASTER_BY: u32 = 4;
 
 /// The longest time over which the voters' campaigns are spread, in election timeouts.
 const WIDEST_SPREAD: u32 = 8;
@@ -49,6 +50,16 @@ pub enum Inability {
     NeedsSnapshot,
     /// For several seconds, the node has reached no leader and seen no election.
     CutOff,
+    /// The node's state machine has not applied entries that another node applied long ago.
+    StateHangs,
+}
+
+impl Inability {
+    /// Whether the node falls behind although other nodes are known to go on.
+    #[must_use]
+    pub fn is_hang(self) -> bool {
+        matches!(self, Self::DiskHangs | Self::StateHangs)
+    }
 }
 
 /// What a node has measured.
@@ -245,6 +256,10 @@ impl Node {
     pub(super) fn inability(&self, now: Moment) -> Option<Inability> {
         if matches!(self.role, Role::Leader(_)) {
             return None;
+        }
+        // Such a node still stores entries, so the others can serve even if they need it.
+        if self.state_pace.is_stuck() {
+            return Some(Inability::StateHangs);
         }
         // A quorum has stored this leader's term. This node sends no message until it has stored it
         // too.

@@ -145,6 +145,12 @@ impl Status {
             || self.disk_silent_since.is_some_and(|since| now.since(since) >= longest)
     }
 
+    /// Whether the state machine is stuck, so that requests that wait for it should be given up.
+    #[must_use]
+    pub fn state_hangs(&self) -> bool {
+        self.inability == Some(Inability::StateHangs)
+    }
+
     /// Whether the other voters are a quorum, leaving out those for which `is_down` holds.
     #[must_use]
     pub fn others_may_serve(&self, is_down: impl Fn(NodeId) -> bool) -> bool {
@@ -152,10 +158,10 @@ impl Status {
     }
 
     /// Whether new writes can reach this node's state: it knows a leader, it has a state, and its
-    /// disk responds.
+    /// disk and its state machine respond.
     #[must_use]
     pub fn is_kept_up(&self, now: Moment) -> bool {
-        self.leader.is_some() && !self.lacks_state && !self.disk_hangs(now)
+        self.leader.is_some() && !self.lacks_state && !self.disk_hangs(now) && !self.state_hangs()
     }
 
     /// Collects a node's current status. Raft itself never reads it.

@@ -105,7 +105,8 @@ impl<W> Pending<W> {
             Inability::CutOff => "reaches no leader",
             Inability::DiskHangs if needs_state => "waits for its disk",
             Inability::NeedsSnapshot if needs_state => "waits for a snapshot",
-            Inability::DiskHangs | Inability::NeedsSnapshot => return None,
+            Inability::StateHangs if needs_state => "does not apply entries",
+            Inability::DiskHangs | Inability::NeedsSnapshot | Inability::StateHangs => return None,
         };
         let text = format!("this node {why}: {}, use another node", self.not_executed());
         Some(Failure::new(ErrorCode::NoLeader, text))

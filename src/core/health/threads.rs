@@ -172,6 +172,13 @@ impl Watch {
         Stuck::among(signs.iter().zip(&self.silences).map(|(sign, it)| (sign.name, it.unexplained)))
     }
 
+    /// Whether the state machine's thread has been silent twice, for whatever reason. Raft then
+    /// compares it with those of other nodes. `signs` are those of the last round.
+    #[must_use]
+    pub fn is_state_silent(&self, signs: &[Sign]) -> bool {
+        signs.iter().zip(&self.silences).any(|(sign, it)| sign.name == "state" && it.rounds > 1)
+    }
+
     fn note_work(&mut self, signs: &[Sign], samples: &Samples) {
         for (sign, silence) in signs.iter().zip(&mut self.silences).filter(|it| it.1.rounds > 1) {
             let Some((activity, time)) = sign.sample(samples) else { continue };

@@ -15,7 +15,7 @@ pub enum Yielding {
     /// To none.
     #[default]
     Never,
-    /// To a voter of higher priority.
+    /// To a voter of higher priority, and to any voter if the leader's state machine is stuck.
     ToPriority,
     /// Also to a voter that is in less [trouble](Trouble).
     ToHealth,
@@ -30,6 +30,8 @@ pub struct Conditions {
     pub wants_checkpoint: bool,
     /// Whether the process is about to stop.
     pub is_stopping: bool,
+    /// Whether the state machine's thread has stopped responding.
+    pub is_state_silent: bool,
     /// How serious the problems are that make this node a poor leader.
     pub trouble: Trouble,
     /// The automatic handovers of leadership that the operator allows.
@@ -44,6 +46,7 @@ pub struct Conditions {
 #[derive(Default)]
 pub(super) struct Reported {
     is_short_of_space: bool,
+    is_state_silent: bool,
     takes_shortcuts: bool,
     surroundings: Surroundings,
 }
@@ -54,6 +57,10 @@ impl Reported {
         let is_short = conditions.is_short_of_space;
         if std::mem::replace(&mut self.is_short_of_space, is_short) != is_short {
             raft.step(Input::ShortOfSpace(is_short));
+        }
+        let is_silent = conditions.is_state_silent;
+        if std::mem::replace(&mut self.is_state_silent, is_silent) != is_silent {
+            raft.step(Input::StateSilent(is_silent));
         }
         // A checkpoint that is under way may free the space already.
         if conditions.wants_checkpoint && !raft.node.is_capturing() {
@@ -67,9 +74,16 @@ impl Reported {
         }
         let Conditions { yielding, is_stopping, trouble, round_trips, .. } = conditions;
         let allows_priorities = yielding >= Yielding::ToPriority && has_0_3;
-        let allows_trouble = yielding >= Yielding::ToHealth && raft.shared.members_reach(V0_4);
-        let surroundings =
-            Surroundings { allows_priorities, allows_trouble, is_stopping, trouble, round_trips };
+        let allows_comparing = allows_priorities && raft.shared.members_reach(V0_4);
+        let allows_trouble = yielding >= Yielding::ToHealth && allows_comparing;
+        let surroundings = Surroundings {
+            allows_priorities,
+            allows_trouble,
+            allows_comparing,
+            is_stopping,
+            trouble,
+            round_trips,
+        };
         self.report(surroundings, raft);
     }
 

@@ -11,6 +11,9 @@ const DIRECT_PATIENCE: Duration = Duration::from_secs(30);
 /// The same on a relayed connection, where the follower may be at fault.
 const RELAYED_PATIENCE: Duration = Duration::from_secs(2);
 
+/// How long a node whose state machine hangs waits for the answers that do not need it.
+const HUNG_PATIENCE: Duration = Duration::from_millis(500);
+
 /// Decides when a connection gets an empty message.
 #[derive(Debug, Default)]
 pub struct SignsOfLife {
@@ -32,6 +35,13 @@ impl SignsOfLife {
     /// Notes that a part of a long request has arrived.
     pub fn arrived(&mut self) {
         self.stalled = Duration::ZERO;
+    }
+
+    /// Whether to close the connection, so that the client resends its requests to another node.
+    /// Nothing else can end the requests that a hanging state machine holds.
+    #[must_use]
+    pub fn waits_in_vain(&self, state_hangs: bool) -> bool {
+        state_hangs && self.stalled >= HUNG_PATIENCE
     }
 
     /// Whether to send a sign now. On a relayed connection, `relayed_bytes` are in the tunnel.

@@ -3,6 +3,7 @@
 
 mod failures;
 pub(super) mod priority;
+pub(super) mod stuck;
 pub(super) mod transfer;
 
 use std::time::Duration;
@@ -48,11 +49,13 @@ impl Node {
     }
 
     /// Whether this node could lead: it has not been removed, its disk responds, and it has a state
-    /// to apply entries to.
+    /// to apply entries to. If its state machine is stuck, it campaigns only when another voter
+    /// lacks its entries: that voter may be unable to win until this node has led and handed over.
     pub(super) fn may_campaign(&self, now: Moment) -> bool {
         (self.membership.votes(self.config.id) || self.removal_is_pending() || self.is_needed())
             && self.disk_waits(now) < self.config.election_timeout
             && !self.awaits_state()
+            && (!self.state_pace.is_stuck() || self.has_newer_log)
     }
 
     /// Whether this node's removal is in its log but not known to be committed. It may be the only

@@ -25,6 +25,9 @@ pub struct Surroundings {
     pub allows_priorities: bool,
     /// Whether all members understand [`Trouble`]. Otherwise a leader in trouble stays.
     pub allows_trouble: bool,
+    /// Whether all members understand [`PriorityStep::Wanted`]. Otherwise no state machine counts
+    /// as stuck.
+    pub allows_comparing: bool,
     /// Whether this process is about to stop.
     pub is_stopping: bool,
     /// This node's trouble.
@@ -80,7 +83,7 @@ pub enum PriorityStep {
     /// An operator chose the receiver to lead the next term, so it ignores priorities for a while.
     #[serde(rename = "c")]
     Chosen,
-    /// A leader in trouble asks for bids.
+    /// A leader asks for bids, because it is in trouble or its state machine is late.
     #[serde(rename = "w")]
     Wanted,
 }
@@ -148,6 +151,7 @@ impl Node {
             PriorityStep::Chosen => self.priorities.chosen = Some((self.term().next(), now)),
             PriorityStep::Wanted => {
                 self.priorities.wanted_until = now + self.config.election_timeout;
+                self.state_pace.excuse(now);
             }
         }
     }
@@ -162,9 +166,9 @@ impl Node {
         self.priorities.surroundings.trouble.max(space)
     }
 
-    /// A leader in trouble asks the voters for bids.
+    /// A leader asks the voters for bids if it may have to give way.
     pub(crate) fn ask_for_bids(&mut self) {
-        if !self.trouble().is_none() {
+        if !self.trouble().is_none() || self.doubts_state() {
             for voter in self.other_voters() {
                 self.send_priority(voter, PriorityStep::Wanted);
             }
@@ -172,12 +176,13 @@ impl Node {
     }
 
     /// Reports to the leader after a heartbeat. A node that does not offer to lead reports only that
-    /// it is stopping or in trouble, so that a stopping leader picks another successor.
+    /// it is stopping, stuck or in trouble, so that a stopping leader picks another successor.
     pub(crate) fn bid(&mut self, now: Moment, leader: NodeId) {
         let priority = self.config.priority;
         let Surroundings { allows_priorities, is_stopping, .. } = self.priorities.surroundings;
         let offers = priority > 0 || now < self.priorities.wanted_until;
-        let has_news = offers || is_stopping || !self.any_trouble().is_none();
+        let is_unwell = self.state_pace.is_stuck() || !self.any_trouble().is_none();
+        let has_news = offers || is_stopping || is_unwell;
         let is_due = allows_priorities && now >= self.priorities.next_bid;
         if !is_due || !has_news || !self.membership.votes(self.config.id) {
             return;

@@ -1,6 +1,7 @@
 //! Leadership transfer (dissertation §3.10). The leader stops accepting proposals, and waits until
 //! the target has its whole log and all pending writes are committed. It then asks the target to
-//! campaign at once. A planned change of leader therefore leaves no write with an unknown outcome.
+//! campaign at once. A planned change of leader therefore leaves no write with an unknown outcome,
+//! unless the state machine is late and has no room for it.
 //!
 //! The leader picks the successor itself if a voter has a higher rank, or a transfer has no target.
 //! `priority` has the followers' side.
@@ -20,7 +21,7 @@ use crate::types::{Moment, NodeId, Ticket};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Transfer {
     pub(crate) to: NodeId,
-    /// The request to answer. `None` if the transfer started because the target has a higher rank.
+    /// The request to answer. `None` if the leader started the transfer itself.
     ticket: Option<Ticket>,
     /// When the transfer is abandoned.
     deadline: Moment,
@@ -98,8 +99,10 @@ impl Node {
         }
         let last = self.log.last().index;
         let level = leader.progress.get(&to).is_some_and(|progress| progress.match_index == last);
-        // No write may be left pending: every entry must be committed and handed out.
-        let answered = self.applying.handed == last;
+        // No write may be left pending: every entry must be committed and handed out. A late state
+        // machine may never take the rest.
+        let waits_in_vain = self.commit == last && self.state_pace.is_late(now);
+        let answered = self.applying.handed == last || waits_in_vain;
         let again = transfer.sent_at.is_none_or(|at| now.since(at) >= self.config.heartbeat);
         if again && answered && level {
             transfer.sent_at = Some(now);
@@ -184,8 +187,8 @@ const LONGEST_RELIEF_WAIT: u32 = 6;
 /// A follower's latest bid.
 #[derive(Clone, Debug)]
 pub(crate) struct Bidder {
-    bid: Bid,
-    heard: Moment,
+    pub(super) bid: Bid,
+    pub(super) heard: Moment,
     /// Since when it has reported itself fit without a gap. Restarts if its trouble decreases.
     fit_since: Moment,
     /// Since when its bids have offered to relieve a leader in severe trouble, without a gap.
@@ -307,7 +310,7 @@ impl Node {
 
     /// Whether the bidder is fit and reaches every voter that this leader hears. A bidder that
     /// reaches only a majority could win, but would leave the other voters without a leader.
-    fn could_lead(&self, now: Moment, id: NodeId, bid: &Bid) -> bool {
+    pub(super) fn could_lead(&self, now: Moment, id: NodeId, bid: &Bid) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let reaches = |voter: NodeId| voter == id || bid.reaches.contains(&voter);
         let is_recent = |it: &Progress| {
@@ -318,14 +321,14 @@ impl Node {
         bid.is_fit && reaches_all && self.membership.reached(reaches)
     }
 
-    fn bidder(&self, now: Moment, id: NodeId) -> Option<&Bidder> {
+    pub(super) fn bidder(&self, now: Moment, id: NodeId) -> Option<&Bidder> {
         let bidder = self.priorities.bidders.get(&id);
         bidder.filter(|it| now.since(it.heard) < self.config.election_timeout)
     }
 
     /// The progress of a voter that answers, and that would have the whole log before a transfer
     /// times out. It need not have the whole log yet, because under load no follower does.
-    fn level_voter(&self, now: Moment, id: NodeId) -> Option<&Progress> {
+    pub(super) fn level_voter(&self, now: Moment, id: NodeId) -> Option<&Progress> {
         let Role::Leader(leader) = &self.role else { return None };
         let longest_lag = self.config.election_timeout / 2 + self.travel_time(id);
         leader.progress.get(&id).filter(|progress| {

@@ -35,6 +35,8 @@ pub(super) struct Leader {
     pub(super) waiting: VecDeque<(Index, Ticket)>,
     /// Bytes of entries of this term that are not committed.
     pub(super) uncommitted_bytes: usize,
+    /// Bytes of entries of this term that are committed, and not handed to the state machine.
+    unapplied_bytes: usize,
     pub(super) reads: Reads,
     pub(super) repeats: Repeats,
     /// The number of the newest round of heartbeats.
@@ -96,6 +98,7 @@ impl Node {
             since: now,
             waiting: VecDeque::new(),
             uncommitted_bytes: 0,
+            unapplied_bytes: 0,
             reads: Reads::default(),
             repeats: Repeats::default(),
             round: 0,
@@ -165,10 +168,14 @@ impl Node {
         (self.room_bytes() == 0).then_some(Refusal::Overloaded)
     }
 
-    /// How many more bytes may be uncommitted before this node refuses commands.
+    /// How many more bytes may be uncommitted before this node refuses commands. There is no room
+    /// while the state machine is too far behind.
     #[must_use]
     pub fn room_bytes(&self) -> usize {
         let Role::Leader(leader) = &self.role else { return 0 };
+        if leader.unapplied_bytes >= self.config.unapplied_bytes.max(1) {
+            return 0;
+        }
         let held = leader.uncommitted_bytes.max(leader.repeats.waiting_bytes);
         self.config.uncommitted_bytes.max(1).saturating_sub(held)
     }
@@ -232,11 +239,19 @@ impl Node {
         let counted = self.commit.max(leader.term_start).min(reached);
         let bytes = self.log.weight(counted, reached);
         leader.uncommitted_bytes -= bytes;
+        leader.unapplied_bytes += bytes;
         let serves = self.commit < leader.term_start;
         self.set_commit(reached);
         if serves {
             self.note(Note::Serves { term: self.term() });
         }
+    }
+
+    /// Makes room for proposals, because these entries are about to be applied.
+    pub(super) fn count_handed(&mut self, entries: &[Entry]) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        let counted = entries.iter().filter(|entry| entry.index > leader.term_start);
+        leader.unapplied_bytes -= counted.map(Entry::weight).sum::<usize>();
     }
 
     /// Takes the tickets of the entries up to `index`, which are about to be applied.

@@ -286,8 +286,19 @@ impl Node {
         self.applying.handed = last;
         self.applying.bytes += bytes;
         self.compaction.bytes += bytes;
+        self.count_handed(&entries);
         self.applying.outstanding.push_back((last, bytes));
         Some(Apply { entries, waiting: self.take_waiting(last) })
+    }
+
+    /// Keeps the entries that wait for the state machine from filling the memory. A follower must
+    /// not refuse them instead, because the others may need it for a quorum.
+    pub(crate) fn unload_backlog(&mut self) {
+        let ready = self.commit.min(self.log.durable());
+        let most = self.config.memory_bytes.saturating_add(self.config.unapplied_bytes);
+        if self.applying.handed < ready && self.log.bytes() > most {
+            self.log.unload(ready, most);
+        }
     }
 
     /// Records the applied index. This makes room for more entries and frees applied ones.

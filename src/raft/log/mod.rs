@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Entries up to `base` are applied, and are read again only for a follower that lacks them.
-//! Unloaded entries exist only after a start, until they are applied (`disk.rs`).
+//! Unloaded entries exist after a start, and while the state machine is far behind (`disk.rs`).
 
 pub(super) mod compaction;
 pub(super) mod disk;

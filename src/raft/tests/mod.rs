@@ -28,4 +28,5 @@ mod rest;
 mod shortcuts;
 mod slowness;
 mod solo;
+mod stuck;
 mod view;

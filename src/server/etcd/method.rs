@@ -171,7 +171,7 @@ impl Method {
             }
             Handler::Stream(_) => {
                 self.grpc_path == WATCH_PATH
-                    && (is_stuck() || inability() == Some(Inability::DiskHangs))
+                    && (is_stuck() || inability().is_some_and(Inability::is_hang))
             }
         }
     }

@@ -57,7 +57,7 @@ async fn run(api: Rc<Api>) {
             had_leader = Instant::now();
         }
         let lacks_leader = had_leader.elapsed() >= api.stream_patience();
-        let is_left_behind = lacks_leader && view.raft().inability == Some(Inability::DiskHangs);
+        let is_left_behind = lacks_leader && view.raft().inability.is_some_and(Inability::is_hang);
         let now = Conditions {
             is_stopping: view.departure.is_leaving(),
             lacks_leader,
