@@ -124,6 +124,13 @@ pub enum Fact<'a> {
     },
     /// All nodes are going to be slow for a while.
     AllSlow(crate::plan::Slowness),
+    /// State machines stop, as the plan says.
+    Frozen {
+        /// Their nodes.
+        nodes: &'a [NodeId],
+        /// The plan, with the nodes' limits.
+        plan: &'a crate::plan::Plan,
+    },
     /// Links are narrow, but nothing else is wrong.
     OnlyNarrow {
         /// The true time of the first fault.

@@ -342,6 +342,7 @@ impl Known {
             | Fact::Done { .. }
             | Fact::Recalled { .. }
             | Fact::AllSlow(_)
+            | Fact::Frozen { .. }
             | Fact::OnlyNarrow { .. }
             | Fact::PowerFailed { .. }
             | Fact::Served { .. }

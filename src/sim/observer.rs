@@ -357,7 +357,7 @@ impl Observer {
             | Note::NeedsSnapshot { .. }
             | Note::Members { .. }
             | Note::Transfers { cause: TransferCause::Asked, .. } => {}
-            Note::Transfers { cause: TransferCause::Trouble, .. } => {
+            Note::Transfers { cause: TransferCause::Trouble | TransferCause::Stuck, .. } => {
                 self.sometimes(Sometimes::SteppedAside);
             }
             Note::Transfers { .. } => self.sometimes(Sometimes::PriorityTransfer),
@@ -420,6 +420,7 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::Clock { node, rate, jumped_us } => join(26, node.0, rate ^ (jumped_us << 24)),
         Fact::Ordered { node, ticket, .. } => join(18, node.0, ticket.0),
         Fact::Recalled { node, ticket } => join(60, node.0, ticket.0),
+        Fact::Frozen { nodes, .. } => join(61, 2, nodes.len() as u64),
         Fact::AllSlow(slowness) => join(61, 1, slowness.until_ms),
         Fact::OnlyNarrow { until } => join(61, 0, *until),
         Fact::PowerFailed { node } => join(70, node.0, 0),

@@ -105,6 +105,7 @@ fn subject(fact: &Fact<'_>) -> String {
         Fact::TooNew { .. }
         | Fact::Kept { .. }
         | Fact::AllSlow(_)
+        | Fact::Frozen { .. }
         | Fact::OnlyNarrow { .. }
         | Fact::StoreRecreated
         | Fact::StoreRestored { .. } => String::new(),
@@ -158,6 +159,7 @@ fn fact_words(fact: &Fact<'_>) -> String {
             format!("is asked to {what}, ticket {}", number(ticket.0))
         }
         Fact::Recalled { ticket, .. } => format!("answers repeated write {}", number(ticket.0)),
+        Fact::Frozen { nodes, .. } => format!("the state machines of {nodes:?} stop"),
         Fact::AllSlow(slowness) => format!("all nodes will be slow: {slowness:?}"),
         Fact::OnlyNarrow { until } => format!("links are narrow, without faults until {until} µs"),
         Fact::Done { ticket, .. } => format!("completes operator request {}", number(ticket.0)),

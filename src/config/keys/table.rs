@@ -135,7 +135,7 @@ pub const KEYS: &[Key] = &[
     key(
         "raft.uncommitted_bytes",
         int(16 * MIB, 64 * KIB, GIB, "bytes"),
-        "How many bytes of entries may wait to be stored by a quorum. Further writes are refused as `overloaded`, and are not executed.",
+        "How many bytes of entries may wait to be stored by a quorum, and how many may wait to be applied. Further writes are refused as `overloaded`, and are not executed.",
     ),
     key(
         "raft.apply_bytes",

@@ -1,16 +1,43 @@
 //! I38: a leadership transfer that no operator asked for goes to a node that has a higher rank and
 //! is able to lead.
 //!
-//! Ranks rise with each such transfer, so leadership cannot go back and forth.
+//! Ranks rise with each such transfer, so leadership cannot go back and forth. A leader that has
+//! applied nothing for three seconds may hand over to any rank.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use quorate_protocol::types::{Moment, NodeId, Term, Ticket};
+use quorate_protocol::types::{Index, Moment, NodeId, Term, Ticket};
 use quorate_raft::{Message, PriorityStep, Rank, RoleKind, Status, Trouble};
 
 use super::Invariant;
 use crate::facts::Fact;
 use crate::known::{Known, is_quorum};
+
+/// How long a state machine must have applied nothing to count as stuck.
+const STUCK: Duration = Duration::from_secs(3);
+
+/// When a node last applied an entry, by its own clock.
+#[derive(Debug, Default)]
+struct Applying {
+    applied: Index,
+    /// The last drain that showed another applied index.
+    since: Moment,
+    drained: Moment,
+    /// Whether the node is stuck, or was when its present transfer began.
+    is_stuck: bool,
+}
+
+impl Applying {
+    fn follow(&mut self, now: Moment, node: &Status) {
+        if std::mem::replace(&mut self.applied, node.applied) != node.applied {
+            self.since = self.drained;
+        }
+        self.drained = now;
+        self.is_stuck &= node.transfers_to.is_some();
+        self.is_stuck |= node.applied < node.commit && now.since(self.since) >= STUCK;
+    }
+}
 
 /// What was sent by and to one follower in one term.
 #[derive(Debug, Default)]
@@ -32,6 +59,7 @@ pub(super) struct Priorities {
     began: BTreeMap<Term, Moment>,
     /// The worst trouble of each term's leader since its last drain without a transfer.
     troubles: BTreeMap<Term, Trouble>,
+    applying: BTreeMap<NodeId, Applying>,
 }
 
 impl Priorities {
@@ -53,13 +81,14 @@ impl Priorities {
         *worst = leader.transfers_to.map_or(Trouble::None, |_| *worst).max(leader.trouble);
         let Some(to) = leader.transfers_to.filter(|_| !is_asked) else { return Ok(()) };
         let bidder = self.bidders.entry((to, leader.term)).or_default();
+        let is_stuck = self.applying.get(&leader.id).is_some_and(|it| it.is_stuck);
         let fault = if bidder.rank.is_none() || !leader.membership.votes(to) {
             "is not a fit voter"
-        } else if bidder.rank <= Some(worst.rank(leader.priority)) {
+        } else if !is_stuck && bidder.rank <= Some(worst.rank(leader.priority)) {
             "has no higher rank"
         } else if !is_quorum(&leader.membership, |id| id == to || bidder.echoed_by.contains(&id)) {
             "has not reached a majority"
-        } else if now.since(began) < leader.election_timeout * 3 {
+        } else if !is_stuck && now.since(began) < leader.election_timeout * 3 {
             "has not waited"
         } else {
             return Ok(());
@@ -76,10 +105,13 @@ impl Invariant for Priorities {
     fn claim(&self) -> &'static str {
         "a leader hands over unasked only after a wait, to a fit voter with less trouble, or with \
          as much and a higher priority, that has reached a majority; the wait is short if the \
-         leader refuses writes"
+         leader refuses writes; a stuck leader ignores waits and ranks"
     }
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+        if let Fact::Drained { node, now, status } = *fact {
+            self.applying.entry(node).or_default().follow(now, status);
+        }
         match *fact {
             Fact::Ordered { node, ticket, changes: false } => {
                 self.orders.insert((node, ticket));

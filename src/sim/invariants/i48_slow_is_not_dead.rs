@@ -68,7 +68,7 @@ impl Invariant for SlowIsNotDead {
     }
 }
 
-fn is_write(payload: &Payload) -> bool {
+pub(super) fn is_write(payload: &Payload) -> bool {
     let Payload::Command(command) = payload else { return false };
     matches!(Command::decode(command), Ok(Command::Write { .. }))
 }

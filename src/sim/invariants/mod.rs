@@ -54,6 +54,7 @@ mod i45_no_revision_twice;
 mod i46_quota;
 mod i47_retention;
 mod i48_slow_is_not_dead;
+mod i49_leading_needs_applying;
 mod renewals;
 mod rounds;
 #[cfg(test)]
@@ -240,5 +241,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i46_quota::Quota::default()),
         Box::new(i47_retention::Retention::default()),
         Box::new(i48_slow_is_not_dead::SlowIsNotDead::default()),
+        Box::new(i49_leading_needs_applying::LeadingNeedsApplying::default()),
     ]
 }

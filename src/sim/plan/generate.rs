@@ -55,6 +55,7 @@ impl Plan {
             idle_ms: 0,
             storage: None,
             slowness: None,
+            freeze: None,
         };
         plan.faults.extend(orders);
         plan.keep_little(&mut Chance::stream(seed, "memory", 0, 0));

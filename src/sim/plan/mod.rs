@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 mod faults;
+mod freeze;
 mod generate;
 mod members;
 mod slowness;
@@ -13,6 +14,7 @@ mod text;
 mod themes;
 
 pub use faults::{Fault, Point, Power, Shape, Target, Timed};
+pub use freeze::{Freeze, Frozen};
 pub use generate::Wish;
 pub use members::{Members, Order};
 pub use slowness::Slowness;
@@ -70,6 +72,9 @@ pub struct Plan {
     /// A period in which all nodes are slow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slowness: Option<Slowness>,
+    /// A period in which state machines apply nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub freeze: Option<Freeze>,
     /// The faults, in time order.
     pub faults: Vec<Timed>,
 }

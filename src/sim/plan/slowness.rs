@@ -76,7 +76,7 @@ impl Plan {
         self.nothing_else_is_slow();
     }
 
-    fn nothing_else_is_slow(&mut self) {
+    pub(super) fn nothing_else_is_slow(&mut self) {
         self.knobs = Knobs {
             heartbeat_ms: 100,
             election_timeout_ms: 500,

@@ -55,6 +55,7 @@ impl Plan {
         if !chance.percent(SHARE_PERCENT)
             || RECORDED.contains(&self.seed)
             || self.slowness.is_some()
+            || self.freeze.is_some()
         {
             return;
         }

@@ -52,7 +52,9 @@ impl Plan {
         let numbers = numbers.map(|(key, number)| (*key, inline(number)));
         let storage = self.storage.map(|storage| ("storage", inline(&storage)));
         let slowness = self.slowness.map(|slowness| ("slowness", inline(&slowness)));
-        let optional = upgrade.into_iter().chain(numbers).chain(storage).chain(slowness);
+        let freeze = self.freeze.map(|freeze| ("freeze", inline(&freeze)));
+        let optional =
+            upgrade.into_iter().chain(numbers).chain(storage).chain(slowness).chain(freeze);
         for (key, value) in lines.into_iter().chain(optional) {
             writeln!(text, "{key} = {value}").expect("writes into memory cannot fail");
         }

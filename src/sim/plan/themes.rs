@@ -20,6 +20,8 @@ pub enum Theme {
     Narrow,
     /// All disks, links or processors are slow at once.
     Slow,
+    /// The state machines of some or all nodes stop for a while.
+    Frozen,
 }
 
 impl Theme {
@@ -31,6 +33,7 @@ impl Theme {
             10..19 => Some(Self::Tokens),
             19..28 => Some(Self::Leaders),
             28..34 => Some(Self::Idle),
+            45..49 => Some(Self::Frozen),
             88..92 => Some(Self::Slow),
             92..100 => Some(Self::Narrow),
             _ => None,
@@ -49,6 +52,7 @@ impl Plan {
             Some(Theme::Idle) => self.idle_clients(chance),
             Some(Theme::Narrow) => self.narrow_links(chance),
             Some(Theme::Slow) => self.slow_everywhere(chance),
+            Some(Theme::Frozen) => self.frozen_states(chance),
             None if Chance::stream(self.seed, "strangers", 0, 0).percent(10) => {
                 self.workload.stranger_percent = 20;
             }

@@ -3,7 +3,7 @@
 use quorate_raft::AppendOutcome;
 
 use super::*;
-use crate::plan::Slowness;
+use crate::plan::{Freeze, Frozen, Plan, Slowness, Wish};
 
 #[test]
 fn a_narrow_link_excuses_no_resend_and_no_election_until_the_first_fault() {
@@ -64,4 +64,25 @@ fn slow_disks_excuse_no_election_and_no_long_time_without_a_write() {
     feed.drain(&leader).unwrap_err();
     feed.known.now = 60_000_000;
     feed.drain(&leader).unwrap();
+}
+
+#[test]
+fn a_frozen_leader_must_go_unless_all_are_frozen() {
+    let freeze = Freeze { of: Frozen::All, from_ms: 0, until_ms: 20_000, unapplied_bytes: 1 };
+    let mut plan = Plan::of_seed(1, Wish { nodes: Some(3), run_ms: Some(20_000) });
+    plan.freeze = Some(freeze);
+    plan.faults.clear();
+    let leader = |id, term| Status {
+        leader: Some(NodeId(id)),
+        ..status(id, RoleKind::Leader, term, [1; 4])
+    };
+    for count in [1, 3] {
+        let mut feed = Feed::of("I49");
+        feed.drain(&leader(1, 2)).unwrap();
+        feed.tell(&Fact::Frozen { nodes: &[1, 2, 3].map(NodeId)[..count], plan: &plan }).unwrap();
+        feed.drain(&Status { log_bytes: usize::MAX, ..leader(1, 2) }).unwrap_err();
+        feed.known.now = 8_000_000;
+        assert_eq!(feed.drain(&leader(1, 2)).is_ok(), count == 3);
+        assert_eq!(feed.drain(&leader(2, 3)).is_ok(), count == 1);
+    }
 }

@@ -276,6 +276,10 @@ impl Cluster {
         if !self.runs(id, epoch, || Event::Apply { node: id, epoch }) {
             return;
         }
+        if self.is_frozen(id) {
+            let later = self.now + self.plan.knobs.tick_ms * 1_000;
+            return self.queue.push(later, Event::Apply { node: id, epoch });
+        }
         let now = self.now;
         let apply_us = self.plan.knobs.apply_us;
         let machine = self.machine_mut(id);

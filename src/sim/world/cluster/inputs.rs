@@ -92,6 +92,7 @@ impl Cluster {
         } else {
             self.repeat_capacity(id);
             self.change_conditions(id);
+            self.tend_freeze(id);
             if self.step_alone(id, Input::Tick) {
                 self.schedule_drain(id);
             }

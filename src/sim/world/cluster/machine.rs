@@ -424,6 +424,7 @@ impl Machine {
             backlog_bytes: if plan.network.bytes_per_second > 0 { 1 } else { 4_096 },
             uncommitted_bytes: knobs.uncommitted_bytes,
             apply_bytes: knobs.apply_bytes,
+            unapplied_bytes: plan.freeze.map_or(16 << 20, |freeze| freeze.unapplied_bytes),
             snapshot_entries: plan.upkeep.snapshot_entries,
             snapshot_bytes: plan.upkeep.snapshot_bytes,
             trailing_entries: plan.upkeep.trailing_entries,

@@ -31,6 +31,7 @@ use process::Mailbox;
 pub(crate) mod checkpoint;
 mod driver;
 mod files;
+mod freeze;
 mod handshake;
 mod inputs;
 mod lives;
@@ -66,6 +67,8 @@ pub(crate) struct Cluster {
     pub(crate) first_applied: Option<Vec<Entry>>,
     /// Whether new calls and faults have stopped.
     pub(crate) calm: bool,
+    /// When each frozen state machine goes on. Empty until the freeze begins.
+    frozen_until: BTreeMap<NodeId, u64>,
     /// Whether clients have stopped sending and the cluster's clock has stopped advancing.
     pub(crate) silent: bool,
     /// Whether the store began with a backup, so that the observer lacks the start of its log.
@@ -95,6 +98,7 @@ impl Cluster {
             executed_at: Vec::new(),
             first_applied: None,
             calm: false,
+            frozen_until: BTreeMap::new(),
             silent: false,
             is_restored: false,
             is_full: false,
