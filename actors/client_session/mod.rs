@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use quorate_core::gateway::Way;
-use quorate_core::tunnel::SignsOfLife;
 use quorate_protocol::types::Moment;
 use quorate_protocol::wire::client::{Decoded, Failure, Malformed, OpResult, Relay, Requests};
 use tokio::sync::mpsc;
@@ -33,6 +32,7 @@ pub mod outbox;
 mod output;
 mod requests;
 pub mod socket;
+mod waiting;
 
 use greeting::Greeting;
 use output::Output;
@@ -172,6 +172,7 @@ impl ClientSessionActor {
             }
         }
         batch.send();
+        self.close_if_stuck(ctx);
         self.show_life(ctx);
         if self.frames.is_empty()
             && let Some(failure) = self.token_refusal()
@@ -180,33 +181,6 @@ impl ClientSessionActor {
         }
         self.gate.set(self.frames.is_empty() && !self.full());
         self.close_when_answered(ctx);
-    }
-
-    /// Starts the timer for signs of life if the client waits. An idle connection has no timer.
-    fn show_life(&mut self, ctx: &mut Context<Self>) {
-        let is_awaited = |session: &Self| session.unanswered > 0 || session.is_arriving;
-        if self.has_sign_timer || !is_awaited(self) {
-            return;
-        }
-        self.has_sign_timer = true;
-        ctx.run_later(SignsOfLife::CHECK_EVERY, move |session, ctx| {
-            session.has_sign_timer = false;
-            let load = session.client.tunnel().map(|_| session.gateway.tunnel_load.bytes());
-            let write_delay = session.gateway.view.raft().write_delay;
-            if is_awaited(session)
-                && session.output.signs.is_due(load, write_delay)
-                && session.relay.is_some()
-                && session.output.unsent() == 0
-            {
-                session.output.send_sign();
-            }
-            let state_hangs = session.gateway.view.raft().state_hangs();
-            if session.unanswered > 0 && session.output.signs.waits_in_vain(state_hangs) {
-                let reason = "the node does not apply entries: connect to another one";
-                return session.close(1012, reason, ctx);
-            }
-            session.show_life(ctx);
-        });
     }
 
     /// Stops handling requests, and closes the connection once the earlier ones are answered.

@@ -27,7 +27,7 @@ use crate::messages::{
 };
 use crate::runtime::slice::Slice;
 use crate::runtime::{supervisor, tasks};
-use crate::state_machine::reads::{answer, answer_probes};
+use crate::state_machine::reads::{answer, answer_keys, answer_probes};
 
 mod notices;
 
@@ -169,11 +169,7 @@ impl DispatchActor {
         let mut answers = Answers::default();
         answer_probes(view, &mut questions, &mut answers);
         self.ranges.extend(questions.extract_if(.., |question| question.key().is_none()));
-        if !questions.is_empty() {
-            let state = view.state.read();
-            state.fetch(questions.iter().filter_map(Question::key));
-            questions.into_iter().for_each(|question| answer(view, &state, question, &mut answers));
-        }
+        answer_keys(view, questions, &mut answers);
         answers.send();
         self.work_unless_scheduled(ctx);
     }

@@ -16,6 +16,7 @@ use crate::census::Activity;
 use crate::forward::Call;
 use crate::messages::reply::Reply;
 use crate::messages::{self, Dispatch, PassOn, Question, Submit};
+use crate::runtime::supervisor;
 
 /// The requests of one client that arrived together. Each is answered through its [`Reply`], also
 /// if it is refused. Nothing happens before [`Batch::send`].
@@ -115,6 +116,11 @@ impl<'a> Batch<'a> {
         let token = self.client.token();
         if self.client.way().write_route() == WriteRoute::Forwarder {
             return self.calls.push((Call::Command { token, command }, reply));
+        }
+        // The writes of a session must have no gap, so its connection is closed instead.
+        let is_ordered = place.as_ref().is_some_and(|place| place.in_session);
+        if !is_ordered && let Some(refusal) = supervisor::refusal() {
+            return reply.fail(refusal);
         }
         command.encode_by(token, &mut self.encoded);
         self.commands.push((reply, place, self.encoded.len()));

@@ -83,6 +83,15 @@ async fn answer_from_disk(view: Arc<View>, op: ReadOp, found: Found, index: Inde
     reply.send(Outcome { index, result });
 }
 
+/// Answers questions about single keys. Without any, it takes no lock.
+pub(crate) fn answer_keys(view: &Arc<View>, questions: Vec<Question>, answers: &mut Answers) {
+    if !questions.is_empty() {
+        let state = view.state.read();
+        state.fetch(questions.iter().filter_map(Question::key));
+        questions.into_iter().for_each(|question| answer(view, &state, question, answers));
+    }
+}
+
 /// Takes out and answers the questions of probes and of `status`. They must not wait for the
 /// state's lock, which a stuck thread may hold. The state must be new enough for them.
 pub(crate) fn answer_probes(view: &View, questions: &mut Vec<Question>, answers: &mut Answers) {
