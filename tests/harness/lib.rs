@@ -37,6 +37,7 @@ pub mod cluster;
 pub mod course;
 pub mod disk;
 pub mod etcd;
+pub mod freeze;
 pub mod greedy;
 pub mod grpc;
 pub mod heap;

@@ -22,6 +22,7 @@ mod panic;
 mod recovery;
 mod self_checks;
 mod service;
+mod stuck;
 mod surveys;
 mod timeline;
 mod top;

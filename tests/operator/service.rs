@@ -5,6 +5,7 @@ use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 use std::time::Instant;
 
+use quorate_harness::freeze::Freezer;
 use quorate_harness::{Cluster, PATIENCE, Running, Setup, run, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -61,6 +62,20 @@ fn the_first_of_three_nodes_finishes_its_start_and_feeds_the_watchdog_without_a_
     kill_process(Pid::from_child(&node), Signal::TERM).unwrap();
     receive_until(&socket, "STOPPING=1");
     assert_eq!(node.wait().unwrap().code(), Some(0));
+}
+
+#[test]
+#[ignore = "needs root, for ptrace"]
+fn the_watchdog_is_not_fed_while_a_thread_is_stuck() {
+    let cluster = Setup::new(quorate(), 1).prepare();
+    let (node, socket) = start_supervised(&cluster);
+    receive_until(&socket, "WATCHDOG=1");
+    let frozen = Freezer::compile().freeze(Pid::from_child(&node), "state");
+    receive_until(&socket, "STATUS=not ready: the node has a stuck thread (state)");
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    drop(frozen);
+    assert!(!receive_until(&socket, "STATUS=ready").contains("WATCHDOG"));
+    receive_until(&socket, "WATCHDOG=1");
 }
 
 #[test]
