@@ -47,6 +47,7 @@ pub mod observer;
 pub mod pulse;
 pub mod space;
 pub mod traffic;
+pub(crate) mod witness;
 
 use directory::Directory;
 use first_start::Gate;

@@ -122,7 +122,7 @@ impl Client {
         let allowed = self.permit(may_back_up).await;
         self.audit("backup forget", allowed.as_ref().copied());
         allowed.map(|()| {
-            self.gateway.view.findings.update(|found| found.archives = Archives::default())
+            self.gateway.view.findings.update(|found| found.archives = Archives::default());
         })
     }
 }

@@ -13,6 +13,7 @@ use quorate_state::kv::DEFAULT_CLOCK_INTERVAL;
 
 use crate::board::Board;
 use crate::board::levels::SavedLevels;
+use crate::board::witness::Witness;
 use crate::log_store::LogStoreActor;
 use crate::messages::reply::Answers;
 use crate::messages::{
@@ -29,11 +30,9 @@ use crate::state_machine::reads::answer_from_mark;
 mod handlers;
 mod host;
 mod peers;
-mod witness;
 
 use host::Host;
 pub(crate) use peers::{PeerFactory, Peers};
-use witness::Witness;
 
 type Input = replica::Input<Host>;
 type Effects = replica::Effects<Host>;

@@ -67,7 +67,7 @@ async fn an_incident_has_its_beginning_once_also_after_a_crash_and_a_stop() {
     }
     let etcd = Gateway::at(cluster.endpoint(1));
     etcd.ok("/lease/grant", &json!({"ID": "7", "TTL": "10"}));
-    let put = |key| json!({"request_put": {"key": b64(&format!("k{key}")), "lease": "7"}});
+    let put = |key| json!({"request_put": {"key": b64(format!("k{key}")), "lease": "7"}});
     etcd.ok("/kv/txn", &json!({"success": (0..120).map(put).collect::<Vec<_>>()}));
     let file = cluster.data_dir(1).join("events");
     wait_until("the saved expiry", || {

@@ -177,6 +177,28 @@ fn actors_below_raft_do_not_know_raft() {
 }
 
 #[test]
+fn raft_and_its_peers_get_no_view_and_touch_no_file() {
+    let places = ["actors/raft/", "actors/peer/", "actors/board/", "src/server/peers/"];
+    for (name, text) in
+        all().iter().filter(|(name, _)| places.iter().any(|it| name.starts_with(it)))
+    {
+        for word in ["::view", "Mutex", "RwLock", "std::fs"] {
+            assert!(!text.contains(word), "{name} uses {word}");
+        }
+    }
+}
+
+#[test]
+fn the_actors_keep_at_most_ten_locks() {
+    let files = all()
+        .into_iter()
+        .filter(|(name, _)| name.starts_with("actors/") && !name.contains("tests"));
+    let text: String = files.map(|(_, text)| text).collect();
+    let locks = text.matches("Mutex<").count() + text.matches("RwLock<").count();
+    assert!((1..=10).contains(&locks), "{locks} locks: publish a value, or send a message");
+}
+
+#[test]
 fn raft_actor_only_carries_out_effects() {
     let files = all().into_iter().filter(|(name, _)| name.starts_with("actors/raft/"));
     let text: String = files.map(|(_, text)| text).collect();

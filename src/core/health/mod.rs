@@ -135,14 +135,11 @@ pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health 
         reports.iter().copied().find(|it| it.node == id.0 && split::same_cluster(it, best))
     };
     let sides = Sides::of(best);
-    let judged = best.members.iter().map(|member| MemberHealth {
-        member: member.clone(),
-        votes: sides.contains(member.id),
-        condition: match condition(member.id, report_of(member.id), leader) {
-            lost @ Condition::DirectoryLost => lost,
-            _ if stuck.contains(&member.id) => Condition::Behind,
-            other => other,
-        },
+    let judged = best.members.iter().map(|member| {
+        let found = condition(member.id, report_of(member.id), leader);
+        let is_stuck = stuck.contains(&member.id) && found != Condition::DirectoryLost;
+        let condition = if is_stuck { Condition::Behind } else { found };
+        MemberHealth { member: member.clone(), votes: sides.contains(member.id), condition }
     });
     let members: Vec<MemberHealth> = judged.collect();
     let voters = members.iter().filter(|it| it.votes).count();

@@ -12,7 +12,7 @@ use quorate_protocol::wire::client::DISK_HANGS;
 use quorate_raft::{Message, Note, RoleKind, Status, StepDownReason};
 use quorate_state::kv::in_words;
 
-use crate::board::Board;
+use super::Board;
 use crate::events::sentences::sentence;
 use crate::events::{Event, EventKind, timeline};
 
