@@ -152,6 +152,12 @@ impl Fate {
         }
     }
 
+    fn await_halt(&self) {
+        while !self.has_halted() {
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+
     fn has_halted(&self) -> bool {
         self.0.has_halted.load(Ordering::Acquire)
     }
@@ -253,6 +259,10 @@ pub fn attempt<T>(work: impl FnOnce() -> T) -> Option<T> {
         return None;
     }
     let halt = |panic: Box<dyn Any + Send>| {
+        // The thread that has poisoned the lock is still unwinding, and only it knows the cause.
+        if panic.is::<quorate_sync::Poisoned>() {
+            return Fate::current().await_halt();
+        }
         let why = format!("this node stops: internal error: {}", message(&*panic));
         Fate::current().halt(Halted { code: exit::INTERNAL, why });
     };
@@ -267,4 +277,29 @@ pub fn guard<T>(work: impl FnOnce() -> T) -> T {
 fn message(panic: &(dyn Any + Send)) -> &str {
     let owned = panic.downcast_ref::<String>().map(String::as_str);
     owned.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("it panicked")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_halt_reports_the_panic_that_poisoned_a_lock_and_not_its_reader() {
+        let (report, reported) = mpsc::channel();
+        let fate = Fate::begin(move |halted| drop(report.send(halted.why)));
+        let state = quorate_sync::RwLock::ranked(quorate_sync::Rank::State, ());
+        let unwinding = catch_unwind(|| {
+            let _changing = state.write();
+            panic!("the cause")
+        });
+        thread::scope(|threads| {
+            threads.spawn(|| {
+                fate.adopt_thread();
+                assert_eq!(attempt(|| drop(state.read())), None);
+            });
+            assert_eq!(reported.recv_timeout(Duration::from_millis(200)).ok(), None);
+            attempt(|| unwinding.unwrap_or_else(|panic| resume_unwind(panic))).unwrap_or(());
+        });
+        assert!(reported.recv().unwrap().ends_with("the cause"));
+    }
 }

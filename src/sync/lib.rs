@@ -10,6 +10,6 @@ mod published;
 #[cfg(test)]
 mod tests;
 
-pub use locks::{Guard, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+pub use locks::{Guard, Mutex, MutexGuard, Poisoned, RwLock, RwLockReadGuard, RwLockWriteGuard};
 pub use order::{Rank, forbid_locks};
 pub use published::{Current, Published};

@@ -96,7 +96,11 @@ impl<T> RwLock<T> {
     }
 }
 
-/// A writer that panics leaves the value half changed, and nobody may be answered from that.
+/// The payload with which a thread unwinds from an [`RwLock`] whose writer has panicked. The value is
+/// half changed, and nobody may be answered from it.
+#[derive(Debug)]
+pub struct Poisoned;
+
 fn whole<G>(locked: sync::LockResult<G>) -> G {
-    locked.expect("no thread has failed while it changed this")
+    locked.unwrap_or_else(|_| std::panic::resume_unwind(Box::new(Poisoned)))
 }
