@@ -26,6 +26,8 @@
 //! | [`Frame`], [`PartArrived`], [`SocketClosed`], [`Written`] | socket tasks → client session |
 //! | [`Close`] | node → client session |
 //! | [`Stop`], [`HandOver`] | node → raft |
+//! | `board::observer::Message` | any thread → observer |
+//! | `board::directory::Write` | raft, handshakes → directory |
 //! | [`CountWaiting`] | node → raft, forward, tunnel |
 //! | [`Flush`] | node → log store, dispatch |
 //! | [`SendProgress`] | node → state machine |

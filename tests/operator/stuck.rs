@@ -14,8 +14,17 @@ use tokio::time::{sleep, timeout};
 use super::quorate;
 
 const SERVING: [&str; 5] = ["raft", "clock", "clients", "log", "state"];
-const UPKEEP: &[&str] =
-    &["checkpoint", "snapshot", "floor", "space", "checkup", "observer", "supervisor"];
+const UPKEEP: &[&str] = &[
+    "checkpoint",
+    "snapshot",
+    "floor",
+    "space",
+    "checkup",
+    "observer",
+    "upkeep",
+    "directory",
+    "supervisor",
+];
 const READINESS: [&str; 5] = ["/readyz", "/readyz?verbose", "/health", "/leaderz", "/voterz"];
 const LIVENESS: [&str; 2] = ["/healthz", "/livez"];
 const ONE_CLIENT_THREAD: &str = "[runtime]\nthreads = 1\n";
