@@ -13,6 +13,7 @@ pub(crate) mod state;
 mod status;
 pub mod tokens;
 
+pub use readiness::STATE_HANGS;
 use state::SharedState;
 pub use status::ClusterTime;
 use tokens::AppliedAccess;

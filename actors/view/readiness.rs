@@ -7,6 +7,9 @@ use quorate_raft::{Inability, RoleKind};
 use super::View;
 use crate::runtime::supervisor;
 
+/// Why a node is not ready whose state machine is far slower than those of other nodes.
+pub const STATE_HANGS: &str = "the node does not apply entries";
+
 impl View {
     /// Why this node is not ready; `None` when it knows a leader and has caught up.
     pub fn not_ready(&self) -> Option<String> {
@@ -28,6 +31,9 @@ impl View {
         }
         if raft.inability == Some(Inability::DiskHangs) {
             return Some("the disk does not answer".to_owned());
+        }
+        if raft.state_hangs() {
+            return Some(STATE_HANGS.to_owned());
         }
         if raft.leader.is_none() {
             return Some(format!("no leader is known ({})", raft.role.as_str()));

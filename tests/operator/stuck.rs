@@ -111,6 +111,22 @@ async fn a_follower_with_stuck_upkeep_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root, for ptrace"]
+async fn doctor_gives_no_all_clear_once_a_stuck_leader_has_been_replaced() {
+    let cluster = Cluster::start(quorate(), 3, "");
+    let (freezer, client) = (Freezer::compile(), cluster.client().await);
+    let id = cluster.leader().await;
+    // Without the supervisor's verdict, only Raft knows.
+    let _frozen = ["supervisor", "state"].map(|thread| freezer.freeze(cluster.pid(id), thread));
+    client.put("a", "1").await.unwrap();
+    let said = cluster.quorate(&["doctor"]).text();
+    assert!(
+        said.contains(&format!("n{id} does not apply")) || names(&said, "supervisor"),
+        "{said}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, for ptrace"]
 async fn probes_and_metrics_name_a_thread_that_holds_the_lock_of_the_state() {
     let (cluster, probes) = alone().await;
     let freezer = Freezer::compile();

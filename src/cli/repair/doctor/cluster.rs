@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_actors::view::STATE_HANGS;
 use quorate_core::health::{Condition, MemberHealth, Verdict, quorum};
 use quorate_protocol::client::OTHER_STORE;
 use quorate_protocol::wire::client::{MemberInfo, Status};
@@ -126,6 +127,11 @@ async fn problems(
         )
     }));
     problems.extend(survey.alarms());
+    // A state machine that loops or waits for its disk is not a stuck thread, and raises no alarm.
+    let hanging = survey.reports().filter(|it| it.not_ready.as_deref() == Some(STATE_HANGS));
+    problems.extend(hanging.map(|it| {
+        format!("n{} does not apply entries: check its disk and processor, or restart it", it.node)
+    }));
     problems.extend(different_states(survey, scrapes));
     problems.extend(of_quorum(survey));
     problems.extend(moves(common, survey).await);
