@@ -147,10 +147,15 @@ pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health 
     let up: Vec<NodeId> = up.map(|it| it.member.id).collect();
     let broken_links = broken_links(&up, report_of);
     let can_vote = |id| report_of(id).is_some_and(|it| !it.has_alarm(DIRECTORY_LOST));
+    // A stuck voter may still store entries, which is enough under a leader that is well.
+    let stores = |id| condition(id, report_of(id), leader) == Condition::Well;
+    let helps = |id| {
+        up.contains(&id) || (up.contains(&NodeId(best.node)) && stuck.contains(&id) && stores(id))
+    };
     let verdict = match leader {
         _ if split.is_some() => Verdict::Split,
         Some(_) if members.is_empty() => Verdict::Unknown,
-        Some(_) if sides.spare(|id| up.contains(&id)).is_none() => Verdict::Stalled,
+        Some(_) if sides.spare(helps).is_none() => Verdict::Stalled,
         Some(_) if up.len() == voters && broken_links.is_empty() => Verdict::Healthy,
         Some(_) => Verdict::Degraded,
         None if known_leader(best).is_some() => Verdict::Unknown,

@@ -1,7 +1,7 @@
 //! Decides whether a member can be stopped now: writes must continue, and the member must be able
 //! to start again.
 
-use super::{Condition, Health, MemberHealth, Sides, Verdict, best_informed};
+use super::{Condition, Health, MemberHealth, Sides, Verdict, best_informed, condition};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
     CANNOT_RECONNECT, CANNOT_RESTART, LOW_SPACE, Status, THREAD_STUCK,
@@ -25,10 +25,16 @@ impl Health {
         if let Some(cause) = causes.next() {
             return Some(format!("node {id} {cause}"));
         }
+        // Stuck followers must be restarted in turn, and those that store entries keep the quorum.
+        let is_remedy = self.stuck.contains(&id) && !self.stuck.contains(&NodeId(leader.node));
+        let still_stores = |voter: NodeId| {
+            let report = reports.iter().copied().find(|it| it.node == voter.0);
+            self.stuck.contains(&voter) && condition(voter, report, Some(leader)) == Condition::Well
+        };
         let mut remaining = Vec::new();
         let mut faults = Vec::new();
         for voter in self.members.iter().filter(|it| it.votes && it.member.id != id) {
-            match fault(voter, reports) {
+            match fault(voter, reports).filter(|_| !(is_remedy && still_stores(voter.member.id))) {
                 Some(fault) => faults.push(format!("node {} {fault}", voter.member.id)),
                 None => remaining.push(voter.member.id),
             }

@@ -114,3 +114,21 @@ fn stopping_is_unsafe_if_another_voter_could_not_take_over() {
     assert_eq!(safe(Status { disconnected: vec![NodeId(2)], ..follower(3) }), [false, true, true]);
     assert_eq!(safe(Status { alarms: vec![LOW_SPACE.into()], ..follower(3) }), [false, true, true]);
 }
+
+#[test]
+fn two_stuck_followers_that_store_entries_stop_no_write_and_may_be_restarted_in_turn() {
+    let stuck = |node| Status {
+        alarms: vec![THREAD_STUCK.into()],
+        not_ready: Some("stuck".into()),
+        ..follower(node)
+    };
+    let judged = |heard: &[u64]| {
+        let reports = [&leader(&voters(3), heard), &stuck(2), &stuck(3)];
+        let health = assess(&reports);
+        let may_stop = [1, 2, 3].map(|id| health.why_not_stop(NodeId(id), &reports).is_none());
+        (health.verdict, health.may_lose, may_stop)
+    };
+    assert_eq!(judged(&[2, 3]), (Verdict::Degraded, Some(0), [false, true, true]));
+    assert_eq!(judged(&[2]), (Verdict::Degraded, Some(0), [false, false, true]));
+    assert_eq!(judged(&[]), (Verdict::Stalled, Some(0), [false; 3]));
+}
