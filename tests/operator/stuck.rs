@@ -111,18 +111,14 @@ async fn a_follower_with_stuck_upkeep_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root, for ptrace"]
-async fn doctor_gives_no_all_clear_once_a_stuck_leader_has_been_replaced() {
+async fn doctor_gives_no_all_clear_if_its_request_needed_a_failover() {
     let cluster = Cluster::start(quorate(), 3, "");
-    let (freezer, client) = (Freezer::compile(), cluster.client().await);
+    let freezer = Freezer::compile();
+    wait_until("an all-clear", || cluster.quorate(&["doctor"]).code == Some(0));
     let id = cluster.leader().await;
-    // Without the supervisor's verdict, only Raft knows.
-    let _frozen = ["supervisor", "state"].map(|thread| freezer.freeze(cluster.pid(id), thread));
-    client.put("a", "1").await.unwrap();
-    let said = cluster.quorate(&["doctor"]).text();
-    assert!(
-        said.contains(&format!("n{id} does not apply")) || names(&said, "supervisor"),
-        "{said}"
-    );
+    let _frozen = freezer.freeze(cluster.pid(id), "state");
+    let (code, said) = cluster.quorate(&["doctor"]).code_and_text();
+    assert!(code != Some(0) && !said.contains("nothing is wrong"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

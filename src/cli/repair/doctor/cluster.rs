@@ -1,6 +1,6 @@
 //! `doctor` for a cluster: its health, with what to do about each fault.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_actors::view::STATE_HANGS;
 use quorate_core::health::{Condition, MemberHealth, Verdict, quorum};
@@ -26,6 +26,9 @@ const RECOVER: &str = "If a majority of the disks is lost for good, and not just
     DIRECTORY --out FILE, then quorate restore FILE";
 
 const WARNED: &str = "see the warnings above: docs/monitoring.md explains them";
+
+/// How long a node may take to become ready before that is a warning.
+const READY_WAIT: Duration = Duration::from_secs(2);
 
 const MTU: &str = "if small messages arrive and large ones do not, check the MTU";
 
@@ -59,6 +62,10 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
             warnings.push("no request was tried, because a node refuses new clients".to_owned());
         } else {
             findings.problems.extend(try_request(common, &survey).await.err());
+            // The request may have succeeded only after a failover.
+            survey = survey_when_ready(common).await?;
+            findings.problems.extend(problems(common, &survey, &scrapes).await?);
+            warnings.extend(not_ready(&survey));
         }
     }
     warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;
@@ -83,6 +90,24 @@ async fn try_request(common: &Common, survey: &Survey) -> Result<(), String> {
     })?;
     drop(session.close().await);
     Ok(())
+}
+
+/// Asks the nodes again. A busy or starting node gets a moment to become ready.
+async fn survey_when_ready(common: &Common) -> Result<Survey, Failed> {
+    let began = Instant::now();
+    loop {
+        let survey = Survey::take(common).await?;
+        if not_ready(&survey).next().is_none() || began.elapsed() >= READY_WAIT {
+            return Ok(survey);
+        }
+        tokio::time::sleep(READY_WAIT / 10).await;
+    }
+}
+
+fn not_ready(survey: &Survey) -> impl Iterator<Item = String> {
+    survey
+        .reports()
+        .filter_map(|it| Some(format!("n{} is not ready: {}", it.node, it.not_ready.as_ref()?)))
 }
 
 fn notes(survey: &Survey) -> Vec<String> {
