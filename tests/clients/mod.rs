@@ -94,7 +94,9 @@ async fn each_increment_of_each_language_is_counted_once() {
         commands.map(|command| Driver::start(command, &cluster)).collect();
     let mut ends = Vec::new();
     for driver in &mut drivers {
-        driver.does(&json!(["open", 1_000])).await.unwrap();
+        // The short deadline is for the increments. Connecting may take longer.
+        wait_for("session", PATIENCE, async || driver.does(&json!(["open", 1_000])).await.ok())
+            .await;
         ends.push(driver.begin(&json!(["increments", "sum", each, 4])));
     }
     let total = each * u64::try_from(drivers.len()).unwrap();
