@@ -16,6 +16,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use quorate_sync::{Mutex, MutexGuard};
 use tokio::net::TcpListener;
@@ -158,7 +159,12 @@ impl Net {
         self.runtime.spawn(async move {
             let listener = TcpListener::from_std(listener).expect("a listener of the runtime");
             let way = Way::new(from, to);
-            while let Ok((socket, _)) = listener.accept().await {
+            loop {
+                // A brief lack of file descriptors must not close the link for good.
+                let Ok((socket, _)) = listener.accept().await else {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                    continue;
+                };
                 let number = shared.next.fetch_add(1, Ordering::Relaxed);
                 let target = target.clone();
                 tokio::spawn(connection::carry(Arc::clone(&shared), number, way, socket, target));
