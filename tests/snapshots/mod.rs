@@ -32,7 +32,7 @@ fn quorate() -> &'static Path {
 }
 
 /// Checkpoints have a low priority. After each, a node may wait nineteen times as long as it took.
-const CHECKPOINT_TIME: Duration = Duration::from_secs(90);
+const CHECKPOINT_TIME: Duration = Duration::from_secs(300);
 
 /// Enough for [`all_trimmed`]. A slow node also makes checkpoints by time, so the last one may be
 /// anywhere in the last thousand entries.

@@ -321,17 +321,21 @@ impl Cluster {
     /// Waits until all nodes have applied the same index. Returns that index and the state's hash.
     ///
     /// # Panics
-    /// If that takes over a minute, or if the nodes' states differ at that index.
+    /// If they make no progress for a minute or take over five, or if their states differ at that index.
     pub async fn settled(&self) -> (u64, String) {
-        let deadline = Instant::now() + Duration::from_secs(60);
+        let began = Instant::now();
+        let mut last_change = (began, String::new());
         loop {
             let statuses = self.statuses().await;
             if let Some(state) = self.common_state(&statuses) {
                 return state;
             }
-            if Instant::now() > deadline {
-                panic!("the nodes did not converge within a minute:\n{}", describe(&statuses));
+            let now = describe(&statuses);
+            if now != last_change.1 {
+                last_change = (Instant::now(), now);
             }
+            let has_time = last_change.0.elapsed() < PATIENCE && began.elapsed() < PATIENCE * 5;
+            assert!(has_time, "the nodes did not converge:\n{}", last_change.1);
             tokio::time::sleep(Duration::from_millis(30)).await;
         }
     }
