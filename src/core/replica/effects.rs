@@ -119,7 +119,7 @@ impl Applied {
     /// The report after some entries, before which the cluster's clock was at `clock_ms`.
     #[must_use]
     pub fn of(state: &StateMachine, clock_ms: u64, took: Duration) -> Self {
-        let moved_clock = state.summary().clock_ms != clock_ms;
+        let moved_clock = state.clock_ms() != clock_ms;
         Self { position: state.position(), timed: state.timed(), moved_clock, took }
     }
 }

@@ -265,6 +265,12 @@ impl StateMachine {
         Timed { next_end: next_end.map(Duration::from_millis) }
     }
 
+    /// See [`Summary::clock_ms`].
+    #[must_use]
+    pub fn clock_ms(&self) -> u64 {
+        self.sessions.clock_ms()
+    }
+
     /// Returns statistics about the state, in constant time.
     #[must_use]
     pub fn summary(&self) -> Summary {

@@ -210,6 +210,7 @@ impl Builder {
         let state = StateMachine {
             used_level: 0,
             expired_keys: 0,
+            members_hash: std::sync::OnceLock::new(),
             applied,
             store,
             awaits_revision,

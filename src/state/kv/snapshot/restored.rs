@@ -71,6 +71,7 @@ impl StateMachine {
         Self {
             used_level: 0,
             expired_keys: 0,
+            members_hash: std::sync::OnceLock::new(),
             applied: self.applied,
             store: StoreId::UNKNOWN,
             awaits_revision: jump == Jump::ToClock,

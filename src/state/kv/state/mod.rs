@@ -1,6 +1,6 @@
 //! The state machine: applies the log's entries, in order.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use quorate_protocol::types::{Entry, Index, Membership, Payload, Position, StoreId, WriteId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Success};
@@ -43,6 +43,8 @@ pub struct StateMachine {
     pub(super) awaits_revision: bool,
     /// The newest membership applied.
     pub(super) membership: Option<Membership>,
+    /// Its hash, once that was needed. Computing it encodes all members.
+    pub(super) members_hash: OnceLock<u64>,
     pub(super) data: Data,
     pub(super) sessions: Sessions,
     pub(super) access: Arc<Access>,
@@ -88,6 +90,7 @@ impl StateMachine {
             store: StoreId::UNKNOWN,
             awaits_revision: false,
             membership: None,
+            members_hash: OnceLock::new(),
             data: Data::default(),
             sessions: Sessions::default(),
             access: Arc::default(),
@@ -106,6 +109,7 @@ impl StateMachine {
             store: self.store,
             awaits_revision: self.awaits_revision,
             membership: self.membership.clone(),
+            members_hash: self.members_hash.clone(),
             data: self.data.clone(),
             sessions: self.sessions.clone(),
             access: Arc::clone(&self.access),
@@ -233,6 +237,7 @@ impl StateMachine {
         self.applied = entry.position();
         if let Payload::Membership(membership) = &entry.payload {
             self.membership = Some(membership.clone());
+            self.members_hash.take();
         }
         match command? {
             Ok(command) => {
@@ -407,21 +412,21 @@ impl StateMachine {
     /// The hash of the state: equal on replicas at equal applied index.
     #[must_use]
     pub fn hash(&self) -> u64 {
-        self.mixed(self.tally())
+        let members = self.members_hash.get_or_init(|| digest::membership(self.membership()));
+        self.mixed(self.tally(), *members)
     }
 
     /// Recomputes the state hash from scratch, in linear time. The result equals
     /// [`hash`](Self::hash) unless memory is corrupt or this code has a bug.
     #[must_use]
     pub fn recompute_hash(&self) -> u64 {
-        self.mixed(self.recount())
+        self.mixed(self.recount(), digest::membership(self.membership()))
     }
 
-    fn mixed(&self, tally: Tally) -> u64 {
+    fn mixed(&self, tally: Tally, members: u64) -> u64 {
         let revision = self.data.revision();
         let clock_ms = self.sessions.clock_ms();
         let Position { term, index } = self.applied;
-        let members = digest::membership(self.membership.as_ref());
         let items = tally.hash.wrapping_add(digest::store(self.store, self.awaits_revision));
         let items = items.wrapping_add(self.access.digest());
         let items = items.wrapping_add(digest::copy(self.data.copy));
