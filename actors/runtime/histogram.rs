@@ -22,8 +22,8 @@ impl Histogram {
     #[must_use]
     pub fn doubling(first: f64) -> Self {
         let bounds = std::iter::successors(Some(first), |bound| Some(bound * 2.0)).take(BOUNDED);
-        // The encoder writes `f64::MAX` as `+Inf`.
-        let buckets = bounds.chain([f64::MAX]).map(|bound| (bound, AtomicU64::new(0))).collect();
+        let buckets =
+            bounds.chain([f64::INFINITY]).map(|bound| (bound, AtomicU64::new(0))).collect();
         Self { sum: Counter::default(), buckets }
     }
 
