@@ -131,10 +131,14 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Whether a log line has the failed leader's address, and enough words for a reason.
+    /// Whether a log line has the failed leader's address, and enough words for a reason. On a busy
+    /// machine the leader may seem distant, so that a follower relays the client and gives the reason.
     fn explains_failover(&self, log: &Came) -> bool {
         let mut lines = log.iter().filter_map(Value::as_array).flatten().filter_map(Value::as_str);
-        lines.any(|line| line.contains(&self.failed_leader) && line.split(' ').count() > 4)
+        lines.any(|line| {
+            (line.contains(&self.failed_leader) && line.split(' ').count() > 4)
+                || line.contains("the route to the leader has changed")
+        })
     }
 
     async fn does(&mut self, step: &'a Value) -> Result<(), String> {
