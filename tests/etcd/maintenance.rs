@@ -61,6 +61,10 @@ fn the_alarm_of_a_leader_that_is_short_of_space_cannot_be_cleared_and_ends_by_it
         wait_until("a transfer", || {
             node.post("/maintenance/transfer-leadership", &target).0 == 200
         });
+        // If node 2 has not dialled the leader yet, its first acknowledgement is lost. The leader
+        // then waits for an election timeout, which here is as long as a call may take.
+        let health = || node.send("GET", "/health?exclude=NOSPACE", "");
+        wait_until("a follower that serves", || matches!(health(), Ok((200, _))));
         restarted
     };
     let leader = lead_with_reserve(1 << 60);
