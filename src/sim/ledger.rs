@@ -118,9 +118,9 @@ pub struct MutantResult {
     pub mutant: String,
     /// The bug's description.
     pub sentence: String,
-    /// The seed that found the bug, unless a script or a test did.
+    /// The seed that found the bug, unless a saved plan, a script or a test did.
     pub seed: Option<u64>,
-    /// The claim, script or test that found the bug.
+    /// The claim, saved plan, script or test that found the bug.
     pub by: String,
     /// The tested commit, followed by `+` if the tree had uncommitted changes.
     pub commit: String,
@@ -133,7 +133,7 @@ pub struct Hunt {
     pub commit: String,
     /// How many bugs a seed of the simulator found.
     pub by_seeds: u64,
-    /// How many bugs only a script or a test found.
+    /// How many bugs only a saved plan, a script or a test found.
     pub by_tests: u64,
 }
 

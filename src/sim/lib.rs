@@ -45,7 +45,8 @@
 //! 2. Add the faulty code, guarded by `mutant!(Name)`, to the source file's diff. For
 //!    `src/raft/leader/mod.rs` that is `bugs/raft/leader/mod.diff`. `bin/sim/plant.rs` describes
 //!    the format.
-//! 3. Check that the bug is found, and record the result. A test fails until you have done so.
+//! 3. If a plan has shown the bug, save it in `plans/` with the first line `# finds: NAME=CLAIM`.
+//! 4. Check that the bug is found, and record the result. A test fails until you have done so.
 //!
 //! ```console
 //! $ cargo run --bin sim -- --record

@@ -37,7 +37,7 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     );
 }
 
-/// Each plan is named after the claim that it broke.
+/// Each plan is named after the claim that it broke. `sim --hunt plans` shows that it can fail.
 #[test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn every_kept_plan_holds() {

@@ -9,6 +9,7 @@
 //! sim --gateways 1000           run only the workload of etcd's API
 //! sim --record                  hunt the planted bugs that have no recorded run, and record them
 //! sim --hunt sample             check that planted bugs are still found as recorded
+//! sim --hunt plans              check that each saved plan fails with its planted bug
 //! sim --plant DIR               copy the sources to DIR and add the planted bugs
 //! ```
 //!
@@ -30,6 +31,7 @@ mod page;
 mod plant;
 mod record;
 mod replay;
+mod saved;
 mod watchdog;
 
 /// Runs the whole cluster in one deterministic process, under faults.
@@ -78,7 +80,8 @@ struct Args {
     /// Copy the project's sources into this folder and add the planted bugs
     #[arg(long, value_name = "DIR")]
     plant: Option<PathBuf>,
-    /// Check that planted bugs are still found as recorded: `sample`, `all`, or names with commas
+    /// Check that planted bugs are still found as recorded: `sample`, `plans`, `all`, or names with
+    /// commas
     #[arg(long, value_name = "BUGS", conflicts_with = "record")]
     hunt: Option<String>,
     /// Hunt planted bugs and record what finds them: `new`, `all`, or NAME[=CLAIM] with commas

@@ -2,6 +2,8 @@
 //! seeds run until a claim fails. If no seed finds the bug, the core's tests are tried.
 //!
 //! The recorded run is tried first, so a hunt takes long only where the simulator has changed.
+//!
+//! Each saved plan that names the bug must find it too. A new bug with such a plan needs no seed.
 
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,11 +14,15 @@ use quorate_sim::plan::{Plan, Wish};
 use quorate_sim::world;
 
 use crate::record::{Finder, finder_of, keep};
+use crate::saved::{self, Saved};
 use crate::watchdog::watched;
 use crate::{ledger, replay};
 
 /// The most seeds that are tried on one bug.
 const SEEDS: u64 = 4_000;
+
+/// How many other seeds are tried for a saved plan that no longer finds its bug.
+const SEEDS_OF_A_PLAN: u64 = 100;
 
 /// The packages whose tests may find a bug.
 const CORE: [&str; 4] = ["quorate-protocol", "quorate-raft", "quorate-state", "quorate-core"];
@@ -33,6 +39,9 @@ pub(crate) struct Options {
     /// Count a bug as found only if its recorded claim or test finds it
     #[arg(long, hide = true)]
     strict: bool,
+    /// Run only the saved plans of the bugs
+    #[arg(long, hide = true)]
+    only_plans: bool,
 }
 
 /// What has found a bug.
@@ -48,12 +57,17 @@ struct Hunt<'a> {
     /// Whether the bug counts as found only if `expected` finds it.
     is_strict: bool,
     recorded_seed: Option<u64>,
+    /// The saved plans that name the bug.
+    plans: Vec<&'a Saved>,
     commit: &'a str,
 }
 
 /// Hunts the chosen bugs. If `is_kept` is set, it records those that were found.
 pub(crate) fn hunt(options: &Options, is_kept: bool) -> ExitCode {
-    let records = ledger::read().mutants;
+    let Ok(plans) = saved::all().inspect_err(|error| eprintln!("sim: {error}")) else {
+        return ExitCode::FAILURE;
+    };
+    let records = if options.only_plans { vec![] } else { ledger::read().mutants };
     let hunts = options.mutants.iter().map(|wish| {
         let (name, claim) = wish.split_once('=').map_or((&**wish, None), |it| (it.0, Some(it.1)));
         let record = records.iter().find(|record| record.mutant == name);
@@ -62,6 +76,7 @@ pub(crate) fn hunt(options: &Options, is_kept: bool) -> ExitCode {
             expected: claim.map(Finder::Claim).or(record.map(|record| finder_of(&record.by))),
             is_strict: options.strict || claim.is_some(),
             recorded_seed: record.and_then(|record| record.seed),
+            plans: plans.iter().filter(|plan| plan.bug == name).collect(),
             commit: &options.commit,
         }
     });
@@ -69,7 +84,7 @@ pub(crate) fn hunt(options: &Options, is_kept: bool) -> ExitCode {
     let found = on_all_cores(&hunts);
     let is_complete = found.len() == hunts.len();
     println!("{} of {} planted bugs were found", found.len(), hunts.len());
-    if !is_complete && options.strict {
+    if !is_complete && options.strict && !options.only_plans {
         println!(
             "A check may have gone blind. If it has not, `sim --record NAME` records what finds the \
              bug now."
@@ -100,12 +115,17 @@ impl Hunt<'_> {
     /// Prints the outcome, and returns it if the bug was found.
     fn run(&self) -> Option<MutantResult> {
         let name = self.bug.name();
+        if self.plans.iter().filter(|saved| !self.check_plan(saved)).count() > 0 {
+            return None;
+        }
         let as_expected = self.expected.and_then(|finder| match finder {
             Finder::Claim(claim) => self.by_seeds(Some(claim)),
+            Finder::Plan(_) => self.by_plan(),
             Finder::Script(_) => self.by_tests(&["--test", "scripts"], Some(finder)),
             Finder::Test(test) => self.by_tests(&["--lib", test], Some(finder)),
         });
-        let by_any = || self.by_seeds(None).or_else(|| self.by_tests(&[], None));
+        let by_any =
+            || self.by_plan().or_else(|| self.by_seeds(None)).or_else(|| self.by_tests(&[], None));
         let may_change = !self.is_strict || self.expected.is_none();
         let Some(Finding { seed, by }) = as_expected.or_else(|| may_change.then(by_any)?) else {
             let by = self.expected.map_or(String::new(), |finder| format!(" by {}", finder.name()));
@@ -117,6 +137,30 @@ impl Hunt<'_> {
         Some(MutantResult { mutant, sentence, seed, by, commit: self.commit.to_owned() })
     }
 
+    /// Whether a saved plan finds the bug. If it does not, prints how to mend it.
+    fn check_plan(&self, saved: &Saved) -> bool {
+        let Saved { name, bug, claim, plan } = saved;
+        let finds = |seed: &u64| {
+            let plan = Plan { seed: *seed, ..plan.clone() };
+            let found = watched(format!("plan {name}"), || self.broken_claim(&plan, Some(claim)));
+            found.as_ref() == Some(claim)
+        };
+        if finds(&plan.seed) {
+            return true;
+        }
+        let advice = match (1..=SEEDS_OF_A_PLAN).find(finds) {
+            Some(seed) => format!("set `seed = {seed}` in it"),
+            None => "replace or delete it".to_owned(),
+        };
+        println!("{bug:<40} NOT FOUND by {claim} in plan `{name}`: {advice}");
+        false
+    }
+
+    /// The first saved plan. All of them have passed [`Self::check_plan`].
+    fn by_plan(&self) -> Option<Finding> {
+        self.plans.first().map(|saved| Finding { seed: None, by: format!("plan `{}`", saved.name) })
+    }
+
     fn by_seeds(&self, claim: Option<&str>) -> Option<Finding> {
         self.recorded_seed.into_iter().chain(1..=SEEDS).find_map(|seed| {
             watched(format!("seed {seed} with {}", self.bug.name()), || self.by_seed(seed, claim))
@@ -124,21 +168,26 @@ impl Hunt<'_> {
     }
 
     fn by_seed(&self, seed: u64, claim: Option<&str>) -> Option<Finding> {
-        let plan = Plan::of_seed(seed, Wish::default());
+        let found = self.broken_claim(&Plan::of_seed(seed, Wish::default()), claim)?;
+        Some(Finding { seed: Some(seed), by: format!("{found}: {}", replay::claim(&found)) })
+    }
+
+    /// The claim that a plan breaks with the bug, if it breaks none without the bug.
+    fn broken_claim(&self, plan: &Plan, claim: Option<&str>) -> Option<String> {
         mutant::arm(Some(self.bug));
-        let mut found = world::run(&plan, false).watch.violation?.invariant;
+        let mut found = world::run(plan, false).watch.violation?.invariant;
         // A run ends at its first violation, so another claim may have failed before the expected
         // one.
         if let Some(claim) = claim.filter(|claim| *claim != found) {
-            found = world::run_with_one_claim(&plan, claim).watch.violation?.invariant;
+            found = world::run_with_one_claim(plan, claim).watch.violation?.invariant;
         }
         // Rerun without the planted bug. Otherwise a real bug would make every hunt succeed.
         mutant::arm(None);
-        if let Some(real) = world::run(&plan, false).watch.violation {
-            println!("seed {seed} breaks {} without a planted bug", real.invariant);
+        if let Some(real) = world::run(plan, false).watch.violation {
+            println!("seed {} breaks {} without a planted bug", plan.seed, real.invariant);
             return None;
         }
-        Some(Finding { seed: Some(seed), by: format!("{found}: {}", replay::claim(&found)) })
+        Some(found)
     }
 
     /// A script or test of the core that fails with the bug, and passes without it.

@@ -38,12 +38,13 @@ const COPIED: [&str; 13] = [
 const BUGS: &str = "src/sim/bugs";
 
 /// The planted bugs by subject. Each line is `Name: a sentence`, a `#` heading, or empty.
-const NAMES: [&str; 5] = [
+const NAMES: [&str; 6] = [
     include_str!("../../bugs/names/raft.txt"),
     include_str!("../../bugs/names/disk.txt"),
     include_str!("../../bugs/names/state.txt"),
     include_str!("../../bugs/names/requests.txt"),
     include_str!("../../bugs/names/time.txt"),
+    include_str!("../../bugs/names/plans.txt"),
 ];
 
 /// The name and the description of each planted bug.

@@ -8,8 +8,8 @@ use quorate_sim::ledger::MutantResult;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::ledger::{self, Ledger};
-use crate::page;
 use crate::plant::{self, all_bugs};
+use crate::{page, saved};
 
 /// How many bugs a sample adds that depend on the commit, so that each commit tests different ones.
 const ROTATING: usize = 20;
@@ -18,6 +18,7 @@ const ROTATING: usize = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Finder<'a> {
     Claim(&'a str),
+    Plan(&'a str),
     Script(&'a str),
     Test(&'a str),
 }
@@ -25,7 +26,7 @@ pub(crate) enum Finder<'a> {
 #[cfg(feature = "mutants")]
 impl Finder<'_> {
     pub(crate) fn name(&self) -> &str {
-        let (Self::Claim(name) | Self::Script(name) | Self::Test(name)) = self;
+        let (Self::Claim(name) | Self::Plan(name) | Self::Script(name) | Self::Test(name)) = self;
         name
     }
 }
@@ -34,12 +35,15 @@ impl Finder<'_> {
 pub(crate) fn finder_of(by: &str) -> Finder<'_> {
     let named = |kind| by.strip_prefix(kind)?.strip_suffix('`');
     let claim = Finder::Claim(by.split_once(": ").map_or(by, |(id, _)| id));
-    named("script `").map(Finder::Script).or(named("test `").map(Finder::Test)).unwrap_or(claim)
+    let test = named("script `").map(Finder::Script).or(named("test `").map(Finder::Test));
+    named("plan `").map(Finder::Plan).or(test).unwrap_or(claim)
 }
 
 /// Hunts the bugs that `choice` names. If `is_kept` is set, it writes the ledger and the pages.
 pub(crate) fn hunt(choice: &str, is_kept: bool) -> ExitCode {
     let commit = ledger::commit();
+    // Checking the plans must not replace the recorded seeds of their bugs.
+    let is_kept = is_kept && choice != "plans";
     let hunted = chosen(choice, &ledger::read(), &commit).and_then(|bugs| {
         if bugs.is_empty() {
             println!("every planted bug has a record");
@@ -47,6 +51,7 @@ pub(crate) fn hunt(choice: &str, is_kept: bool) -> ExitCode {
         }
         let mut command = command_in_copy()?;
         command.args(["--commit", &commit, "--mutants", &bugs.join(",")]);
+        command.args((choice == "plans").then_some("--only-plans"));
         command.args(is_kept.then_some("--ledger"));
         // The recorded claim of a bug can change only if the user names that bug.
         command.args((!is_kept || ["all", "sample"].contains(&choice)).then_some("--strict"));
@@ -77,7 +82,7 @@ fn command_in_copy() -> Result<Command, String> {
     Ok(command)
 }
 
-/// The bugs for `all`, `new`, `sample`, or a list with commas of `NAME` and `NAME=CLAIM`.
+/// The bugs for `all`, `new`, `sample`, `plans`, or a list with commas of `NAME[=CLAIM]`.
 fn chosen(choice: &str, ledger: &Ledger, commit: &str) -> Result<Vec<String>, String> {
     let names = || all_bugs().map(|(name, _)| name.to_owned());
     let is_new = |name: &String| !ledger.mutants.iter().any(|record| record.mutant == *name);
@@ -95,6 +100,10 @@ fn chosen(choice: &str, ledger: &Ledger, commit: &str) -> Result<Vec<String>, St
         "all" => Ok(names().collect()),
         "new" => Ok(names().filter(is_new).collect()),
         "sample" => Ok(sample(&ledger.mutants, commit)),
+        "plans" => {
+            let plans = saved::all()?;
+            Ok(names().filter(|name| plans.iter().any(|plan| plan.bug == *name)).collect())
+        }
         list => list.split(',').map(known).collect(),
     }
 }
@@ -146,6 +155,19 @@ mod tests {
         let new = chosen("new", &ledger, "").unwrap();
         assert_eq!(new, [""; 0], "run `cargo run --bin sim -- --record`");
         assert_eq!(ledger.mutants.len(), all_bugs().count(), "a recorded bug is gone");
+    }
+
+    #[test]
+    fn each_saved_plan_names_a_bug_and_each_recorded_plan_exists() {
+        let plans = saved::all().unwrap();
+        for record in ledger::read().mutants {
+            if let Finder::Plan(name) = finder_of(&record.by) {
+                assert!(
+                    plans.iter().any(|it| it.name == name && it.bug == record.mutant),
+                    "{name}"
+                );
+            }
+        }
     }
 
     #[test]

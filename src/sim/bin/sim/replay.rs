@@ -102,7 +102,7 @@ pub(crate) fn shrunk(plan: &Plan, args: &Args) {
     let name = format!("seed_{}", plan.seed);
     println!(
         "\nTo keep it as a test, save this as src/sim/plans/{name}.toml (name it after the\n\
-         claim that it broke) and run `cargo test --test runs`:\n"
+         claim that it broke). Plant its bug, and begin the file with `# finds: NAME=CLAIM`:\n"
     );
     print!("{}", small.to_text());
 }
