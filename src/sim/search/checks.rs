@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use quorate_protocol::types::{Entry, Index, NodeId, Term};
+use quorate_protocol::types::{Entry, Index, Membership, NodeId, Payload, Term};
 use quorate_raft::{Message, RoleKind};
 
 use super::machine::{Machine, Outcome};
 use super::print::{Print, print};
+use crate::known::is_quorum;
 
 /// An entry that some node has committed.
 #[derive(Clone, Debug, Hash)]
@@ -18,6 +19,8 @@ struct Committed {
     entry: Entry,
     /// The term of the first node that committed the entry.
     by: Term,
+    /// The members of which a majority had stored the entry at its first commit.
+    members: Rc<Membership>,
 }
 
 /// The past leaders, votes and commits that later states must agree with.
@@ -130,6 +133,21 @@ fn log_matching(happened: &Happened<'_>) -> Result<(), String> {
     Ok(())
 }
 
+/// The memberships whose majority may commit an entry: the one in effect at that entry, and later
+/// ones (Raft §6). Only its own majority may commit a membership.
+fn deciders<'a>(log: &'a [Entry], entry: &'a Entry) -> Vec<&'a Membership> {
+    let membership = |entry: &'a Entry| match &entry.payload {
+        Payload::Membership(membership) => Some(membership),
+        _ => None,
+    };
+    if let Some(own) = membership(entry) {
+        return vec![own];
+    }
+    let (earlier, later) = log.split_at(log.partition_point(|it| it.index < entry.index));
+    let current = earlier.iter().rev().find_map(membership);
+    current.into_iter().chain(later.iter().filter_map(membership)).collect()
+}
+
 impl History {
     /// An empty history.
     pub(super) fn new() -> Self {
@@ -203,13 +221,18 @@ impl History {
         let Machine { id, term, log, .. } = happened.after;
         let news = (happened.before.commit, happened.after.commit);
         for entry in log.iter().filter(|entry| news.0 < entry.index && entry.index <= news.1) {
-            let holders = happened.machines.iter().filter(|machine| machine.disk.holds(entry));
+            let holds = |id| happened.machines.iter().any(|it| it.id == id && it.disk.holds(entry));
+            let deciders = match self.committed.get(&entry.index) {
+                Some(committed) => vec![&*committed.members],
+                None => deciders(log, entry),
+            };
             let position = entry.position();
-            if holders.count() * 2 <= happened.machines.len() {
+            let Some(members) = deciders.into_iter().find(|it| is_quorum(it, holds)).cloned()
+            else {
                 return Err(format!(
                     "durability: n{id} commits {position}, on no majority of disks"
                 ));
-            }
+            };
             let newer =
                 |machine: &&Rc<Machine>| machine.role == RoleKind::Leader && machine.term > *term;
             let lacks = |machine: &&Rc<Machine>| !machine.log.contains(entry);
@@ -220,7 +243,7 @@ impl History {
                     leader.id, leader.term
                 ));
             }
-            let fresh = || Committed { entry: entry.clone(), by: *term };
+            let fresh = || Committed { entry: entry.clone(), by: *term, members: Rc::new(members) };
             let committed = self.committed.entry(entry.index).or_insert_with(fresh);
             if committed.entry != *entry {
                 return Err(format!(

@@ -18,7 +18,8 @@ use super::{Bounds, Explored, Start, Violation};
 /// print it.
 ///
 /// # Panics
-/// If there are not 1 to 7 nodes, or the number of states exceeds 32 bits.
+/// If there are not 1 to 7 nodes, the first leader's election breaks a rule, or the number of
+/// states exceeds 32 bits.
 #[must_use]
 pub fn explore(start: &Start, bounds: &Bounds) -> Explored {
     let mut search = Search::new(start, *bounds);
@@ -54,7 +55,8 @@ struct Search {
 
 impl Search {
     fn new(start: &Start, bounds: Bounds) -> Self {
-        let touched = if bounds.reduced && start.is_symmetric() { 0 } else { u8::MAX };
+        let is_symmetric = start.is_symmetric() && bounds.change.is_empty();
+        let touched = if bounds.reduced && is_symmetric { 0 } else { u8::MAX };
         let mut reactions = Reactions::default();
         let machines = start.machines().into_iter().map(|machine| reactions.intern(machine));
         let first = State {
@@ -63,6 +65,7 @@ impl Search {
             history: Rc::new(History::new()),
             used: Used { touched, ..Used::default() },
         };
+        let first = if start.has_leader { elect(first, &mut reactions, bounds) } else { first };
         let firsts = first.with_victims(bounds.crashes);
         Self {
             bounds,
@@ -132,4 +135,18 @@ impl Search {
         }
         self.violation = Some(Violation { what, path });
     }
+}
+
+/// Elects the first node, and lets it announce its first commit. Every message arrives.
+fn elect(mut state: State, reactions: &mut Reactions, bounds: Bounds) -> State {
+    // With the reductions, disks sync at once.
+    let bounds = Bounds { reduced: true, ..bounds };
+    for cause in [Choice::Elapse(0), Choice::Beat(0)] {
+        let mut next = Some(cause);
+        while let Some(choice) = next {
+            state = reactions.take(&state, choice, &bounds).expect("a calm election is correct");
+            next = state.packets.first().map(|_| Choice::Deliver(0));
+        }
+    }
+    state
 }

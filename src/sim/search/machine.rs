@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use std::hash::Hash;
 use std::time::Duration;
 
-use quorate_protocol::types::{Entry, HardState, Index, Moment, NodeId, Term, Ticket};
+use quorate_protocol::types::{Change, Entry, HardState, Index, Moment, NodeId, Term, Ticket};
 use quorate_raft::{Boot, Config, Effects, Input, Message, Node, Note, Persist, RoleKind, Status};
 
 use super::packet::Packet;
@@ -72,6 +72,8 @@ pub(super) enum Event<'a> {
     Forward(u8),
     /// A client reads at a follower.
     Read,
+    /// An operator asks for the search's only change of members.
+    Change(&'a [Change]),
     /// A leader announces its new commit index in a heartbeat.
     Beat,
     /// The node's connection to a peer broke and has been restored.
@@ -89,6 +91,7 @@ impl Event<'_> {
             Event::Crash => 3,
             Event::Beat => 4,
             Event::Read => 5,
+            Event::Change(_) => 6,
             Event::Forward(number) => 0x200 | Print::from(*number),
             Event::Propose(number) => 0x100 | Print::from(*number),
             Event::Reconnect(peer) => 0x1_0000 | Print::from(peer.0),
@@ -179,6 +182,11 @@ impl Machine {
                 }
             }
             Event::Read => next.step(Input::Read(vec![Ticket(0)]), &mut outcome),
+            Event::Change(changes) => {
+                let ticket = Ticket(u64::MAX);
+                let input = Input::ChangeMembers { ticket, changes: changes.to_vec(), force: true };
+                next.step(input, &mut outcome);
+            }
             Event::Beat => next.beat(&mut outcome),
             Event::Reconnect(peer) => {
                 next.node.step(next.now, Input::Disconnected { peer: *peer });
@@ -294,11 +302,12 @@ impl Machine {
         outcome.left.retain(|(_, message)| !matches!(message, Message::Heartbeat { .. }));
     }
 
-    /// Grants a pre-vote from one other member, which makes a quorum in a cluster of three.
+    /// Grants the pre-votes of all other voters, including those that are leaving.
     fn grant_pre_vote(&mut self, outcome: &mut Outcome) {
         let term = self.term.next();
         let peers = self.node.status().membership;
-        let peers: Vec<NodeId> = peers.voters().filter(|id| *id != self.id).collect();
+        let peers: Vec<NodeId> =
+            peers.ids().filter(|id| *id != self.id && peers.votes(*id)).collect();
         for from in peers {
             let message = Message::PreVoteReply { term, granted: true };
             self.node.step(self.now, Input::Received { from, message });

@@ -1,4 +1,4 @@
-//! A bounded exhaustive search over all orders of events in a cluster of three real cores.
+//! A bounded exhaustive search over all orders of events in a small cluster of real cores.
 //!
 //! Call [`explore()`] with a [`Start`] and [`Bounds`]. It visits every reachable state, breadth
 //! first. Messages arrive in any order, late, twice or never. Disks sync late, nodes crash and lose
@@ -25,6 +25,7 @@
 //! * A crashed node restarts at once. Downtime equals a period in which nothing happens to it.
 //! * A vote request ignored because of a live leader equals one that has not arrived yet.
 //! * Pre-votes are granted at once, which only allows more elections (`machine.rs`).
+//! * A change of members is forced, which only skips the leader's checks of who is reachable.
 //! * An empty write completes at once. The messages that waited for it can still arrive late.
 //!
 //! With [`Bounds::reduced`], which makes a second term feasible:
@@ -39,7 +40,9 @@
 //!
 //! The seeded simulation covers these instead: sessions, snapshots, several inputs before one
 //! drain, several entries in a message, heartbeat replies (and thus read rounds, and resending lost
-//! appends on the same connection), and timeouts of a node with pending writes.
+//! appends on the same connection), and timeouts of a node with pending writes. A new member
+//! begins with a snapshot, so here it is a standby from the start, and the change gives it its vote.
+//! A leader that has removed itself asks nobody to campaign; its successor times out instead.
 
 mod checks;
 mod explore;
@@ -55,13 +58,16 @@ mod tests;
 
 use std::fmt;
 
+use quorate_protocol::types::Change;
+
 pub use explore::explore;
 pub use start::Start;
 
 /// How much may happen on one path.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// How many terms may follow the starting term.
+    /// How many terms may follow the starting term, or the term of the first leader if the search
+    /// starts with one.
     pub terms: u64,
     /// Commands that clients propose.
     pub proposals: u8,
@@ -75,6 +81,11 @@ pub struct Bounds {
     pub early_commits: bool,
     /// Whether one read may arrive at a follower.
     pub read: bool,
+    /// A change of members that a leader may be asked for once, at any moment. Empty for none.
+    pub change: &'static [Change],
+    /// Whether the appends of one term keep their order on each link, and so do their replies. This
+    /// leaves out most rejections, which makes a change of members feasible.
+    pub appends_in_order: bool,
     /// Whether to apply the reductions described in the module's docs.
     pub reduced: bool,
     /// The most states to visit; below 2^32. Ten million need about 2 GB.

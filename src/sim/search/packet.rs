@@ -19,6 +19,19 @@ impl Packet {
         let print = print(&(from, to, &message));
         Self { from, to, message, print }
     }
+
+    /// Whether both are appends, or both are replies to appends, of one term and link, and this one
+    /// is about a later entry.
+    pub(super) fn follows(&self, other: &Self) -> bool {
+        use Message::{AppendEntries, AppendEntriesReply};
+        let is_later = match (&self.message, &other.message) {
+            (AppendEntries { prev, .. }, AppendEntries { prev: it, .. }) => prev.index > it.index,
+            (AppendEntriesReply { prev, .. }, AppendEntriesReply { prev: it, .. }) => prev > it,
+            _ => false,
+        };
+        let stream = |packet: &Self| (packet.from, packet.to, packet.message.term());
+        is_later && stream(self) == stream(other)
+    }
 }
 
 /// Whether the search delivers this kind of message. Pre-votes are granted at once, the first

@@ -91,7 +91,7 @@ impl Reactions {
         let mut next = state.clone();
         next.pay(choice, bounds);
         let at_once = next.syncs_at_once(before.id, bounds);
-        let reaction = self.react(before, &state.event(choice), at_once)?;
+        let reaction = self.react(before, &state.event(choice, bounds), at_once)?;
         next.machines[place] = Rc::clone(&reaction.after);
         if reaction.matters {
             let happened = Happened {
@@ -124,7 +124,7 @@ impl Reactions {
     pub(super) fn words(&mut self, state: &State, choice: Choice, bounds: &Bounds) -> String {
         let place = state.place_of(choice);
         let machine = &state.machines[place];
-        let event = state.event(choice);
+        let event = state.event(choice, bounds);
         let what = match (&event, choice) {
             (Event::Receive(packet), choice) => {
                 let copy = matches!(choice, Choice::DeliverCopy(_));
@@ -137,6 +137,7 @@ impl Reactions {
             (Event::Propose(number), _) => format!(": a client proposes command {number}"),
             (Event::Forward(number), _) => format!(": a member forwards command {number}"),
             (Event::Read, _) => ": a client reads".to_owned(),
+            (Event::Change(change), _) => format!(": an operator asks for {change:?}"),
             (Event::Beat, _) => ": a heartbeat".to_owned(),
             (Event::Reconnect(peer), _) => format!(": its connection to n{peer} is back"),
         };

@@ -17,6 +17,7 @@ pub(super) struct Used {
     pub(super) proposals: u8,
     pub(super) duplicates: u8,
     pub(super) crashes: u8,
+    pub(super) changes: u8,
     /// The machines that may crash, one bit each.
     pub(super) victims: u8,
     /// The machines to which something has happened, one bit each.
@@ -31,8 +32,9 @@ pub(super) struct Used {
 impl Used {
     /// Packs all fields into one number.
     fn print(self) -> Print {
-        let Self { proposals, duplicates, crashes, victims, touched, crashed, broken } = self;
-        let parts = [proposals, duplicates, crashes, victims, touched, crashed, broken];
+        let Self { proposals, duplicates, crashes, changes, victims, touched, crashed, broken } =
+            self;
+        let parts = [proposals, duplicates, crashes, changes, victims, touched, crashed, broken];
         parts.into_iter().fold(0, |all, part| all << 8 | Print::from(part))
     }
 }
@@ -48,6 +50,7 @@ pub(super) enum Choice {
     Propose(u8),
     Forward(u8),
     Read(u8),
+    Change(u8),
     Beat(u8),
     Crash(u8),
     /// The machine sees that its connection to the crashed one is back.
@@ -92,6 +95,9 @@ impl State {
             if seen.replace(packet.print) == Some(packet.print) || !self.may_touch(packet.to) {
                 continue;
             }
+            if bounds.appends_in_order && self.packets.iter().any(|other| packet.follows(other)) {
+                continue;
+            }
             choices.push(Choice::Deliver(place));
             if self.used.duplicates < bounds.duplicates {
                 choices.push(Choice::DeliverCopy(place));
@@ -131,6 +137,9 @@ impl State {
                 let propose = if bounds.early_commits { Choice::Forward } else { Choice::Propose };
                 choices.push(propose(place));
             }
+            if !bounds.change.is_empty() && self.used.changes == 0 {
+                choices.push(Choice::Change(place));
+            }
             if bounds.heartbeats && machine.commit > machine.told {
                 choices.push(Choice::Beat(place));
             }
@@ -163,6 +172,7 @@ impl State {
             | Choice::Propose(place)
             | Choice::Forward(place)
             | Choice::Read(place)
+            | Choice::Change(place)
             | Choice::Beat(place)
             | Choice::Crash(place)
             | Choice::Reconnect(place) => usize::from(place),
@@ -174,7 +184,7 @@ impl State {
     }
 
     /// The event that a choice causes on its machine.
-    pub(super) fn event(&self, choice: Choice) -> Event<'_> {
+    pub(super) fn event(&self, choice: Choice, bounds: &Bounds) -> Event<'_> {
         match choice {
             Choice::Deliver(at) | Choice::DeliverCopy(at) => {
                 let packet = self.packet(at);
@@ -185,6 +195,7 @@ impl State {
             Choice::Propose(_) => Event::Propose(self.used.proposals + 1),
             Choice::Forward(_) => Event::Forward(self.used.proposals + 1),
             Choice::Read(_) => Event::Read,
+            Choice::Change(_) => Event::Change(bounds.change),
             Choice::Beat(_) => Event::Beat,
             Choice::Crash(_) => Event::Crash,
             Choice::Reconnect(_) => {
@@ -203,6 +214,7 @@ impl State {
             Choice::DeliverCopy(_) => self.used.duplicates += 1,
             Choice::Propose(_) | Choice::Forward(_) => self.used.proposals += 1,
             Choice::Read(_) => Rc::make_mut(&mut self.history).begin_read(),
+            Choice::Change(_) => self.used.changes += 1,
             Choice::Crash(crashed) => {
                 self.used.crashes += 1;
                 if self.used.crashes == bounds.crashes {

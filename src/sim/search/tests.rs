@@ -2,6 +2,8 @@
 
 use std::time::Instant;
 
+use quorate_protocol::types::NodeId;
+
 use super::*;
 
 /// Allows one more term and nothing else. Tests raise individual bounds.
@@ -13,12 +15,31 @@ const BOUNDS: Bounds = Bounds {
     heartbeats: false,
     early_commits: false,
     read: false,
+    change: &[],
+    appends_in_order: false,
     reduced: true,
     max_states: 4_000_000_000,
 };
 
 /// One forwarded write and one read at a follower.
 const SHORTCUTS: Bounds = Bounds { proposals: 1, early_commits: true, read: true, ..BOUNDS };
+
+const ADD: &[Change] = &[Change::Promote(NodeId(3))];
+const REMOVE_FOLLOWER: &[Change] = &[Change::Remove(NodeId(3))];
+const REMOVE_LEADER: &[Change] = &[Change::Remove(NodeId(1))];
+const DEMOTE: &[Change] = &[Change::Demote(NodeId(3))];
+/// An old and a new majority need not share a node.
+const SWAP: &[Change] = &[Change::Promote(NodeId(4)), Change::Remove(NodeId(3))];
+
+/// One forwarded write and one change of members, in the first leader's term.
+fn write_during(change: &'static [Change]) -> Bounds {
+    Bounds { terms: 0, read: false, change, appends_in_order: true, ..SHORTCUTS }
+}
+
+/// The same with a read at a follower instead of the write.
+fn read_during(change: &'static [Change]) -> Bounds {
+    Bounds { proposals: 0, read: true, ..write_during(change) }
+}
 
 /// Figure 8 of the paper at moment (c), except that S3 lacks one entry.
 fn figure_8() -> Start {
@@ -67,6 +88,29 @@ fn followers_that_count_a_majority_keep_the_rules() {
     clean(&Start::fresh(3), &SHORTCUTS);
     clean(&Start::fresh(3), &Bounds { crashes: 1, read: false, ..SHORTCUTS });
     clean(&Start::fresh(3), &Bounds { terms: 2, proposals: 0, ..SHORTCUTS });
+}
+
+#[test]
+fn followers_that_count_keep_the_rules_while_the_members_change() {
+    for (voters, change) in [(2, ADD), (3, REMOVE_FOLLOWER), (3, REMOVE_LEADER), (3, DEMOTE)] {
+        let start = Start::led(voters, 3 - voters);
+        clean(&start, &write_during(change));
+        clean(&start, &read_during(change));
+    }
+}
+
+#[test]
+#[ignore = "takes a minute"]
+fn on_demand_changes_of_members_keep_the_rules() {
+    for (voters, change) in [(2, ADD), (3, REMOVE_FOLLOWER), (3, REMOVE_LEADER)] {
+        let start = Start::led(voters, 3 - voters);
+        clean(&start, &Bounds { read: true, ..write_during(change) });
+        clean(&start, &Bounds { crashes: 1, ..write_during(change) });
+        clean(&start, &Bounds { terms: 1, ..write_during(change) });
+        clean(&start, &Bounds { terms: 1, ..read_during(change) });
+    }
+    clean(&Start::led(3, 1), &write_during(SWAP));
+    clean(&Start::led(3, 1), &read_during(SWAP));
 }
 
 #[test]
@@ -168,6 +212,21 @@ mod mutants {
         found(Mutant::OffersTheCommitIndex, &fresh, &SHORTCUTS);
         found(Mutant::LeaderReportsUnsynced, &fresh, &crash);
         found(Mutant::FollowerCountsItselfUnsynced, &fresh, &crash);
+    }
+
+    #[test]
+    fn a_commit_that_ignores_a_change_of_members_is_found() {
+        let bug = Mutant::FollowerCountsFormerVoters;
+        let violation = found(bug, &Start::led(3, 0), &write_during(DEMOTE));
+        assert!(violation.what.starts_with("durability: n3"), "{violation}");
+    }
+
+    #[test]
+    fn a_read_that_ignores_a_change_of_members_is_found() {
+        let bounds = Bounds { terms: 1, max_states: 1_000_000, ..read_during(SWAP) };
+        let violation = found(Mutant::UnsettledLeadersOffer, &Start::led(3, 1), &bounds);
+        assert!(violation.what.starts_with("stale read: n4"), "{violation}");
+        assert!(violation.path.iter().any(|step| step.contains("an operator")), "{violation}");
     }
 
     #[test]
