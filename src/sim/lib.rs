@@ -42,7 +42,7 @@
 //! # To add a planted bug
 //!
 //! 1. Add its name and a one-sentence description to a list in `bugs/names/`.
-//! 2. Add the faulty code, guarded by `mutant!(Name)`, to the source file's diff. For
+//! 2. Add the faulty code, guarded by the macro `mutant`, to the source file's diff. For
 //!    `src/raft/leader/mod.rs` that is `bugs/raft/leader/mod.diff`. `bin/sim/plant.rs` describes
 //!    the format.
 //! 3. If a plan has shown the bug, save it in `plans/` with the first line `# finds: NAME=CLAIM`.
