@@ -42,7 +42,8 @@ pub(super) const SEGMENT_BYTES: usize = 8 << 20;
 pub(super) struct Db {
     pub(super) path: PathBuf,
     pub(super) db: sled::Db,
-    /// sled's data file, opened separately for `fdatasync`.
+    /// sled's data file, opened separately for `fdatasync`. sled only logs a failure of its own
+    /// periodic sync, but Linux reports that to this descriptor too (fsync(2), EIO).
     file: File,
 }
 

@@ -111,13 +111,21 @@ static int take(_Atomic int64_t *left) {
     return 0;
 }
 
+/* Like `take`, but spares the checkpoint while a single fault is pending. sled syncs and writes that
+ * file in the background, and the node meets such a failure only at its next checkpoint. */
+static int take_for(int fd, _Atomic int64_t *left) {
+    char path[4096];
+    if (*left == 1 && path_of(fd, path) > 0 && strstr(path, "/state/db")) return 0;
+    return take(left);
+}
+
 static int before_sync(int fd) {
     if (!page || !is_ours(fd)) return 0;
     page->syncs++;
     if (page->stall || page->delay_us > 0) page->syncs_held++;
     if (page->delay_us > 0) usleep((useconds_t)page->delay_us);
     while (page->stall) usleep(1000);
-    if (!take(&page->fail_syncs)) return 0;
+    if (!take_for(fd, &page->fail_syncs)) return 0;
     page->syncs_failed++;
     errno = EIO;
     return -1;
@@ -158,7 +166,7 @@ ssize_t pread64(int fd, void *to, size_t bytes, off64_t offset) {
 /* A write needs space only beyond the blocks that the file already has. */
 static int before_write(int fd, off64_t offset, size_t bytes) {
     if (!page || (page->fail_writes <= 0 && !page->is_full) || !is_ours(fd)) return 0;
-    if (take(&page->fail_writes)) {
+    if (take_for(fd, &page->fail_writes)) {
         page->writes_failed++;
         errno = EIO;
         return -1;
