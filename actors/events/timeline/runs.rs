@@ -49,7 +49,7 @@ fn has_crashed(node: NodeId, records: &[Record]) -> bool {
     match texts.rfind(|text| **text == stop || text.contains(" has started, ")) {
         // Version 0.5.0 records no stop.
         Some(last) => *last != stop && !last.contains("version 0.5.0"),
-        // The start is no longer kept.
+        // Newer records have pushed the start out.
         None => !records.is_empty(),
     }
 }
