@@ -31,6 +31,7 @@
 //! | [`events`] | what has happened; `observer` owns it |
 //! | `directory` | writes the members' disks and levels for Raft's thread |
 //! | [`checkup`] | the node's checks of its own files |
+//! | [`scrub`] | the slow check of the state's bytes, and the files of a quarantine |
 //! | [`access`] | tokens, users and the audit log |
 //! | [`budget`] | each client's share of what can run out |
 //! | [`census`] | who uses the node, and for what |
@@ -58,6 +59,7 @@ mod observer;
 pub mod peer;
 pub mod raft;
 pub mod runtime;
+pub mod scrub;
 pub mod settings;
 pub mod snapshot;
 pub mod sockets;

@@ -52,6 +52,7 @@ impl Board {
             now,
             unix_ms: unix_ms(),
             raft: &raft,
+            comparison: &self.shared.comparison,
             lacks_bytes: self.space.lacks_bytes(log_bytes),
             inode_shortage: self.space.inode_shortage(log_bytes),
             is_full: self.shared.mark().summary.size_bytes >= self.shared.quota_bytes(),

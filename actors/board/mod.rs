@@ -14,8 +14,9 @@
 //! checks again. The mark is exact: it is published before anything is answered that depends on it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::Thread;
 use std::time::Duration;
 
 use quorate_core::capacity::Capacities;
@@ -89,6 +90,7 @@ pub struct Board {
     pub(crate) directory: Directory,
     /// Recent latencies of writes and log syncs.
     pub pulses: Pulses,
+    pub(crate) scrub_thread: OnceLock<Thread>,
     identity: Identity,
 }
 
@@ -157,6 +159,7 @@ impl Board {
             observer,
             directory,
             pulses: Pulses::default(),
+            scrub_thread: OnceLock::new(),
             identity: Identity {
                 cluster: settings.cluster.clone(),
                 cluster_id: settings.cluster_id,
@@ -245,6 +248,11 @@ impl Board {
     /// id is used until the store has a number, which it gets only once no member runs 0.1.0.
     pub fn store_or_stand_in(&self) -> StoreId {
         Some(self.store()).filter(|store| store.is_known()).unwrap_or(StoreId(self.cluster_id().0))
+    }
+
+    /// Has a new stage of the quarantine stored at once.
+    pub(crate) fn wake_scrub(&self) {
+        self.scrub_thread.get().inspect(|thread| thread.unpark());
     }
 
     /// Notes that a client has received the end of a backup of this revision.

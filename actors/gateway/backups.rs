@@ -57,7 +57,7 @@ impl Client {
     /// store, the excerpt is empty and begins at its applied index.
     pub async fn log(&self, store: StoreId, after: Index) -> Result<Excerpt, Failure> {
         let view = &self.gateway.view;
-        view.shared.require_directory()?;
+        view.shared.require_state()?;
         let time_ms = view.cluster_time().leader_ms;
         let allowed = self.check_backup_rights(false).await?;
         self.audit_now_and_then("backup follow", &allowed);

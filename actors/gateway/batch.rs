@@ -142,7 +142,7 @@ impl<'a> Batch<'a> {
         let admitted = self.client.admit(|admission| admission.read(op));
         self.count(matches!(op, ReadOp::Get(_)), || Activity::of_read(op));
         admitted?;
-        self.client.gateway.view.shared.require_directory()?;
+        self.client.gateway.view.shared.require_state()?;
         let way = self.client.way();
         let view = &self.client.gateway.view;
         Ok(view.shared.freshness(self.now(), view.first_start.is_closed(), |node| {

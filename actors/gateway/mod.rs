@@ -184,6 +184,7 @@ impl Gateway {
         if mark.is_above_floor {
             return Ok(mark.summary.revision);
         }
+        self.view.shared.require_trust()?;
         self.revision_by(ReadRoute::Here).await
     }
 
@@ -209,7 +210,7 @@ impl Gateway {
 
     /// A copy of the whole state as it is on this node. Taking it is cheap.
     pub async fn state(&self) -> Result<StateMachine, Failure> {
-        self.view.shared.require_directory()?;
+        self.view.shared.require_state()?;
         self.current_state().await
     }
 

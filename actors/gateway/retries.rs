@@ -35,6 +35,9 @@ impl Client {
         if session == 0 || !is_lack_of_space_or_level(&refusal) {
             return Outcome::failed(refusal);
         }
+        if let Err(failure) = self.gateway.view.shared.require_trust() {
+            return Outcome::failed(failure);
+        }
         let value_bytes = self.gateway.limits.value_bytes;
         let write = Command::Write { session, id, acked, value_bytes, op };
         let state = self.gateway.view.state.read();

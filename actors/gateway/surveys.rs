@@ -16,7 +16,7 @@ impl Client {
         &self,
         survey: impl FnOnce(&StateMachine, &Rights) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
-        self.gateway.view.shared.require_directory()?;
+        self.gateway.view.shared.require_state()?;
         self.catch_up().await?;
         self.take_large_read().await?;
         let thread = self.take(&self.gateway.budgets.readers, 1).await?;

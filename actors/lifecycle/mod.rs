@@ -25,6 +25,7 @@ use crate::messages::{CountWaiting, Flush, HandOver, SendProgress, Stop};
 use crate::peer::dial::Dialler;
 use crate::raft::RaftActor;
 use crate::runtime::tasks::OwnThread;
+use crate::scrub::StateFiles;
 use crate::settings::Settings;
 use crate::snapshot::SnapshotActor;
 
@@ -64,6 +65,8 @@ pub struct Start {
     pub disk: Box<dyn FreeSpace>,
     /// Examines the node's files, if it has any.
     pub inspector: Option<Box<dyn Inspector>>,
+    /// The files for the scrub and for a quarantine.
+    pub state_files: Box<dyn StateFiles>,
 }
 
 /// The actors of a running node.

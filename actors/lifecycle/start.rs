@@ -33,6 +33,7 @@ use crate::raft::{Below, PeerFactory, Peers, RaftActor};
 use crate::runtime::clock::Clock;
 use crate::runtime::pace::Pace;
 use crate::runtime::tasks::{self, OwnThread};
+use crate::scrub;
 use crate::settings::Settings;
 use crate::snapshot::{self, SnapshotActor};
 use crate::sockets::tls;
@@ -64,6 +65,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let (directory, writes) = Directory::new(start.incarnations.known());
     let board = Arc::new(Board::new(clock, &settings, status, space, observer, directory));
     fill_board(&board, start.log_store.bytes(), start.incarnations.level());
+    board.shared.comparison.resume(start.state_files.standing().unwrap_or_default());
     let view = Arc::new(View::of(Arc::clone(&board)));
     view.access.wait_for(awaited);
     let metrics = Metrics::default();
@@ -108,6 +110,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let upkeep = OwnThread::named("upkeep");
     let gateway = start_gateway(&upkeep, local, dialler.clone(), metrics);
     let checkup = start.inspector.map(|it| checkup::start(it, Arc::clone(&gateway)));
+    scrub::start(start.state_files, Arc::clone(&gateway));
     start_announcing(&upkeep, Arc::clone(&gateway));
     tasks::spawn(peer::recheck::keep_checking(dialler.clone()));
     // It holds the directory's lock, so it must end after the other threads that write there.

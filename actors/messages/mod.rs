@@ -31,6 +31,7 @@
 //! | [`CountWaiting`] | node → raft, forward, tunnel |
 //! | [`Flush`] | node → log store, dispatch |
 //! | [`SendProgress`] | node → state machine |
+//! | [`EndWatches`] | scrub → state machine |
 //! | [`Command`] | dispatch, forward → raft |
 //! | [`Introduced`] | accepted peer connection → raft |
 //! | [`Peers`], [`Trim`] | raft → log store |

@@ -105,6 +105,11 @@ pub struct Noticed(pub Vec<(u64, Notice)>);
 #[rtype(result = "()")]
 pub struct SendProgress;
 
+/// Ends all watches, because the state is wrong.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct EndWatches;
+
 /// Continue the work that did not fit in the last time slice.
 #[derive(Message)]
 #[rtype(result = "()")]

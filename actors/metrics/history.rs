@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_core::compare::WIDEST_STRIDE;
 use quorate_protocol::types::{Index, Moment};
 use quorate_raft::Status;
 
@@ -43,10 +44,7 @@ impl LogGrowth {
     }
 }
 
-/// The smallest stride above 1. Applying pauses at its multiples to record the hash.
-pub(crate) const HASH_STRIDE: u64 = 1 << 10;
-
-const STRIDES: [u64; 6] = [1, HASH_STRIDE, 1 << 14, 1 << 18, 1 << 22, 1 << 26];
+const STRIDES: [u64; 6] = [1, WIDEST_STRIDE, 1 << 14, 1 << 18, 1 << 22, 1 << 26];
 
 /// The bits of a hash that are reported. Prometheus stores floats, which hold 52 bits exactly.
 const EXACT_BITS: u64 = (1 << 52) - 1;

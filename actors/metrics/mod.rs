@@ -32,7 +32,6 @@ mod requests;
 mod scrape;
 
 use elections::Elections;
-pub(crate) use history::HASH_STRIDE;
 use recent::{Sample, Totals};
 
 pub use requests::{Requests, Timer, Timers};

@@ -1,5 +1,6 @@
 //! Measures the round trip of one connection with websocket pings, which every version answers.
-//! Nothing in Raft depends on the result. After its number, a ping carries the node's [`Capacity`].
+//! Nothing in Raft depends on the result. After its number, a ping carries the node's [`Capacity`],
+//! and then its [report on its state](quorate_core::compare).
 //! The answer repeats the ping and adds the peer's wall clock; versions before 0.5.0 add nothing.
 
 use std::collections::VecDeque;
@@ -8,7 +9,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use bytes::Bytes;
 use quorate_core::capacity::Capacity;
 use quorate_core::health::{Offset, Offsets, too_far};
-use quorate_protocol::types::NodeId;
+use quorate_protocol::types::{Index, NodeId};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::board::Board;
@@ -34,6 +35,8 @@ pub(super) struct Pings<'a> {
     sent: Option<Instant>,
     /// The wall clock when the latest ping was sent, and that ping's length.
     asked: (i64, usize),
+    /// The applied index in the latest ping.
+    reported: Index,
     samples: VecDeque<Duration>,
     offsets: Offsets,
     warned: Option<Instant>,
@@ -52,6 +55,7 @@ impl<'a> Pings<'a> {
             number: 0,
             sent: None,
             asked: (0, 0),
+            reported: Index(0),
             samples: VecDeque::new(),
             offsets: Offsets::default(),
             warned: None,
@@ -68,9 +72,10 @@ impl<'a> Pings<'a> {
             self.board.findings.update(|found| found.clocks.remove(&self.peer));
         }
         self.number += 1;
-        let payload =
-            [&self.number.to_be_bytes()[..], &self.board.shared.capacities().own().encode()]
-                .concat();
+        let shared = &self.board.shared;
+        let mut payload = self.number.to_be_bytes().to_vec();
+        payload.extend(shared.capacities().own().encode());
+        payload.extend(shared.comparison.report(&mut self.reported));
         self.asked = (unix_ms(), payload.len());
         payload.into()
     }
@@ -116,13 +121,17 @@ impl<'a> Pings<'a> {
     }
 }
 
-/// Records the capacity in a peer's ping, and returns the answer. Versions before 0.4.0 send no
+/// Records what a peer's ping carries, and returns the answer. Versions before 0.4.0 send no
 /// capacity, and accept only an exact copy.
 pub fn answer_ping(board: &Board, peer: NodeId, payload: &[u8]) -> Vec<u8> {
     let mut answer = payload.to_vec();
     if let Some(capacity) = payload.get(size_of::<u64>()..).and_then(Capacity::decode) {
         board.shared.change_capacities(|all| all.learn(peer, capacity));
         answer.extend(unix_ms().to_be_bytes());
+    }
+    let report = payload.get(size_of::<u64>() + Capacity::BYTES..).unwrap_or_default();
+    if board.shared.comparison.hear(board.clock.now(), &board.raft(), peer, report) {
+        board.wake_scrub();
     }
     answer
 }

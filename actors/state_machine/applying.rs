@@ -1,6 +1,7 @@
 //! Changes the state so that its readers never wait long, and never see a state whose mark is not
 //! published yet.
 
+use quorate_core::compare::{self, WIDEST_STRIDE};
 use quorate_core::health::member_rows;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Entry, Index, Payload};
@@ -9,7 +10,6 @@ use quorate_state::kv::{Replaced, StateMachine};
 
 use super::StateMachineActor;
 use crate::messages::reply::{Answers, Outcome, Reply};
-use crate::metrics::HASH_STRIDE;
 use crate::runtime::fatal::disk_failed;
 use crate::runtime::logging::trace;
 use crate::runtime::slice::Slice;
@@ -118,22 +118,24 @@ impl StateMachineActor {
     }
 
     fn record_hash(&self, state: &StateMachine) {
-        if state.applied().0.is_multiple_of(HASH_STRIDE) {
-            self.metrics.record_hash(state.applied(), state.hash());
+        let hash = state.hash();
+        self.view.shared.comparison.record(state.applied(), hash);
+        if state.applied().0.is_multiple_of(WIDEST_STRIDE) {
+            self.metrics.record_hash(state.applied(), hash);
         }
     }
 }
 
 /// Splits entries into short parts. A part ends at each index whose hash is recorded.
 fn parts(entries: &[Entry]) -> impl Iterator<Item = &[Entry]> {
+    let stride = compare::stride(entries.len());
     let mut count = 0;
     let mut bytes = 0;
     entries.split_inclusive(move |entry| {
         count += 1;
         bytes += if let Payload::Command(command) = &entry.payload { command.len() } else { 0 };
-        let ends = count == PART_ENTRIES
-            || bytes >= PART_BYTES
-            || entry.index.0.is_multiple_of(HASH_STRIDE);
+        let ends =
+            count == PART_ENTRIES || bytes >= PART_BYTES || entry.index.0.is_multiple_of(stride);
         if ends {
             count = 0;
             bytes = 0;

@@ -67,10 +67,15 @@ impl StateMachineActor {
             return Some(message);
         }
         self.gate.watches.push((self.view.clock.now() + PATIENCE, message));
+        self.check_deadlines(ctx);
+        None
+    }
+
+    /// Starts the timer for the waiting requests, unless it is running.
+    pub(super) fn check_deadlines(&mut self, ctx: &mut Context<Self>) {
         if !self.gate.is_checking {
             self.refuse_overdue(ctx);
         }
-        None
     }
 
     /// Handles the waiting watches once the floor is reached.
@@ -90,12 +95,8 @@ impl StateMachineActor {
             return self.release_held(ctx);
         }
         let now = self.view.clock.now();
-        let failure = self
-            .view
-            .shared
-            .require_directory()
-            .err()
-            .unwrap_or_else(|| below_floor(self.view.node()));
+        let failure =
+            self.view.shared.require_state().err().unwrap_or_else(|| below_floor(self.view.node()));
         Question::refuse_all(self.reads.overdue(now), &failure);
         self.gate.watches.retain(|(deadline, message)| match &message.what {
             Attention::Asked(id, _, to) if *deadline <= now => {

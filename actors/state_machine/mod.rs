@@ -7,7 +7,7 @@ use std::sync::Arc;
 use actix::prelude::*;
 use quorate_core::floor::Source;
 use quorate_core::replica::{self, Mark, Reads};
-use quorate_state::kv::{Spill, StateMachine, Summary};
+use quorate_state::kv::{Counts, Spill, StateMachine, Summary};
 
 use crate::checkpoint::CheckpointActor;
 use crate::messages::reply::Answers;
@@ -108,6 +108,13 @@ impl StateMachineActor {
         self.view.shared.set_mark(Mark::of(state, self.gate.floor));
     }
 
+    /// Drops what was derived from the state that a snapshot has replaced. It may have been wrong.
+    fn forget_old_state(&self, new: &StateMachine) {
+        *self.view.state.counts() = Counts::default();
+        self.view.shared.comparison.note_snapshot(new.applied(), new.hash());
+        self.view.wake_scrub();
+    }
+
     /// After the state has advanced, sends these answers, then the waiting reads and watch events.
     fn publish(&mut self, answers: Answers, ctx: &mut Context<Self>) {
         let ready = self.reads.ready(&self.view.shared, self.view.clock.now());
@@ -184,7 +191,7 @@ impl Handler<Replace> for StateMachineActor {
     fn handle(&mut self, Replace { mut state, rest }: Replace, ctx: &mut Self::Context) {
         let old = self.view.shared.mark().summary.applied;
         let position = state.position();
-        assert!(position.index > old, "a snapshot at {position} would move {old} back");
+        assert!(position.index >= old, "a snapshot at {position} would move {old} back");
         self.expired_keys = state.expired_keys();
         self.watchers.replaced(&mut state);
         self.gate.record(position, Source::Snapshot);
@@ -192,6 +199,7 @@ impl Handler<Replace> for StateMachineActor {
         // Freeing the old state on this thread would hold up the writes.
         let new = state.point_in_time();
         let old = self.change(|shared| std::mem::replace(shared, state));
+        self.forget_old_state(&new);
         self.checkpoint.do_send(Discard { old, new, reader: ctx.address().recipient() });
         self.above.installed.iter().for_each(|to| to.do_send(installed.clone()));
         self.publish(Answers::default(), ctx);

@@ -13,8 +13,8 @@ use quorate_state::watch::{Notice, Notices, Publisher, StreamOp};
 use super::StateMachineActor;
 use crate::census::WatchCount;
 use crate::messages::{
-    Attention, CatchUp, Holdings, ListHoldings, Listener, Loaded, Noticed, Notify, SendProgress,
-    WatchEnd, Watching,
+    Attention, CatchUp, EndWatches, Holdings, ListHoldings, Listener, Loaded, Noticed, Notify,
+    SendProgress, WatchEnd, Watching,
 };
 use crate::metrics::Metrics;
 use crate::runtime::slice::Slice;
@@ -240,6 +240,15 @@ impl Handler<SendProgress> for StateMachineActor {
     fn handle(&mut self, _: SendProgress, _: &mut Self::Context) {
         let notices = self.watchers.publisher.leave(&self.view.state.read());
         self.watchers.send(notices);
+    }
+}
+
+impl Handler<EndWatches> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, _: EndWatches, ctx: &mut Self::Context) {
+        let notices = self.watchers.publisher.end_all();
+        self.watchers.send(notices);
+        self.check_deadlines(ctx);
     }
 }
 

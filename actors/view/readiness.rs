@@ -26,6 +26,9 @@ impl View {
         if self.departure.is_announced() {
             return Some("the node is stopping".to_owned());
         }
+        if self.shared.require_trust().is_err() {
+            return Some("the state is wrong".to_owned());
+        }
         if raft.lacks_state {
             return Some("the state was lost, and a snapshot has not come yet".to_owned());
         }

@@ -356,6 +356,13 @@ groups:
           summary: 'Nodes of {{ $labels.job }} have different data at the same index'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratestatesdiffer'
 
+      - alert: QuorateStateWrong
+        expr: quorate_alarm_active{alarm=~"state_wrong|state_replaced|states_differ|damage_found"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has found wrong or damaged data: run quorate doctor'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratestatewrong'
+
       # The last known value counts, because an expired certificate also stops the scrapes.
       - alert: QuorateCertificateExpiring
         expr: |

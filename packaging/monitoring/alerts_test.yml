@@ -821,6 +821,20 @@ tests:
         exp_samples:
           - {labels: '{severity="warning"}', value: 1}
 
+  - name: 'QuorateStateWrong: a node heals between two scrapes'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="state_replaced"}
+        values: 0 0 1x9
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateStateWrong",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateStateWrong",alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{severity="critical"}', value: 1}
+
   - name: 'QuorateDuplicateMember: a copy is started'
     interval: 1m
     input_series:

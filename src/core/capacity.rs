@@ -45,6 +45,9 @@ pub struct Capacity {
 }
 
 impl Capacity {
+    /// The length of the [encoded](Self::encode) form.
+    pub const BYTES: usize = 32;
+
     /// No limits.
     pub const UNLIMITED: Self = Self {
         quota_bytes: u64::MAX,
@@ -81,7 +84,7 @@ impl Capacity {
         numbers.map(u64::to_be_bytes).concat()
     }
 
-    /// Decodes the output of [`encode`](Self::encode). A later version may add to it, and version
+    /// Decodes the output of [`encode`](Self::encode). Other bytes may follow it, and version
     /// 0.4.0 leaves the last number out.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {

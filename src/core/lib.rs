@@ -7,6 +7,7 @@
 //! * [`founding`]: when a node without data may found a cluster.
 //! * [`verdict`]: whether a node may start from its data directory.
 //! * [`floor`]: keeps a restarted node from answering from an older state.
+//! * [`compare`]: how a node finds that its state differs from its peers', and what follows.
 //! * [`health`]: which members are healthy, and how many may fail.
 //! * [`wire`]: the MessagePack protocol between nodes.
 //! * [`wal`]: the write-ahead log's format and recovery, over the [`fs::Fs`] trait.
@@ -24,6 +25,7 @@
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 
 pub mod capacity;
+pub mod compare;
 pub mod floor;
 pub mod forward;
 pub mod founding;

@@ -29,6 +29,7 @@ use quorate_store::trial::WithoutRoom;
 use crate::inspector::{Files, Reread};
 use crate::open_files::{self, Share};
 use crate::settings::{cluster_id, membership, settings};
+use crate::state_files::OnDisk;
 use crate::{Error, ErrorKind, memory};
 
 /// Loads everything a node needs to start. `joins` is the id of the cluster that a new node joins.
@@ -104,6 +105,7 @@ fn load(
     settings.queues.history_times |= data.required_level() >= quorate_state::levels::V0_4;
     let values = checkpoints.values();
     values.halt_with(disk_failed);
+    let state_files = Box::new(OnDisk::of(&node.data_dir, &checkpoints));
     let checkpoints = Box::new(checkpoints.beside_other_work());
     let floor = FloorFile::open(&node.data_dir, data.incarnation());
     let floor = Arc::new(floor.map_err(|error| damaged(node, &error))?);
@@ -127,6 +129,7 @@ fn load(
         incarnations,
         disk,
         inspector,
+        state_files,
     })
 }
 

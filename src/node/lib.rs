@@ -29,6 +29,7 @@ pub mod open_files;
 pub mod process;
 #[doc(hidden)]
 pub mod settings;
+mod state_files;
 mod timeline_file;
 #[doc(hidden)]
 pub mod tls;

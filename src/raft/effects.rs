@@ -114,6 +114,8 @@ pub enum Input {
     /// Whether the state machine's thread has stopped responding. Without writes, nothing else
     /// would show that.
     StateSilent(bool),
+    /// Whether the node may use its state. An installed snapshot does not change that by itself.
+    Trust(crate::Trust),
     /// Another node reports that this index was committed in this term or an earlier one. This
     /// node can then apply it without waiting for the leader's next message.
     Committed(Position),

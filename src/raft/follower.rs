@@ -63,7 +63,7 @@ impl Node {
                 self.trim_kept_entries(now);
                 let last = self.log.last().index;
                 self.send(from, Message::HeartbeatReply { term, round, last });
-                if self.lacks_state() && self.compaction.installing.is_none() {
+                if self.asks_for_snapshot() {
                     self.send(from, Message::WantSnapshot { term });
                 }
                 self.bid(now, from);

@@ -39,7 +39,7 @@
 //! |---|---|
 //! | `config`, `effects`, `message` | the start; inputs and outputs; messages between nodes |
 //! | `follower` | the term check for all incoming messages; storing the leader's entries |
-//! | `election/` | pre-votes and votes; leadership transfer; priorities; a stuck state machine |
+//! | `election/` | pre-votes and votes; leadership transfer; priorities; a stuck or wrong state machine |
 //! | `leader/` | proposals, commits and stepping down; appends; heartbeats; each follower's progress |
 //! | `log/` | the entries in memory; writing and applying them; checkpoints, trimming, and what lagging members get |
 //! | `slowness` | telling a delay that all nodes share from the failure of one |
@@ -116,6 +116,7 @@
 //! | broken connection of the leader | not considered | the election timeout shrinks to one or two heartbeats | a killed leader is replaced in a fraction of the timeout; pre-vote guards against false alarms |
 //! | a late vote | the candidate has started the next election | it counts while the candidate only asks for pre-votes | an election ends even if syncs take longer than its timeout |
 //! | a stalled disk | not considered | a leader steps down for a voter that stores entries far faster | a delay that all disks share causes no election |
+//! | a wrong state | not considered | the node stops applying, and leads only to hand over its log | it still counts in quorums |
 //! | a stuck state machine | not considered | a leader transfers to a voter that applies entries far sooner | an entry that takes long on all nodes causes no election |
 //! | a cluster of one | waits for an election timeout | campaigns as soon as it starts | there is no other node to hear from |
 //! | the leader's append | written before replicating | written and replicated in parallel | a write waits for one sync, not two; the leader counts itself after its sync (dissertation §10.2.1) |
@@ -156,6 +157,7 @@ mod tests;
 pub use config::{Boot, Config};
 pub use effects::{Apply, Effects, Fetch, Input, Install, Persist, Refusal};
 pub use election::priority::{Bid, PriorityStep, Rank, Surroundings, Trouble};
+pub use election::trust::Trust;
 pub use leader::heartbeats::longest_lag;
 pub use leader::progress::ProgressState;
 pub use leader::repeats::Proposal;

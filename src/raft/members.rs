@@ -237,21 +237,21 @@ impl Node {
                 matches!(&self.role, Role::Leader(own) if own.term_start <= self.commit);
             let answered = self.applying.handed >= self.commit || self.state_pace.is_late(now);
             if is_settled && answered {
-                self.leave(now);
+                self.leave(now, StepDownReason::Removed);
             }
         } else if self.config.promote_learners {
             self.promote(now);
         }
     }
 
-    /// Steps down after this node's removal is committed. The best successor is asked to campaign
+    /// Steps down because this node must not lead. The best successor is asked to campaign
     /// at once, which saves an election timeout (Raft §6, third problem; dissertation §4.2.2).
-    fn leave(&mut self, now: Moment) {
+    pub(super) fn leave(&mut self, now: Moment, why: StepDownReason) {
         if let Some(to) = self.best_successor() {
             self.send(to, super::message::Message::TimeoutNow { term: self.term() });
         }
         self.beat(now);
-        self.step_down(now, StepDownReason::Removed);
+        self.step_down(now, why);
     }
 
     /// Promotes the learners that have stayed caught up for long enough (dissertation §4.2.1).

@@ -10,6 +10,7 @@ use crate::effects::{Effects, Fetch, Input, Install, Refusal};
 use crate::election::priority::Priorities;
 use crate::election::stuck::StatePace;
 use crate::election::transfer::Transfer;
+use crate::election::trust::Trust;
 use crate::leader::Leader;
 use crate::leader::appends::Congestion;
 use crate::leader::progress::{Progress, ProgressState};
@@ -52,6 +53,7 @@ pub struct Node {
     pub(super) priorities: Priorities,
     pub(super) slowness: Slowness,
     pub(super) state_pace: StatePace,
+    pub(super) trust: Trust,
     pub(super) role: Role,
     /// The votes of this term, if the node's election has timed out and it now asks for pre-votes.
     pub(super) open_ballot: Option<Votes>,
@@ -144,6 +146,7 @@ impl Node {
             priorities: Priorities::default(),
             slowness: Slowness::new(now, boot.hard_state.term, log.last().index),
             state_pace: StatePace::default(),
+            trust: Trust::Full,
             role: Role::Follower,
             open_ballot: None,
             leader: None,
@@ -209,6 +212,7 @@ impl Node {
             Input::Shortcuts(is_on) => self.takes_shortcuts = is_on,
             Input::Surroundings(current) => self.priorities.surroundings = current,
             Input::StateSilent(is_silent) => self.state_pace.is_silent = is_silent,
+            Input::Trust(trust) => self.trust = trust,
             Input::Expedite => self.expedite(),
             Input::SnapshotStarted { peer, index } => self.snapshot_started(peer, index),
             Input::SnapshotSent { peer, index } => self.snapshot_sent(peer, index),
@@ -229,6 +233,7 @@ impl Node {
         self.check_deadlines(now);
         self.track_leadership(now);
         self.check_state(now);
+        self.leave_if_wrong(now);
         self.lead(now);
         self.check_successor(now);
         self.adopt_reported_commit();

@@ -196,6 +196,8 @@ pub enum StepDownReason {
     HigherTerm,
     /// The leader is no longer a voter.
     Removed,
+    /// The leader's state is wrong.
+    WrongState,
 }
 
 impl fmt::Display for StepDownReason {
@@ -206,6 +208,7 @@ impl fmt::Display for StepDownReason {
             StepDownReason::Asked => "asked to",
             StepDownReason::HigherTerm => "saw a higher term",
             StepDownReason::Removed => "no longer a voter",
+            StepDownReason::WrongState => "own state is wrong",
         })
     }
 }

@@ -212,10 +212,11 @@ impl Node {
         matches!(&self.role, Role::Leader(leader) if leader.term_start <= self.applied_index())
     }
 
-    /// This node's term, if it [has applied the earlier terms](Self::has_applied_earlier_terms).
+    /// This node's term, if it [has applied the earlier terms](Self::has_applied_earlier_terms) and
+    /// may use its state.
     #[must_use]
     pub fn serving_term(&self) -> Option<Term> {
-        self.has_applied_earlier_terms().then(|| self.term())
+        (self.has_applied_earlier_terms() && !self.has_wrong_state()).then(|| self.term())
     }
 
     /// Whether the read lease is valid. This assumes that clock drift stays within the margin.

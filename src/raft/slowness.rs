@@ -50,7 +50,8 @@ pub enum Inability {
     NeedsSnapshot,
     /// For several seconds, the node has reached no leader and seen no election.
     CutOff,
-    /// The node's state machine has not applied entries that another node applied long ago.
+    /// The node's state machine has not applied entries that another node applied long ago, or it
+    /// was stopped because its state is wrong.
     StateHangs,
 }
 
@@ -254,6 +255,9 @@ impl Node {
     /// Why this node cannot serve now. A node that is needed for a quorum keeps its clients. A
     /// leader keeps them too: if a better node existed, it would have stepped down.
     pub(super) fn inability(&self, now: Moment) -> Option<Inability> {
+        if self.has_wrong_state() {
+            return Some(Inability::StateHangs);
+        }
         if matches!(self.role, Role::Leader(_)) {
             return None;
         }

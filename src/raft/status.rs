@@ -68,7 +68,7 @@ pub struct Status {
     pub log_bytes: usize,
     /// The lowest last index of a snapshot that this node can use.
     pub snapshot_floor: Index,
-    /// The node has lost its state, and applies nothing until it gets a snapshot.
+    /// The node's state is lost or wrong, and it applies nothing until it gets a snapshot.
     pub lacks_state: bool,
     /// The target of the leadership transfer in progress.
     pub transfers_to: Option<NodeId>,

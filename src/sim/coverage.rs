@@ -167,6 +167,10 @@ sometimes! {
     VoterDemoted,
     /// a leader that was removed stepped down
     LeaderRemovedItself,
+    /// a leader stepped down because its state was wrong
+    WrongStateStepDown,
+    /// a snapshot replaced a wrong state
+    WrongStateHealed,
     /// a node came back with a new disk
     NodeReplaced,
     /// a node that was added got everything in a snapshot

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::compare::Stage;
 use quorate_protocol::client::Outcome;
 use quorate_protocol::types::{
     Entry, HardState, Index, Membership, Moment, NodeId, Position, Term, Ticket,
@@ -124,6 +125,22 @@ pub enum Fact<'a> {
     },
     /// All nodes are going to be slow for a while.
     AllSlow(crate::plan::Slowness),
+    /// A node executes an entry wrongly, as the plan says.
+    WentWrong {
+        /// The node.
+        node: NodeId,
+    },
+    /// A node's state is wrong, or it has an alarm about states.
+    Compared {
+        /// The node.
+        node: NodeId,
+        /// What it has found.
+        stage: Stage,
+        /// Whether its state is wrong.
+        is_wrong: bool,
+        /// Whether it would answer from that state.
+        serves: bool,
+    },
     /// State machines stop, as the plan says.
     Frozen {
         /// Their nodes.

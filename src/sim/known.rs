@@ -343,6 +343,8 @@ impl Known {
             | Fact::Recalled { .. }
             | Fact::AllSlow(_)
             | Fact::Frozen { .. }
+            | Fact::WentWrong { .. }
+            | Fact::Compared { .. }
             | Fact::OnlyNarrow { .. }
             | Fact::PowerFailed { .. }
             | Fact::Served { .. }

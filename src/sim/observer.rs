@@ -338,6 +338,7 @@ impl Observer {
                     StepDownReason::Asked => Sometimes::AskedStepDown,
                     StepDownReason::HigherTerm => Sometimes::HigherTermStepDown,
                     StepDownReason::Removed => Sometimes::LeaderRemovedItself,
+                    StepDownReason::WrongState => Sometimes::WrongStateStepDown,
                 });
                 if *unknown > 0 {
                     self.sometimes(Sometimes::WritesEndedUnknown);
@@ -420,6 +421,7 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::Clock { node, rate, jumped_us } => join(26, node.0, rate ^ (jumped_us << 24)),
         Fact::Ordered { node, ticket, .. } => join(18, node.0, ticket.0),
         Fact::Recalled { node, ticket } => join(60, node.0, ticket.0),
+        Fact::WentWrong { node } | Fact::Compared { node, .. } => join(61, 3, node.0),
         Fact::Frozen { nodes, .. } => join(61, 2, nodes.len() as u64),
         Fact::AllSlow(slowness) => join(61, 1, slowness.until_ms),
         Fact::OnlyNarrow { until } => join(61, 0, *until),

@@ -78,6 +78,8 @@ fn subject(fact: &Fact<'_>) -> String {
         | Fact::Recalled { node, .. }
         | Fact::Members { node, .. }
         | Fact::Installed { node, .. }
+        | Fact::WentWrong { node }
+        | Fact::Compared { node, .. }
         | Fact::Applied { node, .. }
         | Fact::Released { node, .. }
         | Fact::Refused { node, .. }
@@ -159,6 +161,8 @@ fn fact_words(fact: &Fact<'_>) -> String {
             format!("is asked to {what}, ticket {}", number(ticket.0))
         }
         Fact::Recalled { ticket, .. } => format!("answers repeated write {}", number(ticket.0)),
+        Fact::WentWrong { .. } => "executes an entry wrongly".to_owned(),
+        Fact::Compared { stage, .. } => format!("has compared its state: {stage:?}"),
         Fact::Frozen { nodes, .. } => format!("the state machines of {nodes:?} stop"),
         Fact::AllSlow(slowness) => format!("all nodes will be slow: {slowness:?}"),
         Fact::OnlyNarrow { until } => format!("links are narrow, without faults until {until} µs"),

@@ -19,11 +19,13 @@ pub mod locks;
 pub mod logs;
 pub mod presence;
 pub mod private;
+pub mod quarantine;
 pub mod restoring;
 pub mod salvage;
 mod sled_db;
 mod sled_files;
 pub mod sled_log;
+pub mod sled_scrub;
 pub mod space;
 pub mod sync_time;
 #[cfg(test)]

@@ -20,7 +20,8 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use quorate_protocol::store::StoreError;
 
@@ -45,6 +46,8 @@ pub(super) struct Db {
     /// sled's data file, opened separately for `fdatasync`. sled only logs a failure of its own
     /// periodic sync, but Linux reports that to this descriptor too (fsync(2), EIO).
     file: File,
+    /// How much of sled's log was in that file at the last sync.
+    pub(super) written: Arc<AtomicU64>,
 }
 
 /// Why a database cannot be opened.
@@ -83,7 +86,8 @@ impl Db {
             let synced = File::open(directory).and_then(|directory| directory.sync_all());
             synced.map_err(|error| NotOpened::Store(io_error("sync", directory, &error)))?;
         }
-        Ok(Self { path: path.to_owned(), db, file })
+        let written = Arc::new(written_by(&db).into());
+        Ok(Self { path: path.to_owned(), db, file, written })
     }
 
     /// Flushes sled's buffers and then syncs its file. Both are needed to survive a power loss.
@@ -102,6 +106,7 @@ impl Db {
 
     fn flush_and_sync(&self) -> Result<(), sled::Error> {
         self.db.flush()?;
+        self.written.store(written_by(&self.db), Ordering::Release);
         #[cfg(test)]
         power::may_fail(&self.path, power::SyncStage::Flushed)?;
         self.file.sync_data()?;
@@ -149,6 +154,11 @@ impl NotOpened {
         }
         NotOpened::Damaged(format!("sled: {said}"))
     }
+}
+
+/// These fields are public but undocumented (`sled-0.34.7:src/db.rs`), so sled's version is pinned.
+fn written_by(db: &sled::Db) -> u64 {
+    db.context.pagecache.log.stable_offset().try_into().unwrap_or(0)
 }
 
 /// Whether an error is an operating system failure. A truncated or missing file is damage instead.

@@ -9,6 +9,7 @@ use std::process::Command;
 use quorate_harness::{Cluster, run, split, wait_for};
 
 mod every_file;
+mod states;
 mod stopped;
 
 use stopped::{IN_CHECKPOINT, KEYS, PATIENCE, Stopped, files, keys, stop};

@@ -20,6 +20,7 @@ const UPKEEP: &[&str] = &[
     "floor",
     "space",
     "checkup",
+    "scrub",
     "observer",
     "upkeep",
     "directory",

@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use super::findings::{Findings, SLOW_ALARM};
 use super::threads::{Loss, Stuck};
-use super::{differing_clocks, election_timeout, names, too_far};
+use super::{differing_clocks, election_timeout, names, states, too_far};
+use crate::compare::Comparison;
 use crate::space::way_out;
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_protocol::wire::client::{
-    ARCHIVE_LAGS, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER,
+    ARCHIVE_LAGS, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER, DAMAGE_FOUND,
     DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE, LOW_MEMORY, LOW_SPACE, NOT_MEMBERS,
-    QUOTA_REACHED, SLOW_DISK, Status, THREAD_STUCK, UPKEEP_STUCK, VALUES_DAMAGED,
+    QUOTA_REACHED, SLOW_DISK, STATE_REPLACED, STATE_WRONG, STATES_DIFFER, Status, THREAD_STUCK,
+    UPKEEP_STUCK, VALUES_DAMAGED,
 };
 use quorate_raft as raft;
 use quorate_state::kv::in_words;
@@ -32,6 +34,8 @@ pub struct Signs<'a> {
     pub raft: &'a raft::Status,
     /// What its checks have found.
     pub findings: &'a Findings,
+    /// How its state compares with its peers'.
+    pub comparison: &'a Comparison,
     /// Whether its disk has too few free bytes.
     pub lacks_bytes: bool,
     /// If it has too few inodes, a description of the shortage, to print after the word "has".
@@ -64,7 +68,7 @@ impl Alarm {
     }
 }
 
-const TABLE: [Alarm; 17] = [
+const TABLE: [Alarm; 21] = [
     Alarm {
         is_raised: |it| it.lacks_bytes,
         explain: low_space,
@@ -100,6 +104,9 @@ const TABLE: [Alarm; 17] = [
         disables: true,
         is_raised: |it| it.raft.lacks_state && it.findings.directory.is_none(),
         explain: |status| {
+            if status.has_alarm(STATE_WRONG) {
+                return Some(format!("n{} only votes and stores the log", status.node));
+            }
             Some(format!(
                 "n{} has lost its state and waits for a snapshot from its leader; it answers no \
                  reads until then. If no node has the state: quorate recover",
@@ -176,6 +183,10 @@ const TABLE: [Alarm; 17] = [
         cause: |it| it.stuck.as_ref().filter(|it| it.loss == Loss::Upkeep).map(Stuck::cause),
         ..Alarm::named(UPKEEP_STUCK)
     },
+    Alarm { disables: true, cause: states::wrong, ..Alarm::named(STATE_WRONG) },
+    Alarm { cause: states::replaced, ..Alarm::named(STATE_REPLACED) },
+    Alarm { cause: states::differ, ..Alarm::named(STATES_DIFFER) },
+    Alarm { cause: states::damaged, ..Alarm::named(DAMAGE_FOUND) },
 ];
 
 impl Signs<'_> {

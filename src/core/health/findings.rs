@@ -22,6 +22,8 @@ pub struct Findings {
     pub restart: Option<String>,
     /// The nodes in the configuration.
     pub listed: Vec<NodeId>,
+    /// What is wrong with the checkpoint's database.
+    pub checkpoint: Option<String>,
     /// What is wrong with the files of large values.
     pub values: Option<String>,
     /// Whether this node's snapshot would contain a lost value, which a follower of version 0.4.0
@@ -61,7 +63,8 @@ impl Findings {
     #[must_use]
     pub fn trouble(&self, now: Moment, is_low_on_space: bool) -> Trouble {
         let has_bad_files =
-            self.restart.is_some() || self.values.is_some() || self.stores_lost_value;
+            [&self.restart, &self.values, &self.checkpoint].into_iter().any(Option::is_some)
+                || self.stores_lost_value;
         match (is_low_on_space, has_bad_files || self.was_slow_within(SLOW_TROUBLE, now)) {
             (true, _) => Trouble::Severe,
             (false, true) => Trouble::Minor,

@@ -22,6 +22,7 @@ mod distance;
 mod findings;
 mod report;
 mod split;
+mod states;
 mod stopping;
 #[cfg(test)]
 mod tests;

@@ -124,6 +124,14 @@ impl<H: Host> Consensus<H> {
         self.host.observe(Observation::Published { old: &old, new: &self.shared.status() });
     }
 
+    /// Begins or ends a [quarantine](crate::compare).
+    pub(super) fn follow_trust(&mut self) {
+        let trust = self.shared.comparison.stage().trust();
+        if trust != self.node.trust() {
+            self.step(Input::Trust(trust));
+        }
+    }
+
     /// Begins or ends the seclusion.
     pub(super) fn follow_directory(&mut self, out: &mut Effects<H>) {
         if !self.shared.is_directory_lost() {

@@ -173,6 +173,7 @@ impl<H: Host> Replica<H> {
                 self.advances.applied(now, Applied { position, timed, moved_clock: true, took });
                 self.replay.restart();
                 self.report(raft::Input::Installed { position, rest });
+                self.raft.follow_trust();
             }
             Input::Raft(input) => self.report(input),
         }
@@ -202,6 +203,7 @@ impl<H: Host> Replica<H> {
     }
 
     fn tick(&mut self) {
+        self.raft.follow_trust();
         self.raft.publish_status();
         self.raft.follow_directory(&mut self.out);
         self.entries.found_store(&mut self.raft, &mut self.advances.pacemaker);
@@ -278,9 +280,9 @@ impl<H: Host> Replica<H> {
     /// Answers once a durable checkpoint covers all applied entries.
     fn checkpoint(&mut self, reply: H::Reply) {
         let status = self.raft.node.status();
-        let result = if self.raft.shared.is_directory_lost() {
+        let result = if let Err(failure) = self.raft.shared.require_state() {
             // The client must not retry, since no other node can do this.
-            Err(Failure { code: ErrorCode::Unsupported, ..refusals::lost_directory(status.id) })
+            Err(Failure { code: ErrorCode::Unsupported, ..failure })
         } else if status.applied == status.checkpoint_index {
             Ok(Success::Empty)
         } else {

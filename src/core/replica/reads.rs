@@ -40,8 +40,9 @@ impl<Q: Asked> Reads<Q> {
     /// index that must be applied first, or with 0 if any state will do.
     pub fn ask(&mut self, shared: &Shared, now: Moment, questions: Vec<(Index, Q)>) -> Vec<Q> {
         let mark = shared.mark();
-        // The status is how a node reports that its state is lost.
-        let is_lost = !mark.is_above_floor && shared.status().lacks_state;
+        // The status is how a node reports that its state is lost or wrong.
+        let is_lost = !mark.is_above_floor
+            && (shared.status().lacks_state || shared.require_trust().is_err());
         let mut ready = Vec::with_capacity(questions.len());
         for (index, question) in questions {
             // A question with an index waits for a commit that is newer than the floor.

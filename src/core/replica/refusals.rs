@@ -86,6 +86,12 @@ pub(super) fn lost_directory(own: NodeId) -> Failure {
     Failure::new(ErrorCode::NoLeader, text)
 }
 
+/// The error for a request that needs the state of a node in quarantine.
+pub(super) fn wrong_state(own: NodeId) -> Failure {
+    let text = format!("node {own} has found its state wrong: nothing was done, use another node");
+    Failure::new(ErrorCode::NoLeader, text)
+}
+
 /// The error for a request that arrives while the node is stopping.
 #[must_use]
 pub fn leaving() -> Failure {

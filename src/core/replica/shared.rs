@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::refusals;
 use crate::capacity::Capacities;
+use crate::compare::Comparison;
 use crate::floor::Floor;
 use crate::gateway::{Freshness, Upgrade};
 use crate::levels::Levels;
@@ -75,6 +76,8 @@ impl Mark {
 /// The part of a replica that all threads of its node can read.
 #[derive(Debug)]
 pub struct Shared {
+    /// How the state compares with the peers'.
+    pub comparison: Comparison,
     status: Published<Status>,
     mark: Published<Mark>,
     levels: Published<Levels>,
@@ -93,6 +96,7 @@ impl Shared {
     pub fn new(status: Status, levels: Levels, capacities: Capacities) -> Self {
         let empty = Mark::of(&StateMachine::new(), Floor::default());
         Self {
+            comparison: Comparison::default(),
             status: Published::new(status),
             mark: Published::new(Mark { is_above_floor: false, ..empty }),
             levels: Published::new(levels),
@@ -162,13 +166,17 @@ impl Shared {
 
     // ---- reads ----
 
-    /// How far the state has got.
+    /// How far the state has got. A wrong state is new enough for no question.
     pub fn mark(&self) -> Mark {
+        if self.comparison.stage().is_quarantine() {
+            return Mark { is_above_floor: false, answerable: Index(0), ..self.mark.copy() };
+        }
         self.mark.copy()
     }
 
     /// Call it before anything is answered from a new state.
     pub fn set_mark(&self, mark: Mark) {
+        self.comparison.record(mark.summary.applied, mark.summary.hash);
         let known = self.mark.get();
         // Keep the highest level seen, because a snapshot does not record which level its entries
         // needed.
@@ -211,12 +219,22 @@ impl Shared {
         mark.is_above_floor && mark.answerable > Index(0) && !self.is_directory_lost()
     }
 
-    /// Refuses a read while the data directory is lost. The read may need an old value from a file,
-    /// and that file may come back.
+    /// Refuses any use of a wrong state.
     ///
     /// # Errors
-    /// If the directory is lost.
-    pub fn require_directory(&self) -> Result<(), Failure> {
+    /// If the node is in quarantine.
+    pub fn require_trust(&self) -> Result<(), Failure> {
+        let is_wrong = self.comparison.stage().is_quarantine();
+        if is_wrong { Err(refusals::wrong_state(self.node())) } else { Ok(()) }
+    }
+
+    /// Also refuses a read while the data directory is lost. The read may need an old value from a
+    /// file, and that file may come back.
+    ///
+    /// # Errors
+    /// If the node is in quarantine, or the directory is lost.
+    pub fn require_state(&self) -> Result<(), Failure> {
+        self.require_trust()?;
         if self.is_directory_lost() { Err(refusals::lost_directory(self.node())) } else { Ok(()) }
     }
 

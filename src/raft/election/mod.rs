@@ -5,6 +5,7 @@ mod failures;
 pub(super) mod priority;
 pub(super) mod stuck;
 pub(super) mod transfer;
+pub(super) mod trust;
 
 use std::time::Duration;
 
@@ -54,7 +55,7 @@ impl Node {
     pub(super) fn may_campaign(&self, now: Moment) -> bool {
         (self.membership.votes(self.config.id) || self.removal_is_pending() || self.is_needed())
             && self.disk_waits(now) < self.config.election_timeout
-            && !self.awaits_state()
+            && (!self.awaits_state() || self.must_hand_over_log())
             && (!self.state_pace.is_stuck() || self.has_newer_log)
     }
 

@@ -161,6 +161,9 @@ impl Node {
         if let Some(transfer) = &leader.transfer {
             return Some(Refusal::Transferring(transfer.to));
         }
+        if self.has_wrong_state() {
+            return Some(Refusal::NoLeader);
+        }
         if !self.membership.votes(self.config.id) {
             // The leader's removal is appended, and it leads only to complete that change.
             return Some(self.best_successor().map_or(Refusal::NoLeader, Refusal::Transferring));

@@ -93,10 +93,10 @@ impl Compaction {
 const REST_ENDS_AT: std::ops::RangeInclusive<u64> = 300..=500;
 
 impl Node {
-    /// Whether the checkpoint that the log builds on was lost. The node can still vote and
+    /// Whether the state that the log builds on is lost or wrong. The node can still vote and
     /// acknowledge entries, but cannot apply them until it gets a snapshot.
     pub(crate) fn lacks_state(&self) -> bool {
-        self.applying.handed < self.log.base().index
+        self.applying.handed < self.log.base().index || self.has_wrong_state()
     }
 
     /// Whether the state is missing or being replaced. No entries are applied meanwhile.
@@ -258,6 +258,7 @@ impl Node {
         let comes =
             |id: NodeId| self.membership.member(id).is_none_or(|member| applied >= member.added);
         let due: Vec<NodeId> = match &self.role {
+            _ if self.has_wrong_state() => vec![],
             Role::Leader(leader) => {
                 let needing = leader.progress.iter().filter(|(_, p)| p.needs_snapshot());
                 needing.map(|(id, _)| *id).filter(|id| comes(*id)).collect()
@@ -273,7 +274,8 @@ impl Node {
     /// The lowest last index of a snapshot that this node can use. An older snapshot would move the
     /// state backwards or leave a gap before the log.
     pub(crate) fn snapshot_floor(&self) -> Index {
-        if self.lacks_state() { self.log.base().index } else { self.commit.next() }
+        let reached = self.log.base().index.max(self.applying.handed);
+        if self.lacks_state() { reached } else { self.commit.next() }
     }
 
     /// Decides whether to install a snapshot that has arrived completely.

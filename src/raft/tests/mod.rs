@@ -29,4 +29,5 @@ mod shortcuts;
 mod slowness;
 mod solo;
 mod stuck;
+mod trust;
 mod view;

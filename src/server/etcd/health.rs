@@ -124,6 +124,7 @@ impl Probe {
             }
             Self::LinearizableRead => gateway.catch_up().await.map(drop).map_err(|it| it.message),
             Self::DataCorruption => {
+                unless(gateway.view.shared.require_trust().is_err(), "the state is wrong")?;
                 unless(gateway.view.raft().lacks_state, "the state was lost, and needs a snapshot")
             }
             Self::NonLearner => {

@@ -55,6 +55,7 @@ mod i46_quota;
 mod i47_retention;
 mod i48_slow_is_not_dead;
 mod i49_leading_needs_applying;
+mod i50_wrong_states;
 mod renewals;
 mod rounds;
 #[cfg(test)]
@@ -242,5 +243,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i47_retention::Retention::default()),
         Box::new(i48_slow_is_not_dead::SlowIsNotDead::default()),
         Box::new(i49_leading_needs_applying::LeadingNeedsApplying::default()),
+        Box::new(i50_wrong_states::WrongStates::default()),
     ]
 }

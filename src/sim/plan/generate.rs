@@ -56,6 +56,7 @@ impl Plan {
             storage: None,
             slowness: None,
             freeze: None,
+            wrong: None,
         };
         plan.faults.extend(orders);
         plan.keep_little(&mut Chance::stream(seed, "memory", 0, 0));
@@ -86,6 +87,9 @@ impl Plan {
         }
         plan.draw_theme(&mut Chance::stream(seed, "theme", 0, 0));
         plan.draw_storage(&mut Chance::stream(seed, "storage", 0, 0));
+        if super::Theme::of_seed(seed) == Some(super::Theme::Wrong) && plan.nodes >= 3 {
+            plan.wrong_state(&mut Chance::stream(seed, "wrong", 0, 0));
+        }
         plan
     }
 

@@ -12,6 +12,7 @@ mod slowness;
 mod storage;
 mod text;
 mod themes;
+mod wrong;
 
 pub use faults::{Fault, Point, Power, Shape, Target, Timed};
 pub use freeze::{Freeze, Frozen};
@@ -21,6 +22,7 @@ pub use slowness::Slowness;
 pub use storage::Storage;
 pub use text::PlanError;
 pub use themes::Theme;
+pub use wrong::WrongState;
 
 /// The full description of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +77,9 @@ pub struct Plan {
     /// A period in which state machines apply nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub freeze: Option<Freeze>,
+    /// A node that executes an entry wrongly.
+    #[serde(default)]
+    pub wrong: Option<WrongState>,
     /// The faults, in time order.
     pub faults: Vec<Timed>,
 }

@@ -52,10 +52,11 @@ impl Plan {
         let numbers = numbers.map(|(key, number)| (*key, inline(number)));
         let storage = self.storage.map(|storage| ("storage", inline(&storage)));
         let slowness = self.slowness.map(|slowness| ("slowness", inline(&slowness)));
+        let wrong = self.wrong.map(|wrong| ("wrong", inline(&wrong)));
         let freeze = self.freeze.map(|freeze| ("freeze", inline(&freeze)));
         let optional =
             upgrade.into_iter().chain(numbers).chain(storage).chain(slowness).chain(freeze);
-        for (key, value) in lines.into_iter().chain(optional) {
+        for (key, value) in lines.into_iter().chain(optional).chain(wrong) {
             writeln!(text, "{key} = {value}").expect("writes into memory cannot fail");
         }
         if self.made_anew {

@@ -22,6 +22,8 @@ pub enum Theme {
     Slow,
     /// The state machines of some or all nodes stop for a while.
     Frozen,
+    /// One node executes an entry wrongly.
+    Wrong,
 }
 
 impl Theme {
@@ -34,6 +36,7 @@ impl Theme {
             19..28 => Some(Self::Leaders),
             28..34 => Some(Self::Idle),
             45..49 => Some(Self::Frozen),
+            49..53 => Some(Self::Wrong),
             88..92 => Some(Self::Slow),
             92..100 => Some(Self::Narrow),
             _ => None,
@@ -53,10 +56,12 @@ impl Plan {
             Some(Theme::Narrow) => self.narrow_links(chance),
             Some(Theme::Slow) => self.slow_everywhere(chance),
             Some(Theme::Frozen) => self.frozen_states(chance),
-            None if Chance::stream(self.seed, "strangers", 0, 0).percent(10) => {
+            None | Some(Theme::Wrong)
+                if Chance::stream(self.seed, "strangers", 0, 0).percent(10) =>
+            {
                 self.workload.stranger_percent = 20;
             }
-            None => {}
+            None | Some(Theme::Wrong) => {}
         }
         if self.workload.explorer_percent > 0 {
             self.etcd_percent = chance.pick(&[0, 50, 100]);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_protocol::wire::client::EventKind;
 
 use super::index::Index;
-use super::notices::{EventEncoder, Selected};
+use super::notices::{EventEncoder, LargeEvents, Selected};
 use super::queues::NOTICE_BYTES;
 use super::refusals::{compacted, too_long};
 use super::{
@@ -70,6 +70,14 @@ impl Watches {
         let lost: Vec<WatchId> = lost.map(|(name, _)| *name).collect();
         let next = self.published + 1;
         lost.into_iter().for_each(|name| self.end_compacted(name, next, oldest, out));
+    }
+
+    /// Ends every watch as compacted.
+    pub(super) fn end_all(&mut self, out: &mut Notices) {
+        let all: Vec<WatchId> = self.watches.keys().copied().collect();
+        all.into_iter()
+            .for_each(|name| self.end_compacted(name, self.applied, self.applied + 1, out));
+        self.large_events = LargeEvents::default();
     }
 
     fn end_compacted(&mut self, name: WatchId, next: u64, oldest: u64, out: &mut Notices) {

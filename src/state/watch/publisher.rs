@@ -197,6 +197,15 @@ impl Publisher {
         self.watches.taken(connection, events, bytes);
     }
 
+    /// Ends every watch as compacted, because the state is wrong. etcd's clients then read their
+    /// keys again, which corrects their caches.
+    #[must_use]
+    pub fn end_all(&mut self) -> Notices {
+        let mut out = Notices::default();
+        self.watches.end_all(&mut out);
+        out
+    }
+
     /// Ends all watches of a closed connection. That may leave work for [`catch_up`](Self::catch_up).
     pub fn end(&mut self, connection: u64) {
         self.watches.end(connection);

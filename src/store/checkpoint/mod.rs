@@ -51,6 +51,7 @@ pub use self::loaded::Loaded;
 pub(crate) use self::loaded::Runs;
 use self::pieces::{Part, Rests, Run, Writer};
 use super::sled_db::{Db, NotOpened, SEGMENT_BYTES, catching};
+use super::sled_scrub::SledScrub;
 use super::values::ValueFiles;
 
 /// Smaller states count as this size when the limit on changes is calculated.
@@ -141,6 +142,12 @@ impl SledCheckpoints {
     #[must_use]
     pub fn values(&self) -> Arc<ValueFiles> {
         Arc::clone(&self.values)
+    }
+
+    /// A reader that checks the database's files, on any thread.
+    #[must_use]
+    pub fn scrub(&self) -> SledScrub {
+        SledScrub::new(&self.db.path, Arc::clone(&self.db.written))
     }
 
     /// Writes a checkpoint from all records of a state of about `state_bytes`, and closes it.

@@ -82,6 +82,15 @@ impl ValueFiles {
         self.folder.halt.get_or_init(|| halt);
     }
 
+    /// Makes the next reads come from the disk.
+    pub fn forget_cached(&self) {
+        for stored in self.all() {
+            if let Ok(file) = File::open(self.folder.file(stored.number())) {
+                forget_cached(&file, 0, stored.length());
+            }
+        }
+    }
+
     /// Marks the files that another program has removed, replaced or truncated as damaged.
     pub(crate) fn check(&self) {
         for file in self.all().iter().filter(|file| !file.is_damaged.load(Ordering::Acquire)) {
@@ -125,7 +134,9 @@ impl ValueFiles {
         let start = head.stored.length();
         let bytes = values.concat();
         (&*head.file).write_all(&bytes)?;
-        start_writeback(&head.file, start, bytes.len() as u64);
+        // Otherwise one large sync would delay the log's syncs, and the unwritten pages would count
+        // towards a cgroup's memory limit.
+        forget_cached(&head.file, start, bytes.len() as u64);
         self.unsynced.lock().insert(head.stored.number(), Arc::clone(&head.file));
         let mut end = start;
         let places = values.iter().map(|value| {
@@ -207,10 +218,9 @@ fn list(folder: &Arc<Folder>) -> io::Result<BTreeMap<u64, Arc<StoredFile>>> {
     Ok(files)
 }
 
-/// Makes Linux start writing the pages to disk; they stay cached until that is done
-/// (posix_fadvise(2)). Otherwise one large sync would delay the log's syncs, and the unwritten
-/// pages would count towards a cgroup's memory limit.
-fn start_writeback(file: &File, offset: u64, length: u64) {
+/// Makes Linux drop these pages from its cache, or start writing those that are not on disk yet
+/// (posix_fadvise(2)).
+pub(crate) fn forget_cached(file: &File, offset: u64, length: u64) {
     #[cfg(target_os = "linux")]
     let _ = rustix::fs::fadvise(file, offset, length.try_into().ok(), rustix::fs::Advice::DontNeed);
     #[cfg(not(target_os = "linux"))]

@@ -98,19 +98,20 @@ pub(super) const GROUPS: &[Group] = &[
     ),
     (
         Becomes,
-        "a node always checks its checksums and the hash of its state when it starts",
-        &[("initial-corrupt-check", Switch)],
+        "nodes always compare their states, when they connect and then every two seconds",
+        &[
+            ("initial-corrupt-check", Switch),
+            ("corrupt-check-time", Time),
+            ("compact-hash-check-enabled", Switch),
+            ("compact-hash-check-time", Time),
+        ],
     ),
     (
         Becomes,
         "a change that would lose the quorum is always refused",
         &[("strict-reconfig-check", Switch)],
     ),
-    (
-        Becomes,
-        "`CompactHashCheck` and unknown gates are refused; the others change nothing",
-        &[("feature-gates", Text)],
-    ),
+    (Becomes, "unknown gates are refused; the others change nothing", &[("feature-gates", Text)]),
     (
         Becomes,
         "`simple` is served. `jwt` is refused, because logins do not expire here",
@@ -130,12 +131,6 @@ pub(super) const GROUPS: &[Group] = &[
         Refused,
         "logins do not expire here, but end when the password changes",
         &[("auth-token-ttl", Number)],
-    ),
-    (
-        Refused,
-        "nodes do not compare their states by themselves: `quorate status` and `quorate doctor` \
-         do, so run one of them regularly",
-        &[("corrupt-check-time", Time), ("compact-hash-check-enabled", Switch)],
     ),
     (
         Refused,
@@ -211,7 +206,6 @@ pub(super) const GROUPS: &[Group] = &[
             ("bootstrap-defrag-threshold-megabytes", Number),
             ("compaction-batch-limit", Number),
             ("compaction-sleep-interval", Time),
-            ("compact-hash-check-time", Time),
             ("memory-mlock", Switch),
             ("stop-grpc-service-on-defrag", Switch),
             ("txn-mode-write-with-shared-buffer", Switch),

@@ -37,7 +37,8 @@ pub(super) static FLAGS: LazyLock<Vec<Flag>> = LazyLock::new(|| {
 });
 
 /// The feature gates that only tune etcd, or ask for what Quorate always does.
-const HARMLESS_GATES: [&str; 8] = [
+const HARMLESS_GATES: [&str; 9] = [
+    "CompactHashCheck",
     "InitialCorruptCheck",
     "StopGRPCServiceOnDefrag",
     "TxnModeWriteWithSharedBuffer",
@@ -106,7 +107,6 @@ fn refused_values(given: &Given) -> Vec<String> {
             (_, None) => "write NAME=true or NAME=false",
             (_, Some(false)) => continue,
             (name, _) if HARMLESS_GATES.contains(&name) => continue,
-            ("CompactHashCheck", _) => why("corrupt-check-time"),
             _ => "Quorate does not know what it turns on",
         };
         refusals.push(format!("--feature-gates {} is refused: {why}", escape(gate.as_bytes())));

@@ -96,11 +96,8 @@ fn a_flag_that_protects_something_is_honoured_or_refused() {
         ("--auth-token jwt,ttl=5m", "do not expire"),
         ("--auth-token-ttl 60", "do not expire"),
         ("--bcrypt-cost 12", "above 10"),
-        ("--feature-gates InitialCorruptCheck=true,CompactHashCheck=true", "quorate status"),
-        (
-            "--feature-gates CompactHashCheck=true --feature-gates LeaseCheckpoint=true",
-            "quorate status",
-        ),
+        ("--feature-gates InitialCorruptCheck=true,Future=true", "does not know"),
+        ("--feature-gates Future=true --feature-gates LeaseCheckpoint=true", "does not know"),
         (
             "--name a --initial-cluster a=http://127.0.0.1:1 --initial-advertise-peer-urls http://127.0.0.1:2",
             "check --name",
@@ -110,6 +107,7 @@ fn a_flag_that_protects_something_is_honoured_or_refused() {
         assert!(config(line).unwrap_err().contains(why), "{line}");
     }
     config("--force-new-cluster=false --enable-v2=false --proxy off --corrupt-check-time 0s --auth-token simple").unwrap();
+    config("--feature-gates CompactHashCheck=true --corrupt-check-time 4h --experimental-compact-hash-check-enabled").unwrap();
     let split = "--auto-tls --listen-client-http-urls https://a:2 --enable-grpc-gateway=false";
     assert!(config(split).unwrap_err().contains("add an https URL"));
     assert_eq!(config(&format!("{split} {https}")).unwrap().listen.http, ["https://a:2"]);

@@ -14,7 +14,7 @@ use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::unfinished::Unfinished;
 use crate::store::data_dir::{DataDir, DataDirError};
 use crate::store::evidence::{Examined, Examiner};
-use crate::store::{private, trial};
+use crate::store::{private, quarantine, trial};
 
 /// Runs `quorate doctor DIRECTORY`.
 ///
@@ -36,6 +36,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
     findings.note(format_args!("log         {}", describe_log(&found)))?;
     findings.note(format_args!("checkpoint  {}", describe_checkpoint(&found)))?;
     findings.problems.extend(problem(&data, &found)?);
+    findings.problems.extend(quarantine::objection(path));
     let exposed = private::exposed(path);
     for path in &exposed {
         findings.note(format_args!("access      other users can read {}", path.display()))?;

@@ -11,6 +11,7 @@ use crate::cli::repair::backup::{begin, line, write};
 use crate::cli::repair::doctor::{offline, unusable};
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::store::data_dir::{DataDir, DataDirError};
+use crate::store::quarantine;
 use crate::store::salvage::{Rebuilt, Salvage, salvage};
 
 mod longest;
@@ -30,7 +31,9 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
         longest::require(common, args, &data, &found.best)?;
     }
     damage(&found.verdict).inspect(|damage| warn(common.json(), damage));
-    let missing = missing(&found).join(", and ");
+    let mut missing = missing(&found);
+    missing.extend(quarantine::objection(&args.from));
+    let missing = missing.join(", and ");
     let Rebuilt { state, from, to, lost_keys } = found.best;
     for key in lost_keys {
         let name = str::from_utf8(&key).map_or_else(|_| format!("{key:?}"), |it| format!("{it:?}"));

@@ -40,9 +40,10 @@ pub use range::{DeleteRange, KeyRange, Range};
 pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success, store_of_reply};
 pub use status::{
     ALARMS, ARCHIVE_LAGS, ArchiveStatus, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS,
-    CLOCKS_DIFFER, Conflict, CopyStatus, DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE,
-    LOW_MEMORY, LOW_SPACE, MemberInfo, MemberLevel, NOT_MEMBERS, PeerStatus, QUOTA_REACHED,
-    RoundTrip, SLOW_DISK, StateHash, Status, Successor, THREAD_STUCK, UPKEEP_STUCK, VALUES_DAMAGED,
+    CLOCKS_DIFFER, Conflict, CopyStatus, DAMAGE_FOUND, DIRECTORY_LOST, DISK_HANGS,
+    DUPLICATE_MEMBER, LACKS_STATE, LOW_MEMORY, LOW_SPACE, MemberInfo, MemberLevel, NOT_MEMBERS,
+    PeerStatus, QUOTA_REACHED, RoundTrip, SLOW_DISK, STATE_REPLACED, STATE_WRONG, STATES_DIFFER,
+    StateHash, Status, Successor, THREAD_STUCK, UPKEEP_STUCK, VALUES_DAMAGED,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};

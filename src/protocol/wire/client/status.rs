@@ -70,8 +70,20 @@ pub const THREAD_STUCK: &str = "thread_stuck";
 /// Alarm: a thread that works in the background makes no progress. The node still serves.
 pub const UPKEEP_STUCK: &str = "upkeep_stuck";
 
+/// Alarm: the node has found its state wrong, and serves nobody.
+pub const STATE_WRONG: &str = "state_wrong";
+
+/// Alarm: a snapshot has replaced the node's wrong state, and no operator has acknowledged that.
+pub const STATE_REPLACED: &str = "state_replaced";
+
+/// Alarm: the node's state differs from a peer's, and it is not known which is wrong.
+pub const STATES_DIFFER: &str = "states_differ";
+
+/// Alarm: the node has found damage in its memory or its checkpoint, and still serves.
+pub const DAMAGE_FOUND: &str = "damage_found";
+
 /// Every alarm.
-pub const ALARMS: [&str; 17] = [
+pub const ALARMS: [&str; 21] = [
     LOW_SPACE,
     QUOTA_REACHED,
     LOW_MEMORY,
@@ -89,6 +101,10 @@ pub const ALARMS: [&str; 17] = [
     ARCHIVE_LAGS,
     THREAD_STUCK,
     UPKEEP_STUCK,
+    STATE_WRONG,
+    STATE_REPLACED,
+    STATES_DIFFER,
+    DAMAGE_FOUND,
 ];
 
 /// A node's status, as returned by `status` and `GET /v1/status`. The field names are used on the

@@ -188,6 +188,7 @@ fn reason(why: &str) -> Option<Cause> {
         (StepDownReason::DiskStalled, Cause::StalledDisk),
         (StepDownReason::Asked, Cause::Resigned),
         (StepDownReason::Removed, Cause::Resigned),
+        (StepDownReason::WrongState, Cause::Resigned),
     ];
     causes.into_iter().find(|(reason, _)| reason.to_string() == why).map(|(_, cause)| cause)
 }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_core::compare;
 use quorate_core::floor::Source;
 use quorate_core::replica::{Applied, Apply, Effects, Outcome, Proposal, look_up, recall};
 use quorate_protocol::types::{ChangeRefusal, Index, Moment, NodeId, Ticket};
@@ -328,8 +329,13 @@ impl Cluster {
             if place == half && place > 0 && self.ends_at(id, Point::BetweenApplies) {
                 return;
             }
+            let misread = self.misread(id, entry);
             let Some(process) = &mut self.machine_mut(id).process else { return };
-            let result = process.state.apply(entry);
+            let result = process.state.apply(misread.as_ref().unwrap_or(entry));
+            let result = result.filter(|_| misread.is_none());
+            if entry.index.0.is_multiple_of(compare::stride(entries.len())) {
+                process.shared.comparison.record(entry.index, process.state.hash());
+            }
             process.relays.applied(now, entry, result.as_ref());
             if let Some((mailbox, result)) = process.mailbox.as_mut().zip(result.as_ref()) {
                 mailbox.applied.push((entry.clone(), result.clone()));

@@ -93,6 +93,7 @@ impl Cluster {
             self.repeat_capacity(id);
             self.change_conditions(id);
             self.tend_freeze(id);
+            self.compare_states(id);
             if self.step_alone(id, Input::Tick) {
                 self.schedule_drain(id);
             }

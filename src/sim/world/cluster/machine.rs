@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::compare::Standing;
 use quorate_core::floor::Floor;
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
 use quorate_core::levels::Levels;
@@ -68,6 +69,7 @@ pub(crate) struct Machine {
     pub(crate) checkpoint: Option<Checkpoint>,
     pub(crate) files: Arc<Files>,
     pub(crate) floor_file: FloorFile,
+    pub(crate) standing: Standing,
     /// Whether the beginning of its log has ever been removed.
     pub(crate) trimmed: bool,
     /// Counts the starts. Events scheduled in an earlier epoch are ignored.
@@ -141,6 +143,7 @@ impl Machine {
             checkpoint: None,
             files: Arc::default(),
             floor_file: FloorFile::default(),
+            standing: Standing::default(),
             trimmed: false,
             epoch: 0,
             process: None,
@@ -181,6 +184,7 @@ impl Machine {
         self.checkpoint = None;
         self.files = Arc::default();
         self.floor_file = FloorFile::default();
+        self.standing = Standing::default();
         self.trimmed = false;
         self.full = false;
         self.armed = None;
@@ -241,6 +245,7 @@ impl Machine {
     /// Whether the node lacks the checkpoint that its log builds on.
     pub(crate) fn lacks_state(&self) -> bool {
         match self.status() {
+            _ if self.standing.stage.is_quarantine() => true,
             Some(status) => status.lacks_state,
             None => self.trimmed && self.checkpoint.is_none(),
         }
@@ -356,6 +361,7 @@ impl Machine {
             installs: false,
             held_up: BTreeSet::new(),
             relays: Relays::default(),
+            reported: BTreeMap::new(),
             mailbox: timers.map(Mailbox::new),
             leased: Vec::new(),
             rests_until: None,
@@ -393,6 +399,7 @@ impl Machine {
     fn replica(&self, plan: &Plan, boot: Boot, now: u64) -> (Replica<Host>, Arc<Shared>) {
         let node = Node::new(self.config(plan), boot, self.clock.at(now));
         let shared = Arc::new(Shared::new(node.status(), Levels::default(), unlimited(self.id)));
+        shared.comparison.resume(self.standing.clone());
         let config = replica::Config {
             history_bytes: plan.upkeep.history_bytes as u64,
             starts_times: plan.storage.is_some_and(|storage| storage.has_times),

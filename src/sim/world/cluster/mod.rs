@@ -29,6 +29,7 @@ use network::Network;
 use process::Mailbox;
 
 pub(crate) mod checkpoint;
+pub(crate) mod comparing;
 mod driver;
 mod files;
 mod freeze;
@@ -69,6 +70,8 @@ pub(crate) struct Cluster {
     pub(crate) calm: bool,
     /// When each frozen state machine goes on. Empty until the freeze begins.
     frozen_until: BTreeMap<NodeId, u64>,
+    /// Whether a node has executed an entry wrongly.
+    has_gone_wrong: bool,
     /// Whether clients have stopped sending and the cluster's clock has stopped advancing.
     pub(crate) silent: bool,
     /// Whether the store began with a backup, so that the observer lacks the start of its log.
@@ -99,6 +102,7 @@ impl Cluster {
             first_applied: None,
             calm: false,
             frozen_until: BTreeMap::new(),
+            has_gone_wrong: false,
             silent: false,
             is_restored: false,
             is_full: false,

@@ -73,6 +73,8 @@ pub(crate) struct Process {
     /// The connections with a write that was refused because of an earlier one.
     pub(crate) held_up: BTreeSet<u64>,
     pub(crate) relays: Relays,
+    /// The applied index in the latest report to each peer.
+    pub(crate) reported: BTreeMap<NodeId, Index>,
     /// `None` unless the process has a gateway.
     pub(crate) mailbox: Option<Mailbox>,
     /// Reads that arrived since the last drain and may use the read lease.

@@ -26,7 +26,7 @@ use crate::world::queue::Event;
 const RECLAIMED: u64 = 4_000;
 
 /// How often members repeat their reports.
-const REPORT_US: u64 = 2_000_000;
+pub(super) const REPORT_US: u64 = 2_000_000;
 /// The quota that an operator sets when the faults end.
 const RAISED_BYTES: u64 = 1 << 40;
 
@@ -125,7 +125,8 @@ impl Cluster {
         // A checkpoint begun before a snapshot was installed must not replace that snapshot.
         let newest = self.machine(id).checkpoint.as_ref().map(Checkpoint::position);
         let installs = changes.is_none();
-        if newest.is_none_or(|newest| newest.index < position.index) {
+        let heals = installs && newest == Some(position);
+        if heals || newest.is_none_or(|newest| newest.index < position.index) {
             self.save(id, &state, changes);
             self.observer.tell(now, &Fact::Captured { node: id, position });
         }
@@ -206,6 +207,7 @@ impl Cluster {
         process.publisher.replaced(&mut state);
         process.state = state;
         process.state.current_values().load().expect("a snapshot's values are where they went");
+        process.shared.comparison.note_snapshot(position.index, process.state.hash());
         let timed = process.state.timed();
         process.installs = false;
         self.observer.tell(now, &Fact::Installed { node: id, position, hash });

@@ -40,7 +40,7 @@ const LINE: usize = 64;
 /// All keys, all leases, and the store's revision.
 #[derive(Clone, Debug)]
 pub(super) struct Data {
-    map: Keyed<Item>,
+    pub(super) map: Keyed<Item>,
     pub(super) leases: Leases,
     revision: u64,
     sums: Sums,

@@ -19,6 +19,7 @@ mod read;
 mod resolve;
 mod restored;
 mod retention;
+mod scrub;
 mod sessions;
 mod snapshot;
 mod times;

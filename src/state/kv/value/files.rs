@@ -10,6 +10,7 @@ use quorate_protocol::store::StoreError;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Large, Value};
+use crate::kv::Mismatch;
 
 /// Values are written in batches of about this size.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
@@ -226,6 +227,30 @@ impl LargeValues {
             written(size)?;
         }
         Ok(())
+    }
+
+    /// Checks one value in memory and in its file, and drops it from the list. Returns whether there
+    /// was one. Damage to a file goes to that file's store, as after any other read.
+    ///
+    /// # Errors
+    /// If memory is damaged.
+    pub fn verify_next(&mut self) -> Result<bool, Mismatch> {
+        let Some(large) = self.0.pop() else { return Ok(false) };
+        let copies = large.copies();
+        let bytes = copies.bytes.clone();
+        let place = copies.place.clone().filter(Place::lasts);
+        drop(copies);
+        match (bytes, place) {
+            (Some(bytes), _) if xxh3_64(&bytes) != large.hash => {
+                return Err("a large value in memory does not match its hash");
+            }
+            (Some(_), Some(place)) => {
+                drop(place.read(large.hash).map_err(|it| place.note_damage(&it)));
+            }
+            (None, Some(place)) => drop(large.read_from(&place)),
+            (_, None) => {}
+        }
+        Ok(true)
     }
 
     /// Loads the values that are only in files into memory. Values that were replaced stay in their

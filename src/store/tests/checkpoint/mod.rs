@@ -1,6 +1,7 @@
 //! A checkpoint either loads exactly as it was saved, or is rejected.
 
 mod layout;
+mod scrub;
 mod values;
 
 use std::io::{BufRead, BufReader};

@@ -1,0 +1,101 @@
+//! What the peers have reported of their states, and what that proves about this node's state.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_protocol::types::{Index, Membership, Moment, NodeId};
+
+use super::hashes::{Hash, Hashes, Report};
+use crate::health::names;
+
+/// A peer that has sent no report for this long counts as absent.
+const SILENCE: Duration = Duration::from_secs(10);
+/// How many of a peer's hashes are kept for a node that lags: those of half a minute or more.
+const KEPT: usize = 128;
+
+#[derive(Clone, Debug, Default)]
+struct Peer {
+    heard: Moment,
+    /// `None` if its version sends no reports.
+    report: Option<Report>,
+    hashes: BTreeMap<Index, Hash>,
+    /// The index since which its state is known to differ from this node's.
+    differs_from: Option<Index>,
+}
+
+/// All peers that have been heard.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Peers(BTreeMap<NodeId, Peer>);
+
+impl Peers {
+    pub(super) fn hear(&mut self, now: Moment, id: NodeId, report: Option<Report>) {
+        let peer = self.0.entry(id).or_default();
+        let copied_at = |report: &Option<Report>| report.as_ref().map(|it| it.copied_at);
+        let usable = report.as_ref().filter(|it| !it.is_quarantined);
+        if usable.is_none() || copied_at(&report) != copied_at(&peer.report) {
+            *peer = Peer::default();
+        }
+        peer.hashes.extend(usable.into_iter().flat_map(Report::hashes));
+        while peer.hashes.len() > KEPT {
+            peer.hashes.pop_first();
+        }
+        peer.heard = now;
+        peer.report = report;
+    }
+
+    /// Compares with each member at the newest common index. Without one, nothing new is known.
+    pub(super) fn compare(&mut self, own: &Hashes, members: &Membership) {
+        self.0.retain(|id, _| members.member(*id).is_some());
+        for peer in self.0.values_mut() {
+            let mut newest_first = peer.hashes.iter().rev();
+            let common = newest_first.find_map(|(at, hash)| Some((*at, own.get(*at)? != *hash)));
+            if let Some((index, differs)) = common {
+                peer.differs_from = differs.then_some(peer.differs_from.unwrap_or(index));
+            }
+        }
+    }
+
+    pub(super) fn forget_differences(&mut self) {
+        self.0.values_mut().for_each(|peer| peer.differs_from = None);
+    }
+
+    /// The peers whose states differ from this node's, each with the first index that showed it.
+    pub(super) fn differences(&self) -> impl Iterator<Item = (NodeId, Index)> {
+        self.0.iter().filter_map(|(id, peer)| Some((*id, peer.differs_from?)))
+    }
+
+    pub(super) fn all_run(&self, now: Moment, version: u32) -> bool {
+        let mut present = self.0.keys().filter_map(|id| self.present(now, *id));
+        present.all(|peer| peer.report.as_ref().is_some_and(|it| it.version == version))
+    }
+
+    /// `None` if the peer is absent.
+    pub(super) fn is_quarantined(&self, now: Moment, id: NodeId) -> Option<bool> {
+        Some(self.present(now, id)?.report.as_ref()?.is_quarantined)
+    }
+
+    /// Names a majority of the voters that had one hash where this node had another.
+    pub(super) fn outvote(&self, now: Moment, own: &Hashes, all: &Membership) -> Option<String> {
+        let mut reported = self.0.values().flat_map(|peer| &peer.hashes);
+        reported.find_map(|(index, hash)| {
+            own.get(*index).filter(|own| own != hash)?;
+            let agrees = |id| self.witness(now, id).and_then(|it| it.get(index)) == Some(hash);
+            all.reached(agrees).then(|| {
+                let others = names(all.voters().filter(|id| agrees(*id)));
+                format!("at index {index} it differed from that of {others}")
+            })
+        })
+    }
+
+    /// A peer's hashes, unless it has installed a snapshot since the states differ. It would then
+    /// only repeat its leader, which may be the wrong one.
+    fn witness(&self, now: Moment, id: NodeId) -> Option<&BTreeMap<Index, Hash>> {
+        let peer = self.present(now, id)?;
+        let copied_at = peer.report.as_ref()?.copied_at;
+        self.differences().all(|(_, since)| copied_at < since).then_some(&peer.hashes)
+    }
+
+    fn present(&self, now: Moment, id: NodeId) -> Option<&Peer> {
+        self.0.get(&id).filter(|peer| now.since(peer.heard) < SILENCE)
+    }
+}

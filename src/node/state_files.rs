@@ -1,0 +1,52 @@
+//! Gives the scrub's thread the files of a node's data directory.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_actors::scrub::StateFiles;
+use quorate_client::Bytes;
+use quorate_core::compare::Standing;
+use quorate_protocol::types::Index;
+use quorate_store::checkpoint::SledCheckpoints;
+use quorate_store::quarantine;
+use quorate_store::sled_scrub::SledScrub;
+use quorate_store::values::ValueFiles;
+
+pub(crate) struct OnDisk {
+    data_dir: PathBuf,
+    values: Arc<ValueFiles>,
+    checkpoint: SledScrub,
+}
+
+impl OnDisk {
+    pub(crate) fn of(data_dir: &Path, store: &SledCheckpoints) -> Self {
+        Self { data_dir: data_dir.to_owned(), values: store.values(), checkpoint: store.scrub() }
+    }
+}
+
+impl StateFiles for OnDisk {
+    fn standing(&self) -> Option<Standing> {
+        quarantine::load(&self.data_dir)
+    }
+
+    fn save_standing(&self, standing: &Standing) -> io::Result<()> {
+        quarantine::save(&self.data_dir, standing)
+    }
+
+    fn set_aside(
+        &self,
+        applied: Index,
+        pieces: &mut dyn Iterator<Item = io::Result<Bytes>>,
+    ) -> io::Result<PathBuf> {
+        quarantine::set_aside(&self.data_dir, applied, pieces)
+    }
+
+    fn forget_cached_values(&self) {
+        self.values.forget_cached();
+    }
+
+    fn scrub_checkpoint(&mut self) -> Result<bool, String> {
+        self.checkpoint.step()
+    }
+}
