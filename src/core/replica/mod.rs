@@ -81,8 +81,8 @@ pub struct Replica<H: Host> {
     replay: Replay,
     /// Whether new requests are refused.
     is_stopping: bool,
-    /// Requests that wait for the next checkpoint.
-    await_checkpoint: Vec<H::Reply>,
+    /// Requests for a checkpoint, each with the last entry that it must cover.
+    await_checkpoint: Vec<(Index, H::Reply)>,
     /// The answers that the inputs since the last drain have caused directly.
     out: Effects<H>,
 }
@@ -224,9 +224,12 @@ impl<H: Host> Replica<H> {
 
     /// Passes on what a peer or a disk reports. An installed snapshot counts as a checkpoint.
     fn report(&mut self, input: raft::Input) {
-        if matches!(input, raft::Input::Captured { .. } | raft::Input::Installed { .. }) {
-            let done = self.await_checkpoint.drain(..).map(|reply| (reply, Outcome::done()));
-            self.out.answers.extend(done);
+        if let raft::Input::Captured { position, .. } | raft::Input::Installed { position, .. } =
+            input
+        {
+            // This checkpoint may have begun before a request arrived.
+            let done = self.await_checkpoint.extract_if(.., |(index, _)| *index <= position.index);
+            self.out.answers.extend(done.map(|(_, reply)| (reply, Outcome::done())));
         }
         self.raft.step(input);
     }
@@ -286,7 +289,7 @@ impl<H: Host> Replica<H> {
         } else if status.applied == status.checkpoint_index {
             Ok(Success::Empty)
         } else {
-            self.await_checkpoint.push(reply);
+            self.await_checkpoint.push((status.applied, reply));
             return self.raft.step(raft::Input::Checkpoint);
         };
         self.out.answers.push((reply, Outcome { index: Index(0), result }));

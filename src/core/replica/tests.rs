@@ -200,6 +200,22 @@ fn a_checkpoint_is_answered_when_it_is_durable_and_refused_without_a_directory()
 }
 
 #[test]
+fn a_request_for_a_checkpoint_is_not_answered_by_one_that_began_before_the_last_write() {
+    let captured =
+        |position| raft::Input::Captured { position, rest: Duration::ZERO, state_bytes: 0 }.into();
+    let mut solo = Solo::leader(&[], false);
+    solo.run(Input::Operate(Operation::Checkpoint, 2));
+    let before = solo.state.position();
+    solo.put();
+    solo.run(Input::Operate(Operation::Checkpoint, 3));
+    solo.run(captured(before));
+    assert_eq!(solo.answers.drain(..).map(|(to, _)| to).collect::<Vec<_>>(), [1, 2]);
+    assert_eq!(solo.captures, 2);
+    solo.run(captured(solo.state.position()));
+    assert_eq!(solo.codes(), [None]);
+}
+
+#[test]
 fn a_checkpoint_is_due_by_the_time_of_the_entries_and_sooner_when_the_node_is_idle() {
     let captures = |puts, idle_ticks| {
         let mut solo = Solo::leader(&[], false);
