@@ -1,6 +1,8 @@
 //! The state machine against a model that is too simple to be wrong: a map of values, and per
 //! session every reply ever given, none forgotten.
 
+mod limits;
+
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
@@ -11,6 +13,7 @@ use quorate_protocol::wire::client::{
 use super::hash::any_log;
 use super::*;
 use crate::kv::{Scan, Step, Transaction};
+use limits::any_limited_log;
 
 #[derive(Default)]
 struct Model {
@@ -24,6 +27,10 @@ struct Model {
     leases: BTreeMap<u64, (u64, Option<u64>)>,
     /// Whether the shared history is enabled.
     keeps_history: bool,
+    /// The quota of each prefix, and the size at which its reserve begins.
+    quotas: BTreeMap<Bytes, (u64, u64)>,
+    /// The limit on all replies; 0 for none.
+    reply_limit: u64,
 }
 
 #[derive(Default)]
@@ -83,8 +90,8 @@ impl Model {
                 return Ok(Success::Resolved(Box::new(resolved)));
             }
             Command::By { .. } => unreachable!("`access.rs` has those"),
-            Command::LimitReplies { .. } => unreachable!("`account.rs` has those"),
-            Command::Write { session: 0, op, .. } => return self.execute(op),
+            Command::LimitReplies { bytes } => self.reply_limit = bytes,
+            Command::Write { session: 0, op, .. } => return self.execute_within_quotas(op),
             Command::Write { session, id, acked, op, .. } => {
                 return self.once(session, id, acked, op);
             }
@@ -126,7 +133,7 @@ impl Model {
         }
         let result = match self.sessions[&id].executed.get(&request).cloned() {
             Some(known) => known.ok_or(ErrorCode::BadRequest)?,
-            None => self.execute(op.clone()),
+            None => self.execute_within_quotas(op.clone()),
         };
         let session = self.sessions.get_mut(&id).unwrap();
         let is_same = session.asked.get(&request).is_none_or(|first| *first == op);
@@ -235,7 +242,7 @@ impl Model {
                 Ok(Success::DeleteRange { revision: self.revision, index, deleted, previous })
             }
             WriteOp::Transaction(transaction) => self.transact(&transaction),
-            WriteOp::SetQuota { .. } => unreachable!("`quotas.rs` has those"),
+            WriteOp::SetQuota { prefix, bytes } => Ok(self.set_quota(prefix, bytes)),
             WriteOp::GrantLease { lease, .. } if self.leases.contains_key(&lease) => {
                 Err(ErrorCode::BadRequest)
             }
@@ -400,20 +407,27 @@ proptest! {
 
     #[test]
     #[ignore = "slow: `cargo xtask ci slow` runs it"]
-    fn the_state_machine_answers_as_the_model_does(log in any_log()) {
+    fn the_state_machine_answers_as_the_model_does(log in any_limited_log()) {
         let mut replica = Replica::default();
         let mut model = Model::new();
         for command in log {
             let command = &model.repeated(command);
+            let before = model.account();
+            let most_added = replica.state.growth(&command.encode()).most_bytes;
             let given = replica.apply(command);
             let expected = model.apply(command);
+            model.limit_replies();
             prop_assert_eq!(given.map_err(|failure| failure.code).map(wordless), expected, "{:?}", command);
             let summary = replica.state.summary();
             prop_assert_eq!(summary.revision, model.revision);
             prop_assert_eq!(summary.clock_ms, model.clock_ms);
             prop_assert_eq!(summary.sessions, model.sessions.len() as u64);
             prop_assert_eq!(summary.leases, model.leases.len() as u64);
+            let after = model.account();
+            prop_assert_eq!(summary.account, after, "{:?}", command);
+            prop_assert!(after.keys + after.leases <= before.keys + before.leases + most_added);
         }
+        prop_assert_eq!(replica.reloaded().state.summary(), replica.state.summary());
         let entries: Vec<_> = model.data.into_values().collect();
         prop_assert_eq!(replica.list(b"", None, at_most(usize::MAX)).entries, entries);
     }
