@@ -15,7 +15,7 @@ const SEED: u64 = 7;
 /// If the loss was not detected. The error describes what happened instead.
 pub fn check() -> Result<(), String> {
     let wish = Wish { nodes: Some(3), run_ms: Some(3_000) };
-    let mut plan = Plan::of_seed(SEED, wish);
+    let mut plan = Plan::plain(SEED, wish);
     plan.knobs.lying_disks = true;
     let fault = Fault::CrashAll { power: Power::Synced, down_ms: 10 };
     plan.faults = vec![Timed { at_ms: 2_000, id: 1, fault }];

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::capacity::{Capacity, Policy};
 use quorate_core::compare::Stage;
 use quorate_protocol::client::Outcome;
 use quorate_protocol::types::{
@@ -14,6 +15,7 @@ use quorate_protocol::types::{
 };
 use quorate_protocol::wire::client::{Events, Failure, Op, OpResult, Watch};
 use quorate_raft::{Message, Persist, Refusal, Status};
+use quorate_state::kv::{Account, Growth};
 use quorate_state::watch::Notice;
 
 /// The timing of a read that may use the read lease.
@@ -275,10 +277,10 @@ pub enum Fact<'a> {
     QuotaSet {
         /// The node.
         node: NodeId,
-        /// The most data that it can hold.
-        quota_bytes: u64,
-        /// Whether an operator has chosen this quota. Otherwise it is the default.
-        is_chosen: bool,
+        /// What it can hold.
+        capacity: Capacity,
+        /// Its settings.
+        policy: Policy,
     },
     /// A node receives another node's report of its capacity.
     QuotaHeard {
@@ -286,20 +288,34 @@ pub enum Fact<'a> {
         node: NodeId,
         /// The sender.
         from: NodeId,
-        /// The most data that the sender can hold.
-        quota_bytes: u64,
+        /// What the sender can hold.
+        capacity: Capacity,
     },
-    /// A leader checks a command against the quota, or proposes a retention.
+    /// A leader is about to decide on commands. I52 checks the figures.
+    Admits {
+        /// The leader's status.
+        status: &'a Status,
+        /// The size of the state that it has applied.
+        account: Account,
+        /// Whether its disk is low on space.
+        is_disk_full: bool,
+        /// Whether it has had a tick in another role since it last decided.
+        has_followed: bool,
+        /// The commands that it has just looked up and that are not retries, in order.
+        looked_up: &'a [(Bytes, Growth)],
+    },
+    /// A leader has had the chance to propose new limits, and all members could read them.
+    LimitsTended {
+        /// The leader's status.
+        status: &'a Status,
+    },
+    /// A leader has decided on a command, or proposes a limit.
     Weighed {
         /// The leader's status.
         status: &'a Status,
         /// The command.
         command: &'a Bytes,
-        /// The size of the state that the leader has applied.
-        size: u64,
-        /// For a write of one key, the length of that key's value in this state.
-        stored: Option<usize>,
-        /// Whether the command is refused because of the quota.
+        /// Whether the command is refused for lack of space.
         is_refused: bool,
         /// For a refused command: the highest index that was in this leader's log, or applied on
         /// any node, when the command arrived.

@@ -198,7 +198,7 @@ mod tests {
     /// The simulator proves nothing about an operation that is never generated.
     #[test]
     fn every_operation_on_keys_is_called() {
-        let mut workload = Plan::of_seed(1, Wish { nodes: None, run_ms: None }).workload;
+        let mut workload = Plan::plain(1, Wish { nodes: None, run_ms: None }).workload;
         workload.bank_percent = 50;
         workload.lease_percent = 50;
         let mut habits = Habits::new(1, 1);

@@ -332,6 +332,8 @@ impl Known {
             | Fact::QuotaSet { .. }
             | Fact::QuotaHeard { .. }
             | Fact::Weighed { .. }
+            | Fact::Admits { .. }
+            | Fact::LimitsTended { .. }
             | Fact::StoreRestored { .. }
             | Fact::Version { .. }
             | Fact::MovedBlindly { .. }

@@ -8,6 +8,7 @@ use quorate_raft::{
     AppendOutcome, Message, Note, Persist, Refusal, RoleKind, StepDownReason, TransferCause,
 };
 
+use crate::coverage::meetings::Meetings;
 use crate::coverage::{Coverage, Sometimes};
 use crate::facts::Fact;
 use crate::invariants::{Invariants, Violation, is_checked};
@@ -69,6 +70,7 @@ impl Tally {
 /// The observer of one run.
 pub struct Observer {
     invariants: Invariants,
+    meetings: Meetings,
     /// How often each coverage situation occurred.
     pub coverage: Coverage,
     /// The counters of a run.
@@ -89,6 +91,7 @@ impl Observer {
     pub fn new(story: bool) -> Self {
         Self {
             invariants: Invariants::new(),
+            meetings: Meetings::default(),
             coverage: Coverage::default(),
             tally: Tally::default(),
             trace: 0,
@@ -123,6 +126,7 @@ impl Observer {
     /// Counts one occurrence of a coverage situation.
     pub fn sometimes(&mut self, what: Sometimes) {
         self.coverage.hit(what);
+        self.meetings.note(self.invariants.known().now, what, &mut self.coverage);
     }
 
     /// Ignores the violations of all other claims.
@@ -141,9 +145,14 @@ impl Observer {
         self.invariants.ignore(ids);
     }
 
+    /// Whether a violation of this claim would be recorded now.
+    pub(crate) fn checks(&self, claim: &str) -> bool {
+        self.violation.is_none() && is_checked(self.invariants.sole.as_ref(), claim)
+    }
+
     /// Records a violation. Only the first one is kept.
     pub fn violated(&mut self, invariant: &str, what: impl Into<String>) {
-        if self.violation.is_none() && is_checked(self.invariants.sole.as_ref(), invariant) {
+        if self.checks(invariant) {
             let violation = Violation { invariant: invariant.to_owned(), what: what.into() };
             self.violation = Some(violation);
         }
@@ -164,7 +173,8 @@ impl Observer {
         self.mix(now);
         self.mix(mark(fact));
         // Ticks would crowd everything else out of the story.
-        if let Some(story) = self.story.as_mut().filter(|_| !matches!(fact, Fact::Ticked { .. })) {
+        let is_tick = matches!(fact, Fact::Ticked { .. } | Fact::LimitsTended { .. });
+        if let Some(story) = self.story.as_mut().filter(|_| !is_tick) {
             story.fact(now, fact);
         }
         if let Fact::Staged { node, persist } = fact {
@@ -268,6 +278,7 @@ impl Observer {
             (later, Sometimes::RetryAnsweredInALaterTerm),
             (code == Some(ErrorCode::SessionExpired), Sometimes::SessionExpired),
             (opens, Sometimes::SessionsFull),
+            (oracle.has_dropped_reply, Sometimes::ReplyDropped),
             (
                 code == Some(ErrorCode::Overloaded) && newest.op.is_some(),
                 Sometimes::PrefixQuotaRefused,
@@ -412,9 +423,11 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::MovedBlindly { node, leader } => join(78, node.0, leader.id.0),
         Fact::Version { node, level } => join(32, node.0, *level),
         Fact::TooNew { session, id } => join(33, 0, session ^ id),
-        Fact::QuotaSet { node, quota_bytes, .. } => join(74, node.0, *quota_bytes),
+        Fact::QuotaSet { node, capacity, .. } => join(74, node.0, capacity.quota_bytes),
         Fact::QuotaHeard { node, from, .. } => join(75, node.0, from.0),
-        Fact::Weighed { status, size, .. } => join(76, status.id.0, *size),
+        Fact::Weighed { status, is_refused, .. } => join(76, status.id.0, (*is_refused).into()),
+        Fact::Admits { status, account, .. } => join(90, status.id.0, account.total()),
+        Fact::LimitsTended { status } => join(91, status.id.0, 0),
         Fact::Kept { oldest, .. } => join(77, 0, *oldest),
         Fact::StoreRecreated => join(25, 0, 0),
         Fact::StoreRestored { index } => join(73, 0, index.0),

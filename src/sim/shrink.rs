@@ -107,6 +107,7 @@ impl Shrinking {
 
 /// Each function simplifies one setting.
 const PLAINER: &[fn(&mut Plan)] = &[
+    |plan| plan.swarm = crate::plan::Swarm::default(),
     |plan| plan.storage = None,
     |plan| plan.ending = Ending::All,
     |plan| plan.clock_rates.clear(),

@@ -103,7 +103,9 @@ fn subject(fact: &Fact<'_>) -> String {
         | Fact::WatchBegan { client, .. }
         | Fact::WatchDelivered { client, .. }
         | Fact::WatchEnded { client, .. } => format!("client {client}    "),
-        Fact::Weighed { status, .. } => format!("n{}          ", status.id),
+        Fact::Weighed { status, .. }
+        | Fact::Admits { status, .. }
+        | Fact::LimitsTended { status } => format!("n{}          ", status.id),
         Fact::TooNew { .. }
         | Fact::Kept { .. }
         | Fact::AllSlow(_)
@@ -136,14 +138,15 @@ fn fact_words(fact: &Fact<'_>) -> String {
         Fact::Clock { rate, jumped_us, .. } => format!("clock: rate {rate}, jumped {jumped_us} us"),
         Fact::PowerFailed { .. } => "loses power".to_owned(),
         Fact::Served { index, .. } => format!("serves its state at index {index}"),
-        Fact::QuotaSet { quota_bytes, .. } => format!("has a quota of {quota_bytes}"),
-        Fact::QuotaHeard { from, quota_bytes, .. } => format!("hears n{from}: quota {quota_bytes}"),
-        Fact::Weighed { size, is_refused: true, .. } => format!("is full at {size} bytes"),
-        Fact::Weighed { size, .. } => format!("accepts a command at {size} bytes"),
+        Fact::QuotaSet { capacity, .. } => format!("has {capacity:?}"),
+        Fact::QuotaHeard { from, capacity, .. } => format!("hears n{from}: {capacity:?}"),
+        Fact::Admits { account, .. } => format!("has {} bytes of data", account.total()),
+        Fact::Weighed { is_refused: true, .. } => "has no space for a command".to_owned(),
+        Fact::Weighed { .. } => "accepts a command".to_owned(),
         Fact::Kept { oldest, size } => {
             format!("history from revision {oldest}, {size} bytes of data")
         }
-        Fact::Ticked { .. } => "does its periodic work".to_owned(),
+        Fact::Ticked { .. } | Fact::LimitsTended { .. } => "does its periodic work".to_owned(),
         Fact::MovedBlindly { .. } => "gets an address that it does not advertise".to_owned(),
         Fact::Replaced { .. } => "gets a new, empty disk".to_owned(),
         Fact::Asked { ticket, command, lease, .. } => {

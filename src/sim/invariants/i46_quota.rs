@@ -1,7 +1,10 @@
 //! I46: a leader refuses the writes that add data, and only those, exactly while its state has
-//! reached the quota of the smallest member. A default quota never rises until the leader has heard
-//! the quota of every member. The leader accepts an overwrite that adds nothing, and may accept one
-//! that fits the reserve. A retry is never refused if an attempt that came before it is executed.
+//! reached the quota of the smallest member, a member lacks memory, or its disk is low on space.
+//! Unless it is the disk, it accepts exactly the small writes that fit the reserve. A retry is never
+//! refused if an attempt that came before it is executed.
+//!
+//! The leader proposes the limits that follow from the members' capacities when they change. A
+//! default quota never rises until it has heard the quota of every member.
 //!
 //! This catches a quota that is ignored, blocks deletes, outlasts the shortage, or is lifted by a
 //! new leader that has not heard the smallest member yet.
@@ -9,19 +12,167 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use quorate_core::capacity::{Capacity, Policy};
 use quorate_protocol::types::{Entry, Index, NodeId, Payload, Term};
 use quorate_raft::Status;
-use quorate_state::kv::{Command, WriteOp};
+use quorate_state::kv::{Account, Command, Growth, Retention};
 
 use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
+use crate::oracle::needs_space;
 
-/// The quotas that one process knows, including its own.
-#[derive(Debug, Default)]
+/// How long a leader waits before it proposes a limit again: a second, by a clock that may be slow.
+const PATIENCE_US: u64 = 2_000_000;
+/// What changes to tokens may add beyond the reserve.
+const ACCESS_BYTES: u64 = 64 << 10;
+/// No run's history reaches this size, so larger limits count as equal.
+const AMPLE_BYTES: u64 = 64 << 20;
+
+/// What one process knows, and what it must decide.
+#[derive(Debug)]
 struct Heard {
-    quotas: BTreeMap<NodeId, u64>,
-    is_chosen: bool,
+    /// The nodes' capacities, including its own.
+    capacities: BTreeMap<NodeId, Capacity>,
+    policy: Policy,
+    is_short: bool,
+    is_disk_full: bool,
+    /// The lowest size, without sessions, since it has found the store full.
+    reserve_from: Option<u64>,
+    /// The writes of the current round, each with whether it must be refused.
+    verdicts: Vec<(Bytes, bool)>,
+    /// Until when it may wait for the retention that it has proposed.
+    awaits_retention: u64,
+    /// The same for the limit on replies.
+    awaits_reply_limit: u64,
+}
+
+impl Heard {
+    fn new(policy: Policy) -> Self {
+        Self {
+            capacities: BTreeMap::new(),
+            policy,
+            is_short: false,
+            is_disk_full: false,
+            reserve_from: None,
+            verdicts: Vec::new(),
+            awaits_retention: 0,
+            awaits_reply_limit: 0,
+        }
+    }
+
+    fn misses_member(&self, status: &Status) -> bool {
+        status.membership.ids().any(|id| !self.capacities.contains_key(&id))
+    }
+
+    /// The limits that the cluster should have.
+    fn wanted(&self, known: &Known, status: &Status) -> Retention {
+        let Policy { has_own_quota, has_own_history, recent_ms, .. } = self.policy;
+        let least = |of: fn(&Capacity) -> u64| {
+            let members = status.membership.ids().chain([status.id]);
+            members.filter_map(|id| self.capacities.get(&id)).map(of).min().unwrap_or(0)
+        };
+        let quota = least(|it| it.quota_bytes);
+        let disk = least(|it| it.history_disk_bytes);
+        let memory = if has_own_history { u64::MAX } else { least(|it| it.history_memory_bytes) };
+        let recent = if has_own_quota { disk.min(quota) } else { disk };
+        let old = known.oracle.retention_at(applied(known, status).0);
+        let old = old.filter(|_| self.misses_member(status));
+        let held = |new: u64, of: fn(Retention) -> u64| old.map_or(new, of).min(new);
+        capped(Retention {
+            recent_ms,
+            recent_bytes: if has_own_history { 0 } else { held(recent, |it| it.recent_bytes) },
+            removal_bytes: held(disk.min(quota), |it| it.removal_bytes),
+            memory_bytes: held(memory, |it| it.memory_bytes),
+            quota_bytes: if has_own_quota { quota } else { held(quota, |it| it.quota_bytes) },
+        })
+    }
+
+    /// The limit on replies, if the store needs a new one.
+    fn due_reply_limit(&self, known: &Known, status: &Status) -> Option<u64> {
+        let quota = self.wanted(known, status).quota_bytes;
+        let bytes = (quota / 8).min(256 << 20).max(self.policy.least_reply_bytes);
+        let sizes = known.oracle.sizes_at(applied(known, status))?;
+        let is_needed = sizes.reply_limit > 0 || sizes.account.replies > bytes;
+        (is_needed && sizes.reply_limit != bytes).then_some(bytes)
+    }
+
+    /// Decides which of the writes that were looked up fit the reserve.
+    fn share_reserve(&mut self, quota: u64, account: Account, looked_up: &[(Bytes, Growth)]) {
+        let size = account.keys + account.leases + account.access;
+        let from = *self.reserve_from.insert(self.reserve_from.unwrap_or(size).min(size));
+        let mut used = size - from;
+        for (command, growth) in looked_up.iter().filter(|(it, _)| needs_space(it)) {
+            let extra = if growth.changes_access { ACCESS_BYTES } else { 0 };
+            let has_room = used + growth.most_bytes <= (quota / 16).min(4 << 20) + extra;
+            let fits = growth.most_bytes == 0 || (growth.is_small && has_room);
+            used += if fits { growth.most_bytes } else { 0 };
+            self.verdicts.push((command.clone(), !fits));
+        }
+    }
+
+    fn check_decision(
+        &mut self,
+        known: &Known,
+        status: &Status,
+        bytes: &Bytes,
+        is_refused: bool,
+    ) -> Result<(), String> {
+        let command = Command::decode(bytes).map_err(|error| error.to_string())?;
+        let wanted = self.wanted(known, status);
+        let is_right = match command {
+            Command::Retain(retention) => {
+                self.awaits_retention = known.now + PATIENCE_US;
+                capped(retention) == wanted
+                    && known.oracle.retention_at(applied(known, status).0) != Some(retention)
+            }
+            Command::LimitReplies { bytes } => {
+                self.awaits_reply_limit = known.now + PATIENCE_US;
+                self.due_reply_limit(known, status) == Some(bytes)
+            }
+            _ if self.is_disk_full => is_refused == needs_space(bytes),
+            _ if self.is_short && needs_space(bytes) => {
+                self.verdicts.contains(&(bytes.clone(), is_refused))
+            }
+            _ => !is_refused,
+        };
+        let done = if is_refused { "refused" } else { "proposed" };
+        if is_right {
+            Ok(())
+        } else {
+            Err(format!("under {wanted:?}, this is {done}: {command:?}"))
+        }
+    }
+
+    fn check_nothing_is_due(&self, known: &Known, status: &Status) -> Result<(), String> {
+        let new = self.wanted(known, status);
+        let is_far = |one: u64, other: u64| one.abs_diff(other) > one.max(other) / 8;
+        let is_outdated = |old: Retention| {
+            (old.quota_bytes, old.memory_bytes) != (new.quota_bytes, new.memory_bytes)
+                || is_far(old.recent_bytes, new.recent_bytes)
+                || is_far(old.removal_bytes, new.removal_bytes)
+        };
+        let old = known.oracle.retention_at(applied(known, status).0).map(capped);
+        if known.now > self.awaits_retention && old.is_some_and(is_outdated) {
+            return Err(format!("{new:?} is not proposed in place of {old:?}"));
+        }
+        match self.due_reply_limit(known, status).filter(|_| known.now > self.awaits_reply_limit) {
+            Some(bytes) => Err(format!("no limit of {bytes} bytes on the replies is proposed")),
+            None => Ok(()),
+        }
+    }
+}
+
+fn applied(known: &Known, status: &Status) -> Index {
+    known.nodes.get(&status.id).map_or(Index(0), |node| node.applied)
+}
+
+fn capped(limits: Retention) -> Retention {
+    Retention {
+        recent_bytes: limits.recent_bytes.min(AMPLE_BYTES),
+        memory_bytes: limits.memory_bytes.min(AMPLE_BYTES),
+        ..limits
+    }
 }
 
 /// The quota is enforced, and no more than that.
@@ -40,14 +191,8 @@ pub(super) struct Quota {
 }
 
 impl Quota {
-    /// A leader's quota, and whether it must not rise.
-    fn of(&self, known: &Known, status: &Status) -> Option<(u64, bool)> {
-        let Heard { quotas, is_chosen } = self.nodes.get(&status.id)?;
-        let members = || status.membership.ids().chain([status.id]).map(|id| quotas.get(&id));
-        let is_guarded = !is_chosen && members().any(|quota| quota.is_none());
-        let recorded = known.oracle.retention_at(known.nodes.get(&status.id)?.applied.0);
-        let recorded = recorded.filter(|_| is_guarded).map(|it| it.quota_bytes);
-        Some((members().flatten().copied().chain(recorded).min()?, is_guarded))
+    fn of(&mut self, node: NodeId) -> Result<&mut Heard, &'static str> {
+        self.nodes.get_mut(&node).ok_or("a node has no quota")
     }
 
     fn check_retry(&self, write: (u64, u64)) -> Result<(), String> {
@@ -75,58 +220,6 @@ impl Quota {
     }
 }
 
-/// Whether a command must be refused at the quota; `None` if this check does not know. `stored` is the
-/// length of the value that it overwrites.
-fn adds_data(command: &Command, stored: Option<usize>, quota: u64) -> Option<bool> {
-    match command {
-        Command::By { command, .. } => adds_data(command, stored, quota),
-        Command::Write { op, .. } => match op {
-            WriteOp::Put { value, .. } => {
-                let Some(stored) = stored else { return Some(true) };
-                let added = value.len().saturating_sub(stored) as u64;
-                (added == 0 || added > quota / 16).then_some(added > 0)
-            }
-            WriteOp::Append { value, .. } => (!value.is_empty()).then_some(true),
-            WriteOp::Increment { .. } => stored.is_none().then_some(true),
-            WriteOp::GrantLease { .. } => Some(true),
-            WriteOp::Delete { .. }
-            | WriteOp::DeleteRange { .. }
-            | WriteOp::RevokeLease { .. }
-            | WriteOp::EndLeaseWhenEmpty { .. }
-            | WriteOp::SetQuota { .. }
-            | WriteOp::Compact { .. }
-            | WriteOp::Update { value: None, .. }
-            | WriteOp::CompareAndSwap { value: None, .. } => Some(false),
-            WriteOp::Update { .. }
-            | WriteOp::CompareAndSwap { .. }
-            | WriteOp::Transaction(_)
-            | WriteOp::Access(_)
-            | WriteOp::Users(_)
-            | WriteOp::Copy(_) => None,
-        },
-        _ => Some(false),
-    }
-}
-
-fn check_command(
-    command: &Command,
-    (size, stored): (u64, Option<usize>),
-    quota: u64,
-    is_refused: bool,
-) -> Result<(), String> {
-    if let Command::Retain(retention) = command
-        && retention.quota_bytes != quota
-    {
-        return Err(format!("a quota of {} is proposed instead of {quota}", retention.quota_bytes));
-    }
-    let must_refuse = if size < quota { Some(false) } else { adds_data(command, stored, quota) };
-    if must_refuse == Some(!is_refused) {
-        let done = if is_refused { "refused" } else { "proposed" };
-        return Err(format!("at {size} bytes and a quota of {quota}, this is {done}: {command:?}"));
-    }
-    Ok(())
-}
-
 impl Invariant for Quota {
     fn id(&self) -> &'static str {
         "I46"
@@ -140,16 +233,36 @@ impl Invariant for Quota {
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
         match *fact {
-            Fact::QuotaSet { node, quota_bytes, is_chosen } => {
-                self.nodes.insert(node, Heard { quotas: [(node, quota_bytes)].into(), is_chosen });
+            Fact::Stopped { node, .. } => drop(self.nodes.remove(&node)),
+            Fact::QuotaSet { node, capacity, policy } => {
+                let heard = self.nodes.entry(node).or_insert_with(|| Heard::new(policy));
+                heard.capacities = [(node, capacity)].into();
+                heard.policy = policy;
             }
-            Fact::QuotaHeard { node, from, quota_bytes } => {
-                self.nodes.entry(node).or_default().quotas.insert(from, quota_bytes);
+            Fact::QuotaHeard { node, from, capacity } => {
+                self.of(node)?.capacities.insert(from, capacity);
             }
-            Fact::Weighed { status, command: bytes, size, stored, is_refused, reached } => {
-                let (quota, is_guarded) = self.of(known, status).ok_or("a node has no quota")?;
-                let command = Command::decode(bytes).map_err(|error| error.to_string())?;
-                if is_guarded && matches!(command, Command::Retain(_)) {
+            Fact::Admits { status, account, is_disk_full, has_followed, looked_up } => {
+                let heard = self.of(status.id)?;
+                let quota = heard.wanted(known, status).quota_bytes;
+                let lacks = |id| heard.capacities.get(&id).is_some_and(|it| it.lacks_memory);
+                heard.is_short = account.total() >= quota || status.membership.ids().any(lacks);
+                heard.is_disk_full = is_disk_full;
+                heard.verdicts.clear();
+                if has_followed || !(heard.is_short || is_disk_full) {
+                    heard.reserve_from = None;
+                }
+                if heard.is_short && !is_disk_full && !looked_up.is_empty() {
+                    heard.share_reserve(quota, account, looked_up);
+                }
+            }
+            Fact::LimitsTended { status } => {
+                return self.of(status.id)?.check_nothing_is_due(known, status);
+            }
+            Fact::Weighed { status, command: bytes, is_refused, reached } => {
+                let heard = self.of(status.id)?;
+                let is_guarded = !heard.policy.has_own_quota && heard.misses_member(status);
+                if is_guarded && matches!(Command::decode(bytes), Ok(Command::Retain(_))) {
                     self.guarded.insert((status.term, bytes.clone()));
                 } else {
                     self.guarded.remove(&(status.term, bytes.clone()));
@@ -159,7 +272,7 @@ impl Invariant for Quota {
                     *latest = reached.max(*latest);
                     self.check_retry((write.session, write.id))?;
                 }
-                return check_command(&command, (size, stored), quota, is_refused);
+                return self.of(status.id)?.check_decision(known, status, bytes, is_refused);
             }
             Fact::Applied { entry, .. } if known.newly_executed.is_some() => {
                 if let Some(execution) = known.oracle.at(entry.index.0).filter(|it| it.fresh) {

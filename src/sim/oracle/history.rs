@@ -71,7 +71,7 @@ impl Oracle {
     }
 
     /// The data as they were at a revision.
-    fn data_at(&self, revision: u64) -> BTreeMap<Bytes, KeyValue> {
+    pub(super) fn data_at(&self, revision: u64) -> BTreeMap<Bytes, KeyValue> {
         let mut data = BTreeMap::new();
         for change in self.changes.iter().take_while(|change| change.revision <= revision) {
             change.make(&mut data);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_protocol::types::Payload;
 use quorate_protocol::wire::client::{
     Append, CompareAndSwap, Delete, ErrorCode, Expect, Failure, Increment, KeyValue, Op, OpResult,
-    Put, Resolved, Success, Token, Transaction,
+    Put, Resolved, Success, Token, TokenHash, Transaction,
 };
 use quorate_state::kv::{Command, WriteOp};
 
@@ -23,6 +23,7 @@ mod quotas;
 mod retention;
 pub mod rights;
 mod sessions;
+mod sizes;
 mod tokens;
 
 pub use events::Change;
@@ -31,6 +32,8 @@ use leases::Lease;
 use quotas::Quota;
 use retention::Retained;
 use sessions::Session;
+pub use sizes::Sizes;
+pub(crate) use sizes::needs_space;
 
 /// What an entry did.
 #[derive(Clone, Debug)]
@@ -57,6 +60,8 @@ pub struct Execution {
 #[derive(Clone, Debug, Default)]
 pub struct Oracle {
     executions: Vec<Execution>,
+    /// The sizes after each entry.
+    sizes: Vec<Sizes>,
     data: BTreeMap<Bytes, KeyValue>,
     sessions: BTreeMap<u64, Session>,
     leases: BTreeMap<u64, Lease>,
@@ -68,6 +73,7 @@ pub struct Oracle {
     retained: Retained,
     /// The existing tokens, by the index of the entry that created each.
     tokens: BTreeMap<u64, Token>,
+    hashes: BTreeMap<u64, TokenHash>,
     /// The token of the command that is being executed; 0 for none.
     caller: u64,
     quotas: BTreeMap<Bytes, Quota>,
@@ -75,6 +81,8 @@ pub struct Oracle {
     has_appended: bool,
     /// The limit on the replies of all sessions; 0 for none.
     reply_limit: u64,
+    /// Whether the newest entry has dropped a reply because of that limit.
+    pub(crate) has_dropped_reply: bool,
     clock_ms: u64,
     /// One below the store's revision.
     writes: u64,
@@ -130,6 +138,7 @@ impl Oracle {
         let writes = self.writes;
         let changes = self.changes.len();
         let clock_ms = self.clock_ms;
+        self.has_dropped_reply = false;
         if let Payload::Command(bytes) = payload {
             let command = Command::decode(bytes).expect("committed commands can be read");
             execution.result = Some(self.command(&mut execution, command));
@@ -137,6 +146,7 @@ impl Oracle {
         execution.raised = self.writes - writes;
         self.end_entry(changes, clock_ms);
         self.executions.push(execution);
+        self.sizes.push(self.count());
     }
 
     fn command(&mut self, execution: &mut Execution, command: Command) -> OpResult {

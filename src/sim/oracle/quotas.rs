@@ -9,18 +9,21 @@ use quorate_state::kv::WriteOp;
 
 use super::{Oracle, refused};
 
+/// What a key counts beyond its name and its value.
+pub(super) const KEY_BYTES: usize = 448;
+
 type Keys = BTreeMap<Bytes, KeyValue>;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Quota {
-    bytes: u64,
+    pub(super) bytes: u64,
     /// The size at which the quota's reserve begins.
     from: u64,
 }
 
-fn size(keys: &Keys, prefix: &[u8]) -> u64 {
+pub(super) fn size(keys: &Keys, prefix: &[u8]) -> u64 {
     let under = keys.values().filter(|entry| entry.key.starts_with(prefix));
-    under.map(|entry| (entry.key.len() + entry.value.len() + 448) as u64).sum()
+    under.map(|entry| (entry.key.len() + entry.value.len() + KEY_BYTES) as u64).sum()
 }
 
 impl Oracle {

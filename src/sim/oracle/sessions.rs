@@ -22,7 +22,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    fn reply_bytes(&self) -> u64 {
+    pub(super) fn reply_bytes(&self) -> u64 {
         let successes = self.replies.values().flatten().filter_map(|(_, it)| it.as_ref().ok());
         (self.replies.len() * 192 + successes.map(|it| entry_bytes(it, 0)).sum::<usize>()) as u64
     }
@@ -70,6 +70,7 @@ impl Oracle {
             && let Some((id, _)) = session.replies.pop_first()
         {
             session.forgotten = id;
+            self.has_dropped_reply = true;
         }
     }
 
@@ -160,6 +161,11 @@ impl Oracle {
         let (number, session) = self.sessions.iter().nth(place)?;
         let (id, _) = session.replies.iter().rfind(|(_, reply)| reply.is_some())?;
         Some((session.token, *number, *id))
+    }
+
+    /// Whether the session exists, and a token has opened it.
+    pub(crate) fn has_owner(&self, session: u64) -> bool {
+        self.sessions.get(&session).is_some_and(|session| session.token != 0)
     }
 
     /// A session's time to live, if it exists.

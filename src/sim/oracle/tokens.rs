@@ -68,7 +68,7 @@ impl Oracle {
     pub(super) fn access(&mut self, op: AccessOp, index: u64) -> OpResult {
         let by = self.tokens.get(&self.caller).map_or_else(Grant::all, |by| by.grant.clone());
         match op {
-            AccessOp::Create { token, .. } => {
+            AccessOp::Create { token, hash } => {
                 if !administers(&by, &token.grant) {
                     return refused(ErrorCode::PermissionDenied);
                 }
@@ -76,6 +76,7 @@ impl Oracle {
                     return refused(ErrorCode::BadRequest);
                 }
                 self.tokens.insert(index, token);
+                self.hashes.insert(index, hash);
             }
             AccessOp::Revoke(name) => {
                 let Some(token) = self.tokens.values().find(|known| known.name == name) else {

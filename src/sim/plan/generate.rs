@@ -1,10 +1,10 @@
-//! Generates a plan from a seed. Each seed draws its own fault intensities ("swarm testing"), so
+//! Generates a plan from a seed. Each seed draws its own fault intensities, so
 //! some runs have a single kind of fault and others have all kinds at once.
 
 use super::faults::target;
 use super::{
-    DiskPlan, Ending, Fault, Knobs, NetworkPlan, Plan, Point, Power, Shape, Target, Timed, Upkeep,
-    Workload, members,
+    DiskPlan, Ending, Fault, Knobs, NetworkPlan, Plan, Point, Power, Shape, Swarm, Target, Timed,
+    Upkeep, Workload, members,
 };
 use crate::chance::Chance;
 
@@ -21,6 +21,14 @@ impl Plan {
     /// The plan of a seed.
     #[must_use]
     pub fn of_seed(seed: u64, wish: Wish) -> Self {
+        let mut plan = Self::plain(seed, wish);
+        plan.draw_swarm(wish, &mut Chance::stream(plan.seed, "swarm", 0, 0));
+        plan
+    }
+
+    /// The plan of a seed without its [`Swarm`]. Most records of planted bugs refer to these plans.
+    #[must_use]
+    pub fn plain(seed: u64, wish: Wish) -> Self {
         let seed = seed & (u64::MAX >> 1);
         let mut chance = Chance::stream(seed, "plan", 0, 0);
         let drawn_nodes = chance.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5, 5, 5, 6, 7]);
@@ -53,6 +61,7 @@ impl Plan {
             old_level: 0,
             etcd_percent: 0,
             idle_ms: 0,
+            swarm: Swarm::default(),
             storage: None,
             slowness: None,
             freeze: None,
@@ -114,7 +123,7 @@ impl Plan {
 
     /// Enables read leases. They need clocks that never jump, and that drift by no more than the
     /// read lease's margin of one fifth.
-    fn lease_reads(&mut self) {
+    pub(super) fn lease_reads(&mut self) {
         self.knobs.lease_reads = true;
         for rate in &mut self.clock_rates {
             *rate = (*rate).clamp(900_000, 1_100_000);

@@ -10,6 +10,7 @@ mod generate;
 mod members;
 mod slowness;
 mod storage;
+mod swarm;
 mod text;
 mod themes;
 mod wrong;
@@ -20,6 +21,7 @@ pub use generate::Wish;
 pub use members::{Members, Order};
 pub use slowness::Slowness;
 pub use storage::Storage;
+pub use swarm::Swarm;
 pub use text::PlanError;
 pub use themes::Theme;
 pub use wrong::WrongState;
@@ -80,6 +82,9 @@ pub struct Plan {
     /// A node that executes an entry wrongly.
     #[serde(default)]
     pub wrong: Option<WrongState>,
+    /// What the world does to drive the seed's features hard.
+    #[serde(default)]
+    pub swarm: Swarm,
     /// The faults, in time order.
     pub faults: Vec<Timed>,
 }

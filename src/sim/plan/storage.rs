@@ -49,19 +49,11 @@ pub struct Storage {
     pub prefix_quota_bytes: u64,
 }
 
-impl Plan {
-    /// Gives some plans small limits, and at least one watcher that is affected by them.
-    pub(super) fn draw_storage(&mut self, chance: &mut Chance) {
-        if !chance.percent(SHARE_PERCENT)
-            || RECORDED.contains(&self.seed)
-            || self.slowness.is_some()
-            || self.freeze.is_some()
-        {
-            return;
-        }
+impl Storage {
+    pub(super) fn draw(seed: u64, chance: &mut Chance) -> Self {
         // Use a separate random stream, so that the seed's other choices do not change.
-        let mut limits = Chance::stream(self.seed, "limits in the log", 0, 0);
-        self.storage = Some(Storage {
+        let mut limits = Chance::stream(seed, "limits in the log", 0, 0);
+        Self {
             reply_bytes: limits.pick(&[0, 0, 0, 0, 2_000, 6_000]),
             prefix_quota_bytes: limits.pick(&[0, 0, 0, 0, 1_500, 4_000]),
             quota_bytes: chance.pick(&[6_000, 12_000, 30_000, PLENTY]),
@@ -74,8 +66,22 @@ impl Plan {
             retire_percent: chance.pick(&[0, 10, 50]),
             queue_bytes: chance.pick(&[0, 30_000, 64 << 20]),
             large_percent: chance.pick(&[5, 20, 40]),
-            has_times: !self.seed.is_multiple_of(3),
-        });
+            has_times: !seed.is_multiple_of(3),
+        }
+    }
+}
+
+impl Plan {
+    /// Gives some plans small limits, and at least one watcher that is affected by them.
+    pub(super) fn draw_storage(&mut self, chance: &mut Chance) {
+        if !chance.percent(SHARE_PERCENT)
+            || RECORDED.contains(&self.seed)
+            || self.slowness.is_some()
+            || self.freeze.is_some()
+        {
+            return;
+        }
+        self.storage = Some(Storage::draw(self.seed, chance));
         self.upkeep.history_bytes = chance.pick(&[2_000, 2_000, 8_000, 20_000, 200_000]);
         self.workload.watchers = self.workload.watchers.max(1);
         // A leader waits eight clock intervals between two proposals of a retention.

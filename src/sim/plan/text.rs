@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use serde::Serialize;
 
-use super::Plan;
+use super::{Plan, Swarm};
 
 /// Why a text is not a valid plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +58,10 @@ impl Plan {
             upgrade.into_iter().chain(numbers).chain(storage).chain(slowness).chain(freeze);
         for (key, value) in lines.into_iter().chain(optional).chain(wrong) {
             writeln!(text, "{key} = {value}").expect("writes into memory cannot fail");
+        }
+        if self.swarm != Swarm::default() {
+            writeln!(text, "swarm = {}", inline(&self.swarm))
+                .expect("writes into memory cannot fail");
         }
         if self.made_anew {
             text.push_str("made_anew = true\n");

@@ -26,14 +26,14 @@ fn every_claim_holds_and_a_seed_gives_the_same_run_twice() {
 /// it when a code change alters the run on purpose.
 #[test]
 fn a_seed_gives_the_same_run_on_every_machine() {
-    let run = world::run(&Plan::of_seed(42, Wish { nodes: Some(3), run_ms: Some(500) }), true);
+    let run = world::run(&Plan::plain(42, Wish { nodes: Some(3), run_ms: Some(500) }), true);
     let story = run.watch.story.map(|story| story.render(usize::MAX)).unwrap_or_default();
     let hash = story.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "4f72fc4df55c2882 8f4fa5d9ae167614"
+        "cb01af9a13e9fb0b 7cd5e41c1fc72025"
     );
 }
 

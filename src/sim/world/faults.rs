@@ -29,6 +29,7 @@ pub(crate) fn strike(
     if cluster.calm {
         return;
     }
+    cluster.wellness.disturb();
     let role = role_of(cluster, &timed.fault);
     *cluster.observer.tally.faults.entry((timed.fault.kind(), role)).or_default() += 1;
     cluster.observer.mix(timed.id);
@@ -112,7 +113,9 @@ fn strike_process(cluster: &mut Cluster, fault: &Fault, chance: &mut Chance) {
     match *fault {
         Fault::Crash { node, power, down_ms } => {
             let node = cluster.resolve(node);
-            cluster.crash(node, power, down_ms * 1_000);
+            if power != Power::Process || !cluster.stop_in_order(node, chance) {
+                cluster.crash(node, power, down_ms * 1_000);
+            }
         }
         Fault::CrashAt { node, point, power, down_ms } => {
             let node = cluster.resolve(node);
@@ -152,7 +155,9 @@ fn strike_process(cluster: &mut Cluster, fault: &Fault, chance: &mut Chance) {
         }
         Fault::Checkpoint { node } => {
             let node = cluster.resolve(node);
-            cluster.step(node, replica::Input::Operate(Operation::Checkpoint, Reply::Nobody));
+            let applied = cluster.machine(node).status().map(|it| it.applied).unwrap_or_default();
+            let reply = Reply::Checkpoint(applied);
+            cluster.step(node, replica::Input::Operate(Operation::Checkpoint, reply));
         }
         Fault::Transfer { to } => transfer(cluster, to),
         Fault::StepDown { node } => {
@@ -368,6 +373,7 @@ pub(crate) fn lift(cluster: &mut Cluster, lift: Lift) {
             *storm = (storm.0.saturating_sub(loss), storm.1.saturating_sub(double));
         }
         Lift::Slow(node) => cluster.machine_mut(node).slow = 1,
+        Lift::Stop(node, steps_down) => cluster.refuse_requests(node, steps_down),
         Lift::Full(node) => cluster.free_disk(node),
         Lift::Crash(node, power) => cluster.crash(node, power, 1_000),
     }

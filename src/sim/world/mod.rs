@@ -22,6 +22,7 @@ use crate::plan::Plan;
 use crate::{streams, users};
 use clients::Clients;
 use cluster::Cluster;
+pub use cluster::audit::AUDITS;
 pub use gateways::CLAIMS;
 use gateways::Gateways;
 use operator::Operators;
@@ -192,6 +193,7 @@ impl World {
             Event::Lift(lift) => faults::lift(cluster, lift),
             Event::Wake { client } => clients.wake(cluster, client),
             Event::Call { client } => clients.call(cluster, client),
+            Event::Aim { node } => clients.aim_at(cluster, node),
             Event::Open { conn } => cluster.server().open(conn),
             Event::Opened { conn, stands } => clients.opened(cluster, conn, stands),
             Event::ToNode { conn, frame } => clients.at_node(cluster, conn, &frame),

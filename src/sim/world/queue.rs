@@ -53,6 +53,8 @@ pub(crate) enum Event {
     Lift(Lift),
     /// A client's session wants to be woken.
     Wake { client: u64 },
+    /// Requests are aimed at a node whose role changes.
+    Aim { node: NodeId },
     /// A client calls.
     Call { client: u64 },
     /// A client's attempt to connect reaches a node.
@@ -98,7 +100,9 @@ pub(crate) enum Lift {
     Slow(NodeId),
     /// There is room on a disk again.
     Full(NodeId),
-    /// The next crash of a restart loop.
+    /// A stopping node refuses further requests, and steps down if the flag is set.
+    Stop(NodeId, bool),
+    /// The next crash of a restart loop, or the end of an orderly stop.
     Crash(NodeId, Power),
 }
 

@@ -162,13 +162,21 @@ impl Hunt<'_> {
     }
 
     fn by_seeds(&self, claim: Option<&str>) -> Option<Finding> {
-        self.recorded_seed.into_iter().chain(1..=SEEDS).find_map(|seed| {
-            watched(format!("seed {seed} with {}", self.bug.name()), || self.by_seed(seed, claim))
+        // A record does not say whether its run had a swarm.
+        let plain = self.recorded_seed.map(|seed| Plan::plain(seed, Wish::default()));
+        let seeds = self.recorded_seed.into_iter().chain(1..=SEEDS);
+        let mut plans =
+            plain.into_iter().chain(seeds.map(|seed| Plan::of_seed(seed, Wish::default())));
+        plans.find_map(|plan| {
+            watched(format!("seed {} with {}", plan.seed, self.bug.name()), || {
+                self.by_seed(&plan, claim)
+            })
         })
     }
 
-    fn by_seed(&self, seed: u64, claim: Option<&str>) -> Option<Finding> {
-        let found = self.broken_claim(&Plan::of_seed(seed, Wish::default()), claim)?;
+    fn by_seed(&self, plan: &Plan, claim: Option<&str>) -> Option<Finding> {
+        let seed = plan.seed;
+        let found = self.broken_claim(plan, claim)?;
         Some(Finding { seed: Some(seed), by: format!("{found}: {}", replay::claim(&found)) })
     }
 

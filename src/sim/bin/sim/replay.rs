@@ -69,7 +69,9 @@ pub(crate) fn claim(id: &str) -> String {
     if let Some(invariant) = known {
         return invariant.claim().to_owned();
     }
-    if let Some((_, claim)) = world::CLAIMS.into_iter().find(|(known, _)| *known == id) {
+    if let Some((_, claim)) =
+        world::CLAIMS.into_iter().chain(world::AUDITS).find(|(known, _)| *known == id)
+    {
         return claim.to_owned();
     }
     let sentence = match id {

@@ -69,7 +69,7 @@ fn slow_disks_excuse_no_election_and_no_long_time_without_a_write() {
 #[test]
 fn a_frozen_leader_must_go_unless_all_are_frozen() {
     let freeze = Freeze { of: Frozen::All, from_ms: 0, until_ms: 20_000, unapplied_bytes: 1 };
-    let mut plan = Plan::of_seed(1, Wish { nodes: Some(3), run_ms: Some(20_000) });
+    let mut plan = Plan::plain(1, Wish { nodes: Some(3), run_ms: Some(20_000) });
     plan.freeze = Some(freeze);
     plan.faults.clear();
     let leader = |id, term| Status {

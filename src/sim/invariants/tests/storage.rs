@@ -1,7 +1,8 @@
 //! The quota, the retention and quiet watches.
 
+use quorate_core::capacity::{Capacity, Policy};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Watch, Watched};
-use quorate_state::kv::Retention;
+use quorate_state::kv::{Account, Growth, Retention};
 
 use super::*;
 
@@ -17,6 +18,10 @@ fn quota_of(quota_bytes: u64) -> Command {
     Command::Retain(Retention { quota_bytes, ..Retention::default() })
 }
 
+fn capacity(quota_bytes: u64) -> Capacity {
+    Capacity { quota_bytes, history_memory_bytes: 0, history_disk_bytes: 0, lacks_memory: false }
+}
+
 impl Feed {
     /// Applies the next entry on node 1.
     fn run(&mut self, command: &Command) -> Result<(), String> {
@@ -27,21 +32,44 @@ impl Feed {
         self.apply(1, &write(index, 1, &command.encode()), None, None, 0)
     }
 
-    fn weigh(&mut self, command: &Command, size: u64, is_refused: bool) -> Result<(), String> {
+    /// Node 1 has `size` bytes, and has looked up a write that would add this much.
+    fn look_up(&mut self, command: &Command, size: u64, growth: Growth, is_disk_full: bool) {
         let status = &leader(1, 1, 1, 1);
-        let reached = Index(3);
-        let command = &command.encode();
-        self.tell(&Fact::Weighed { status, command, size, stored: None, is_refused, reached })
+        let account = Account { keys: size, ..Account::default() };
+        let looked_up = &[(command.encode(), growth)];
+        self.tell(&Fact::Admits { status, account, is_disk_full, has_followed: false, looked_up })
+            .unwrap();
+    }
+
+    fn decide(&mut self, command: &Command, is_refused: bool) -> Result<(), String> {
+        let status = &leader(1, 1, 1, 1);
+        self.tell(&Fact::Weighed {
+            status,
+            command: &command.encode(),
+            is_refused,
+            reached: Index(3),
+        })
+    }
+
+    fn weigh(&mut self, command: &Command, size: u64, is_refused: bool) -> Result<(), String> {
+        self.look_up(command, size, Growth { most_bytes: 450, ..Growth::default() }, false);
+        self.decide(command, is_refused)
     }
 
     fn hear(&mut self, from: u64, quota_bytes: u64) {
-        self.tell(&Fact::QuotaHeard { node: NodeId(1), from: NodeId(from), quota_bytes }).unwrap();
+        self.tell(&Fact::QuotaHeard {
+            node: NodeId(1),
+            from: NodeId(from),
+            capacity: capacity(quota_bytes),
+        })
+        .unwrap();
     }
 
     /// Node 1 has a default quota of 900, and has heard 500 from node 2.
     fn with_quotas() -> Self {
         let mut feed = Self::of("I46");
-        feed.tell(&Fact::QuotaSet { node: NodeId(1), quota_bytes: 900, is_chosen: false }).unwrap();
+        let policy = Policy { has_own_quota: false, has_own_history: false, ..Policy::UNLIMITED };
+        feed.tell(&Fact::QuotaSet { node: NodeId(1), capacity: capacity(900), policy }).unwrap();
         feed.hear(2, 500);
         feed
     }
@@ -83,20 +111,33 @@ fn only_writes_that_add_data_are_refused_and_only_at_the_quota() {
 #[test]
 fn a_full_store_takes_an_overwrite_that_adds_nothing_and_none_beyond_its_reserve() {
     let mut feed = Feed::with_quotas();
-    let status = &leader(1, 2, 2, 2);
-    let put = WriteOp::Put {
-        key: "a".into(),
-        value: vec![0; 40].into(),
-        return_previous: false,
-        lease: 0,
-    };
-    let command = &plain(put).encode();
-    let mut is_right = |stored, is_refused| {
-        let (size, reached) = (500, Index(0));
-        feed.tell(&Fact::Weighed { status, command, size, stored, is_refused, reached }).is_ok()
-    };
-    assert_eq!([false, true].map(|is_refused| is_right(Some(40), is_refused)), [true, false]);
-    assert_eq!([false, true].map(|is_refused| is_right(Some(8), is_refused)), [false, true]);
+    let put = &put_of("a");
+    // The reserve has 31 bytes, and a full disk has none.
+    for (size, most_bytes, is_disk_full, is_refused) in [
+        (500, 31, false, false),
+        (500, 32, false, true),
+        (520, 12, false, true),
+        (600, 0, false, false),
+        (100, 0, true, true),
+    ] {
+        let growth = Growth { most_bytes, is_small: true, changes_access: false };
+        feed.look_up(put, size, growth, is_disk_full);
+        feed.decide(put, is_refused).unwrap();
+        feed.decide(put, !is_refused).unwrap_err();
+    }
+}
+
+#[test]
+fn a_leader_proposes_a_lower_quota_at_its_next_tick() {
+    let mut feed = Feed::with_quotas();
+    let tick = Fact::LimitsTended { status: &leader(1, 1, 1, 1) };
+    feed.run(&quota_of(500)).unwrap();
+    feed.known.now = 1;
+    feed.tell(&tick).unwrap();
+    feed.hear(3, 400);
+    feed.tell(&tick).unwrap_err();
+    feed.decide(&quota_of(400), false).unwrap();
+    feed.tell(&tick).unwrap();
 }
 
 #[test]
@@ -120,15 +161,8 @@ fn a_default_quota_rises_only_after_every_member_was_heard() {
     feed.weigh(&quota_of(500), 0, false).unwrap_err();
     let status = &leader(1, 2, 2, 2);
     let command = &quota_of(500).encode();
-    feed.tell(&Fact::Weighed {
-        status,
-        command,
-        size: 0,
-        stored: None,
-        is_refused: false,
-        reached: Index(0),
-    })
-    .unwrap_err();
+    feed.tell(&Fact::Weighed { status, command, is_refused: false, reached: Index(0) })
+        .unwrap_err();
     assert!(feed.apply(1, &write(3, 2, command), None, None, 0).unwrap_err().contains("unheard"));
     feed.hear(2, 800);
     feed.hear(3, 700);

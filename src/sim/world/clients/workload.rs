@@ -2,11 +2,14 @@
 //! deletes keys to make room, and an operator gives quotas to prefixes.
 
 use bytes::Bytes;
+use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{Delete, DeleteRange, KeyRange, Op, Put, Watch, Watched};
 use quorate_state::kv::{Command, WriteOp};
 
 use super::Clients;
 use crate::chance::Chance;
+use crate::plan::Workload;
+use crate::warden::AREAS;
 use crate::world::cluster::Cluster;
 use crate::world::queue::Event;
 
@@ -35,19 +38,67 @@ impl Clients {
         }
         let workload = cluster.plan.workload.clone();
         let calls = self.history.len() as u64;
-        let generation = calls / (workload.calls_per_key * workload.keys).max(1);
+
         if !cluster.calm && self.has_heir(cluster, id, calls) {
             self.take_over(cluster, id);
         }
         self.ask_again(cluster, id);
         self.ask_for_others(cluster, id, calls);
-        let large = self.large_put(cluster, id);
+
         let Some(client) = self.calling.get_mut(&id) else { return };
         if client.done || cluster.calm {
             return;
         }
         let pause = client.habits.pause(&workload);
         cluster.queue.push(cluster.now + 1 + pause, Event::Call { client: id });
+        self.call_once(cluster, id, calls);
+        self.overwrite_in_a_burst(cluster, id);
+    }
+
+    /// Now and then overwrites a few keys at once, each with a value of about its present length.
+    fn overwrite_in_a_burst(&mut self, cluster: &mut Cluster, id: u64) {
+        let mut chance = Chance::stream(cluster.plan.seed, "burst", id, cluster.now);
+        let Workload { clients, outstanding, deadline_ms, .. } = cluster.plan.workload;
+        let is_free = self.calling.get(&id).is_some_and(|it| it.open.len() as u64 <= outstanding);
+        if id > clients || !is_free || !chance.percent(cluster.plan.swarm.burst_percent) {
+            return;
+        }
+        let entries = cluster.observer.known().oracle.entries_under(PREFIX);
+        // Only the large values and the explorers' keys have such short names.
+        let entries: Vec<_> = entries.filter(|it| it.key.len() <= PREFIX.len() + 3).collect();
+        let put = |number| {
+            let entry = chance.pick(&entries);
+            let length =
+                entry.value.len().saturating_add_signed(chance.pick(&[-40, 0, 1, 20, 60, 150]));
+            let value = format!("{:x<length$}", format!("{id}.{number}@{};", cluster.now)).into();
+            Op::Put(Put { key: entry.key.clone(), value, lease: 0, return_previous: false })
+        };
+        let puts: Vec<Op> = (0..entries.len().min(3)).map(put).collect();
+        puts.into_iter().for_each(|op| self.submit(cluster, id, op, deadline_ms));
+    }
+
+    /// Aims requests at a node. Some of the clients that are connected to it call out of turn.
+    pub(crate) fn aim_at(&mut self, cluster: &mut Cluster, node: NodeId) {
+        let mut chance = Chance::stream(cluster.plan.seed, "aim", node.0, cluster.now);
+        if !cluster.aim_at(node, &mut chance) {
+            return;
+        }
+        for id in 1..=cluster.plan.workload.clients {
+            let conn = self.ends.get(&id).and_then(|end| cluster.conns.get(&end.conn?));
+            if conn.is_some_and(|conn| conn.node == node) && chance.percent(20) {
+                for _ in 0..chance.between(1, 3) {
+                    self.call_once(cluster, id, self.history.len() as u64);
+                }
+            }
+        }
+    }
+
+    /// Makes one call, on the keys that are in use after this many calls.
+    fn call_once(&mut self, cluster: &mut Cluster, id: u64, calls: u64) {
+        let workload = cluster.plan.workload.clone();
+        let generation = calls / (workload.calls_per_key * workload.keys).max(1);
+        let large = self.large_put(cluster, id);
+        let Some(client) = self.calling.get_mut(&id) else { return };
         let open = client.open.len() as u64;
         let op = large.unwrap_or_else(|| client.habits.next(&workload, generation));
         let twin = client.open.values().any(|(_, other)| op.is_write() && *other == op);
@@ -115,14 +166,16 @@ impl Clients {
         if least == 0 || chance.percent(70) {
             return;
         }
+        let is_eager = cluster.plan.swarm.sets_quotas;
         let prefix = match chance.below(4) {
             0 => PREFIX.into(),
             1 => key(&mut chance),
+            2 if is_eager => chance.pick(&AREAS).into(),
             _ => group(&mut chance).into(),
         };
         let op = WriteOp::SetQuota { prefix, bytes: least * chance.below(4) };
         let command = Command::Write { session: 0, id: 0, acked: 0, value_bytes: 0, op };
-        let node = chance.pick(&cluster.ids());
+        let node = cluster.leader().filter(|_| is_eager).unwrap_or(chance.pick(&cluster.ids()));
         cluster.propose_encoded(node, command.encode(), None, None);
     }
 

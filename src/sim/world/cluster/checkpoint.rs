@@ -43,20 +43,14 @@ impl Checkpoint {
     }
 
     /// Rebuilds the state from the records.
-    ///
-    /// # Panics
-    /// If the records do not reproduce the saved state. The run reports this as a violation.
-    pub(crate) fn load(&self, files: Arc<Files>) -> StateMachine {
+    pub(crate) fn load(&self, files: Arc<Files>) -> Result<StateMachine, String> {
         let mut builder = Builder::of_checkpoint(files);
-        for (name, value) in &self.records {
-            let added = builder.add(name, value);
-            added.unwrap_or_else(|error| panic!("the checkpoint cannot be read: {error}"));
+        let added = self.records.iter().try_for_each(|(name, value)| builder.add(name, value));
+        let state = added.and_then(|()| builder.finish()).map_err(|error| error.to_string())?;
+        if state.current_values().load().is_err() || state.history().lost_before().is_some() {
+            return Err("it names a wrong place for a value".to_owned());
         }
-        let state = builder.finish();
-        let state = state.unwrap_or_else(|error| panic!("the checkpoint cannot be read: {error}"));
-        state.current_values().load().expect("a checkpoint names the right places");
-        assert!(state.history().lost_before().is_none(), "a checkpoint names the right places");
-        state
+        Ok(state)
     }
 }
 

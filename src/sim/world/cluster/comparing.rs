@@ -66,6 +66,9 @@ impl Cluster {
         if let Some(shared) = self.shared(to) {
             let now = self.machine(to).clock.at(self.now);
             shared.comparison.hear(now, &shared.status(), from, &report);
+            if shared.require_trust().is_err() {
+                self.wellness.note_change(to);
+            }
         }
     }
 

@@ -57,11 +57,21 @@ impl Cluster {
             "node {id} has lost its directory, but sends or writes"
         );
         process.rests_until = process.replica.rests_until(local);
+        let scheduled = match process.schedule.drained(local, &effects, process.replica.node()) {
+            Ok(_) if process.rests_until.is_some() && process.schedule.needs_ticks() => {
+                Err("wants no ticks, although a checkpoint will be due".to_owned())
+            }
+            scheduled => scheduled,
+        };
         if let Some(mailbox) = &mut process.mailbox
             && let Err(what) =
                 mailbox.timers.drained(local, &effects, &process.replica.node().status())
         {
             self.observer.violated("T1", format!("node {id} {what}"));
+        }
+        match scheduled {
+            Ok(seen) => seen.into_iter().for_each(|what| self.observer.sometimes(what)),
+            Err(what) => self.observer.violated("I53", format!("node {id} {what}")),
         }
         let has_answers = !effects.answers.is_empty() || !effects.refused.is_empty();
         if only_deadlines && !settled.has_effects && !has_answers && effects.persists.is_empty() {
@@ -76,6 +86,7 @@ impl Cluster {
         process.status = process.replica.node().status();
         let status = process.status.clone();
         self.observer.tell(now, &Fact::Drained { node: id, now: local, status: &status });
+        self.aim_at_other_leaders(id);
     }
 
     /// Counts coverage: a leader with peers can approve a read at once only under a read lease.
@@ -101,6 +112,8 @@ impl Cluster {
         }
         for note in &notes {
             self.observer.note(self.now, id, note);
+            self.wellness.note_change(id);
+            self.aim_after(id, note);
         }
         let half = messages.len() / 2;
         for (place, (to, message)) in messages.into_iter().enumerate() {
@@ -296,7 +309,10 @@ impl Cluster {
             Some(Work::LookUp(commands)) => {
                 let process = self.machine(id).process.as_ref();
                 let outcomes = process.map(|process| look_up(&process.state, &commands));
-                self.step(id, Input::LookedUp(outcomes.unwrap_or_default()));
+                let outcomes = outcomes.unwrap_or_default();
+                let new = self.check_growths(id, &commands, &outcomes);
+                self.tell_admission(id, &new);
+                self.step(id, Input::LookedUp(outcomes));
             }
             Some(Work::Capture) => self.capture(id),
             Some(Work::Install(state)) => self.install(id, *state),
@@ -353,7 +369,9 @@ impl Cluster {
             if entry.index.0 > self.executed_at.len() as u64 {
                 self.executed_at.push(self.now);
                 self.first_applied.iter_mut().for_each(|entries| entries.push(entry.clone()));
+                self.check_sizes(id);
                 self.tell_history(id);
+                self.remember_write(entry);
             }
             if let Some((index, reply)) = waiter {
                 assert!(index == entry.index, "a waiter of index {index} was skipped");
@@ -374,7 +392,8 @@ impl Cluster {
         }
         let Some(process) = &self.machine(id).process else { return };
         // With gateways, every batch counts as costly, so that checkpoints are also due by time.
-        let took = Duration::from_millis(if process.mailbox.is_some() { 20 } else { 0 });
+        let took =
+            if process.mailbox.is_some() { Duration::from_millis(20) } else { self.batch_cost(id) };
         let applied = Applied::of(&process.state, clock_ms, took);
         self.server().answer_relayed(id);
         self.server().answer_reads(id);

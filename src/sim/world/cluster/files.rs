@@ -29,6 +29,14 @@ impl Files {
         self.first.swap(count, Relaxed) < count
     }
 
+    /// Runs a check whose reads must not count as a node's.
+    pub(crate) fn uncounted<T>(&self, check: impl FnOnce() -> T) -> T {
+        let found = self.found.load(Relaxed);
+        let result = check();
+        self.found.store(found, Relaxed);
+        result
+    }
+
     /// Counts what has happened since the last call.
     pub(crate) fn cover(&self, coverage: &mut Coverage) {
         for (count, what) in [

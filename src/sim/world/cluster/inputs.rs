@@ -53,15 +53,26 @@ impl Cluster {
 
     /// Returns whether Raft got anything but a tick.
     fn step_alone(&mut self, id: NodeId, input: Input) -> bool {
+        let now = self.now;
         let Some((process, local)) = self.wind(id) else { return false };
+        process.waits.stepped(now, &input);
+        let is_wanted = process.replica.host().conditions.wants_checkpoint;
+        process.schedule.stepped(local, &input, process.replica.node(), is_wanted);
+        let is_request = matches!(input, Input::Propose(_) | Input::Read { .. });
         if let (Some(mailbox), Input::Raft(input)) = (&mut process.mailbox, &input) {
             mailbox.stepped(local, input, &process.replica.node().status());
         }
         let has_led = process.replica.node().leads();
+        process.has_followed |= !has_led && matches!(input, Input::Tick);
         process.replica.step(local, input);
         let leads = has_led && process.replica.node().leads();
         let seen = &process.replica.host().seen;
         let has_fed = !seen.is_empty();
+        let refuses = seen.iter().all(|it| matches!(it, Seen::Refused { .. }));
+        assert!(
+            refuses || !(is_request && process.refuses_requests),
+            "a stopping node takes a request"
+        );
         let has_proposed = seen.iter().any(|it| matches!(it, Seen::Proposed { .. }));
         self.tell_seen(id, leads);
         // Most proposals are treated as if a distant member had forwarded them.
@@ -94,12 +105,14 @@ impl Cluster {
             self.change_conditions(id);
             self.tend_freeze(id);
             self.compare_states(id);
+            self.tend_swarm(id);
             if self.step_alone(id, Input::Tick) {
                 self.schedule_drain(id);
             }
             self.save_common_level(id);
             self.tick_as_leader(id);
         }
+        self.look_for_wellness(id);
         self.server().tend_watches(id);
         self.server().tend_relays(id);
         if self.machine(id).process.as_ref().is_some_and(|process| !process.dirty) {
@@ -132,6 +145,7 @@ impl Cluster {
         let Some(term) = process.and_then(|it| it.replica.node().serving_term()) else { return };
         let interval_ms = self.plan.knobs.clock_interval_ms;
         self.observer.tell(self.now, &Fact::Ticked { node: id, term, interval_ms });
+        self.tell_limits_tended(id);
         let mut chance = Chance::stream(self.plan.seed, "reused id", id.0, self.now);
         if self.calm || self.is_old(id) || chance.below(100) > 0 {
             return;
@@ -186,12 +200,17 @@ impl Cluster {
         let Reply::Client { conn: (conn, _), id, reached } = *reply else { return };
         let Some(process) = &mut self.machine_mut(node).process else { return };
         if failure.is_out_of_space() {
-            self.weigh_refused(node, command, reached);
+            self.weigh_refused(node, command, reached, failure);
         } else if failure.code == ErrorCode::Unsupported {
             let session = Command::write_id(command).map_or(0, |write| write.session);
             self.observer.tell(self.now, &Fact::TooNew { session, id });
         } else if *failure == held_up(id) {
             process.held_up.insert(conn);
+            let acked = Command::write_id(command).map_or(0, |write| write.acked);
+            if !process.waits.may_hold_up(conn, (acked, id)) {
+                let what = format!("node {node} holds up write {id}, and no earlier one will come");
+                self.observer.violated("I51", what);
+            }
             self.observer.sometimes(Sometimes::HeldUp);
         } else if old_reader::read(V0_2, command).is_ok() {
             // Only a leader that has not caught up may postpone a request. Otherwise clients would
@@ -219,6 +238,7 @@ impl Cluster {
         let window = self.plan.knobs.window;
         let client = |(conn, id)| Reply::Client { conn: (conn, window), id, reached };
         let reply = request.map_or(Reply::Nobody, client);
+        self.tell_admission(node, &[]);
         self.step(node, Input::Propose(vec![Proposal { command, reply, place }]));
     }
 

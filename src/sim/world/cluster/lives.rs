@@ -102,6 +102,8 @@ impl Cluster {
         self.start_levels(id);
         self.start_capacities(id);
         self.replay_to_floor(id);
+        self.wellness.disturb();
+        self.aim_at_start(id);
         if self.ends_at(id, Point::Started) {
             return;
         }
@@ -170,6 +172,7 @@ impl Cluster {
         if !self.machine(id).is_up() {
             return;
         }
+        self.wellness.disturb();
         self.leave_half_written(id);
         self.crash_floor(id, power);
         let machine = self.machines.get_mut(&id).expect("only nodes that are there are named");
@@ -227,6 +230,7 @@ impl Cluster {
     /// A node notices that a peer's connection has closed.
     pub(crate) fn silence(&mut self, id: NodeId, epoch: u64, peer: NodeId) {
         if self.machine(id).epoch == epoch {
+            self.wellness.lose(peer, id);
             self.feed(id, Input::Silenced { peer });
         }
     }
@@ -266,6 +270,7 @@ impl Cluster {
     /// Publishes and records a new state, before anything is answered from it.
     pub(crate) fn show_state(&mut self, node: NodeId, source: Source) {
         self.set_mark(node);
+        self.check_sizes(node);
         let Some(process) = &self.machine(node).process else { return };
         let record = (self.now, Applied { entry: process.state.position(), source });
         if self.serves(node) && self.level(node) >= V0_4 {

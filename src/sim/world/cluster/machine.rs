@@ -19,6 +19,8 @@ use quorate_raft::{Boot, Config, LogStore, Node, RoleKind, Status};
 use quorate_state::kv::{Spill, StateMachine};
 use quorate_state::watch::{Bounds, Publisher};
 
+use super::audit::schedule::Schedule;
+use super::audit::waits::Waits;
 use super::checkpoint::Checkpoint;
 use super::files::Files;
 use super::lives::FloorFile;
@@ -335,6 +337,11 @@ impl Machine {
             status: replica.node().status(),
             replica,
             reads: Reads::default(),
+            waits: Waits::default(),
+            schedule: Schedule::new(&plan.upkeep, state.applied()),
+            is_leaving: false,
+            refuses_requests: false,
+            has_followed: false,
             shared,
             since: self.clock.at(now),
             wal,
@@ -415,7 +422,8 @@ impl Machine {
     }
 
     fn load_state(&self) -> StateMachine {
-        self.checkpoint.as_ref().map(|it| it.load(self.files.clone())).unwrap_or_default()
+        let loaded = self.checkpoint.as_ref().map(|it| it.load(self.files.clone()));
+        loaded.transpose().expect("the checkpoint can be read").unwrap_or_default()
     }
 
     fn config(&self, plan: &Plan) -> Config {

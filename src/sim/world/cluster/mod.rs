@@ -7,7 +7,8 @@
 //! | `inputs.rs`, `driver.rs` | feed the replica, and carry out its effects, with crash points |
 //! | `storage.rs`, `checkpoint.rs`, `files.rs` | checkpoints, the quota, values in files |
 //! | `network.rs`, `handshake.rs`, `snapshots.rs` | links, versions and transfers between nodes |
-//! | `timers.rs` | Raft's part of T1 |
+//! | `swarm.rs` | shortages, orderly stops and aimed requests |
+//! | `timers.rs`, `audit/` | Raft's part of T1; I51 to I54 |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,11 +24,14 @@ use crate::facts::Fact;
 use crate::known::is_quorum;
 use crate::observer::Observer;
 use crate::plan::{Plan, Target};
+use audit::well::Wellness;
 use handshake::Versions;
 use machine::Machine;
 use network::Network;
 use process::Mailbox;
+use swarm::Aim;
 
+pub(crate) mod audit;
 pub(crate) mod checkpoint;
 pub(crate) mod comparing;
 mod driver;
@@ -41,6 +45,7 @@ pub(crate) mod network;
 pub(crate) mod process;
 mod snapshots;
 mod storage;
+pub(crate) mod swarm;
 pub(crate) mod timers;
 
 /// The nodes, and the links between them.
@@ -53,6 +58,8 @@ pub(crate) struct Cluster {
     pub(crate) machines: BTreeMap<NodeId, Machine>,
     pub(crate) network: Network,
     pub(crate) lanes: Lanes,
+    pub(crate) wellness: Wellness,
+    pub(crate) aim: Aim,
     pub(crate) versions: Versions,
     pub(crate) conns: BTreeMap<u64, Conn>,
     pub(crate) next_conn: u64,
@@ -92,6 +99,8 @@ impl Cluster {
             machines: machines.collect(),
             network: Network::new(plan.seed, plan.nodes, plan.machines()),
             lanes: Lanes::default(),
+            wellness: Wellness::default(),
+            aim: Aim::default(),
             versions: Versions::default(),
             conns: BTreeMap::new(),
             next_conn: 1,
@@ -127,9 +136,11 @@ impl Cluster {
     /// Advances the time to the next event and returns that event, if it is due by `end`.
     pub(crate) fn next_event(&mut self, end: u64) -> Option<Event> {
         let Some((at, event)) = self.queue.pop_by(end) else {
+            self.judge_waits(end);
             self.now = if self.queue.is_empty() { self.now } else { end };
             return None;
         };
+        self.judge_waits(at);
         self.now = self.now.max(at);
         self.observer.tally.events += 1;
         Some(event)

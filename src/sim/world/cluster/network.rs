@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::wire::peer;
 use quorate_protocol::types::{Entry, NodeId};
-use quorate_raft::{Input, Message};
+use quorate_raft::{AppendOutcome, Input, Message};
 use quorate_state::levels::V0_3;
 
 use super::Cluster;
@@ -88,6 +88,14 @@ impl Network {
         self.links.get(&(from, to)).is_none_or(|link| link.cuts > 0)
     }
 
+    /// Whether all links between these nodes are connected and free of faults.
+    pub(super) fn joins(&self, nodes: &[NodeId], now: u64) -> bool {
+        let mut links =
+            self.links.iter().filter(|((a, b), _)| nodes.contains(a) && nodes.contains(b));
+        links
+            .all(|(_, it)| it.connected && it.cuts + it.clogs == 0 && it.loses_appends_until <= now)
+    }
+
     fn remember(&mut self, packet: &Packet) {
         if self.history.len() >= REMEMBERED {
             let place = usize::try_from(self.chance.below(REMEMBERED as u64)).unwrap_or(0);
@@ -123,7 +131,10 @@ impl Cluster {
         if matches!(message, Message::AppendEntries { .. })
             && self.network.link(from, to).is_some_and(|link| self.now < link.loses_appends_until)
         {
-            return;
+            return self.wellness.lose(from, to);
+        }
+        if let Message::AppendEntriesReply { outcome: AppendOutcome::Rejected(_), .. } = message {
+            self.wellness.lose(from, to);
         }
         let (fate, connection) = self.fate(from, to);
         let disks = self.disks(from, to);
@@ -142,6 +153,7 @@ impl Cluster {
                     self.queue.push(again, Event::Deliver(packet.clone()));
                 }
                 let at = self.squeeze(&packet, at);
+                self.wellness.delay_until(at);
                 self.queue.push(at, Event::Deliver(packet));
             }
         }
@@ -163,6 +175,15 @@ impl Cluster {
     }
 
     fn fate(&mut self, from: NodeId, to: NodeId) -> (Fate, u64) {
+        let (fate, connection) = self.draw_fate(from, to);
+        match fate {
+            Fate::Arrives(at, _) => self.wellness.delay_until(at),
+            Fate::Lost | Fate::Breaks | Fate::Waits => self.wellness.lose(from, to),
+        }
+        (fate, connection)
+    }
+
+    fn draw_fate(&mut self, from: NodeId, to: NodeId) -> (Fate, u64) {
         let now = self.now;
         let plan = self.plan.network.clone();
         let calm = self.network.calm;
@@ -259,6 +280,7 @@ impl Cluster {
         let heard = link.chance.between(10, 5_000);
         let epoch = self.machine(to).epoch;
         let cut = self.network.is_cut(from, to);
+        self.wellness.lose(from, to);
         self.feed(from, Input::Disconnected { peer: to });
         self.queue.push(dial, Event::Dial { from, to });
         if !cut {
@@ -394,6 +416,7 @@ impl Cluster {
 
     /// Cuts one-way links for `ms`, or until healing if that is `None`.
     pub(crate) fn cut(&mut self, mut pairs: Vec<(NodeId, NodeId)>, ms: Option<u64>) {
+        self.wellness.disturb();
         pairs.retain(|(from, to)| match self.network.link(*from, *to) {
             Some(link) => {
                 link.cuts += 1;

@@ -13,6 +13,8 @@ use quorate_raft::{self as raft, Message, Persist, Shortcut, Status};
 use quorate_state::kv::{Changes, ReadOp, Spill, StateMachine};
 use quorate_state::watch::{Notice, Publisher};
 
+use super::audit::schedule::Schedule;
+use super::audit::waits::Waits;
 use super::snapshots::{Incoming, Sending};
 use super::timers::Timers;
 use crate::coverage::{Coverage, Sometimes};
@@ -32,6 +34,14 @@ pub(crate) struct Process {
     pub(crate) floor: Floor,
     pub(crate) publisher: Publisher,
     pub(crate) spill: Spill,
+    pub(crate) waits: Waits,
+    pub(crate) schedule: Schedule,
+    /// Whether an orderly stop has begun.
+    pub(crate) is_leaving: bool,
+    /// Whether that stop has reached its last step.
+    pub(crate) refuses_requests: bool,
+    /// See [`Fact::Admits`](crate::facts::Fact::Admits).
+    pub(crate) has_followed: bool,
     /// False in a run without small limits, and on a node of an older version.
     pub(crate) has_quota: bool,
     /// Whether watches are catching up from the history, one part at a time.
@@ -181,6 +191,8 @@ pub(crate) enum Reply {
     Forwarded(Sender),
     /// An operator's membership change.
     Change,
+    /// An operator's request for a checkpoint, with the applied index at its arrival.
+    Checkpoint(Index),
     Nobody,
 }
 

@@ -54,6 +54,7 @@ impl Cluster {
                     && it.match_index >= status.first_index
             };
             let had_choice = status.followers.iter().any(holds);
+            self.read_snapshot_back(id);
             self.feed(id, Input::SnapshotStarted { peer, index: position.index });
             self.send_piece(id, peer);
             if had_choice {
@@ -202,6 +203,8 @@ impl Cluster {
         incoming.builder.add_chunk(bytes).expect("pieces arrive as they were sent");
         let last = Bytes::copy_from_slice(incoming.builder.last());
         if !*done {
+            // The node applies nothing for an election timeout, by a clock that may be slow.
+            self.wellness.disturb_until(self.now + self.plan.knobs.election_timeout_ms * 2_000);
             self.feed(id, Input::SnapshotComes);
             return Some(Piece::Has { number, last });
         }

@@ -8,8 +8,9 @@ use quorate_core::capacity::{Capacities, Capacity, Policy};
 use quorate_core::floor::Source;
 use quorate_core::replica;
 use quorate_protocol::types::{Index, NodeId};
+use quorate_protocol::wire::client::Failure;
 use quorate_raft::{Fetch, Input, Install, LogStore};
-use quorate_state::kv::{Changes, Command, StateMachine};
+use quorate_state::kv::{Changes, Command, Growth, StateMachine};
 use quorate_state::levels::V0_4;
 
 use super::Cluster;
@@ -67,6 +68,7 @@ impl Cluster {
         let machine = self.machine_mut(id);
         let at = (now + machine.chance.around(mean)).max(machine.stalled_until);
         let epoch = machine.epoch;
+        self.wellness.delay_until(at);
         self.queue.push(at, Event::Fetched { node: id, epoch, fetch });
     }
 
@@ -128,6 +130,7 @@ impl Cluster {
         let heals = installs && newest == Some(position);
         if heals || newest.is_none_or(|newest| newest.index < position.index) {
             self.save(id, &state, changes);
+            self.read_checkpoint_back(id, &state);
             self.observer.tell(now, &Fact::Captured { node: id, position });
         }
         self.begin_store(id);
@@ -272,12 +275,12 @@ impl Cluster {
         let is_able = self.level(node) >= V0_4;
         let Some(process) = &mut self.machine_mut(node).process else { return };
         process.has_quota = is_able;
+        process.replica.host().is_disk_full = false;
         if is_able {
             process.shared.change_capacities(|all| *all = Capacities::new(node, own, policy));
         }
-        let quota_bytes = own.quota_bytes;
-        let is_chosen = policy.has_own_quota;
-        self.observer.tell(self.now, &Fact::QuotaSet { node, quota_bytes, is_chosen });
+
+        self.observer.tell(self.now, &Fact::QuotaSet { node, capacity: own, policy });
     }
 
     /// An operator raises the quota of every node, so that the final writes have room.
@@ -287,9 +290,12 @@ impl Cluster {
 
     /// Repeats a node's capacity report to all nodes that it can reach. Call this at each tick.
     pub(crate) fn repeat_capacity(&mut self, from: NodeId) {
-        if self.plan.storage.is_none() || self.now % REPORT_US >= self.plan.knobs.tick_ms * 1_000 {
-            return;
+        if self.plan.storage.is_some() && self.now % REPORT_US < self.plan.knobs.tick_ms * 1_000 {
+            self.spread_capacity(from);
         }
+    }
+
+    pub(super) fn spread_capacity(&mut self, from: NodeId) {
         for to in self.ids() {
             if to != from && !self.network.is_cut(from, to) {
                 self.report_capacity(from, to);
@@ -303,8 +309,31 @@ impl Cluster {
         let bytes = sender.shared.capacities().own().encode();
         let capacity = Capacity::decode(&bytes).expect("a report arrives as it was sent");
         receiver.shared.change_capacities(|all| all.learn(from, capacity));
-        let quota_bytes = capacity.quota_bytes;
-        self.observer.tell(self.now, &Fact::QuotaHeard { node: to, from, quota_bytes });
+
+        self.observer.tell(self.now, &Fact::QuotaHeard { node: to, from, capacity });
+    }
+
+    /// Reports what a leader knows when it gets commands, or has looked them up.
+    pub(super) fn tell_admission(&mut self, node: NodeId, looked_up: &[(Bytes, Growth)]) {
+        let process = self.machines.get_mut(&node).and_then(|it| it.process.as_mut());
+        if let Some(process) = process.filter(|it| it.has_quota && it.replica.node().leads()) {
+            let fact = Fact::Admits {
+                status: &process.shared.status(),
+                account: process.state.summary().account,
+                is_disk_full: process.replica.host().is_disk_full,
+                has_followed: std::mem::take(&mut process.has_followed),
+                looked_up,
+            };
+            self.observer.tell(self.now, &fact);
+        }
+    }
+
+    /// Call this after the tick of a leader that has applied all earlier terms.
+    pub(super) fn tell_limits_tended(&mut self, node: NodeId) {
+        let process = self.machines.get(&node).and_then(|it| it.process.as_ref());
+        if let Some(process) = process.filter(|it| it.has_quota && it.shared.allows_everything()) {
+            self.observer.tell(self.now, &Fact::LimitsTended { status: &process.shared.status() });
+        }
     }
 
     /// Reports a leader's proposal, if the quota applies to it.
@@ -321,6 +350,13 @@ impl Cluster {
             return match Command::decode(command) {
                 Ok(Command::LimitReplies { .. }) => {
                     self.observer.sometimes(Sometimes::RepliesLimited);
+                    self.tell_weighed(node, command, None);
+                }
+                // A cluster that requires tokens would refuse this entry.
+                Ok(Command::Resolve { session, .. })
+                    if self.observer.known().oracle.has_owner(session) =>
+                {
+                    self.observer.violated("I46", "a refused write is barred without its token");
                 }
                 Ok(Command::Resolve { .. }) => {
                     self.observer.sometimes(Sometimes::DeniedWriteBarred);
@@ -334,9 +370,19 @@ impl Cluster {
     }
 
     /// Reports a refusal for lack of space. See [`Fact::Weighed`] for `reached`.
-    pub(crate) fn weigh_refused(&mut self, node: NodeId, command: &Bytes, reached: Index) {
+    pub(crate) fn weigh_refused(
+        &mut self,
+        node: NodeId,
+        command: &Bytes,
+        reached: Index,
+        why: &Failure,
+    ) {
         self.tell_weighed(node, command, Some(reached));
-        self.observer.sometimes(Sometimes::QuotaRefused);
+        self.observer.sometimes(match &why.message {
+            text if text.contains("its memory") => Sometimes::MemoryRefused,
+            text if text.contains("the disk is full") => Sometimes::DiskRefused,
+            _ => Sometimes::QuotaRefused,
+        });
         self.is_full = true;
     }
 
@@ -345,11 +391,9 @@ impl Cluster {
             return;
         };
         let status = &*process.shared.status();
-        let size = process.state.summary().size_bytes;
         let is_refused = refused.is_some();
         let reached = refused.unwrap_or_default();
-        let stored = written_key(command).and_then(|key| process.state.value_length(&key));
-        let fact = Fact::Weighed { status, command, size, stored, is_refused, reached };
+        let fact = Fact::Weighed { status, command, is_refused, reached };
         self.observer.tell(self.now, &fact);
     }
 
@@ -368,12 +412,4 @@ impl Cluster {
         let size = account.total() - account.access;
         self.observer.tell(self.now, &Fact::Kept { oldest: history.oldest(), size });
     }
-}
-
-/// The key, if the command writes a single key.
-fn written_key(command: &Bytes) -> Option<Bytes> {
-    let command = Command::decode(command).ok()?;
-    let command = if let Command::By { command, .. } = command { *command } else { command };
-    let Command::Write { op, .. } = command else { return None };
-    op.key().cloned()
 }

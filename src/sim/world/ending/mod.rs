@@ -36,6 +36,7 @@ impl World {
         if self.cluster.observer.violation.is_some() {
             return;
         }
+        self.cluster.wellness.disturb();
         let core = self.heal();
         self.settle(&core);
         self.await_preferred_leader(&core);
@@ -49,9 +50,10 @@ impl World {
         self.tell_the_number();
         self.cluster.silent = true;
         self.settle(&core);
-        // Give late requests time to be answered. I14 reports any that never are.
+        // Give late requests time to be answered.
         let end = self.cluster.now + self.patience();
         self.until(end, |world| world.nobody_waits(&core) && world.is_still(&core));
+        self.report_waiters(&core);
         self.finish(&core);
         if !self.cluster.plan.made_anew {
             self.test_health(&core);
@@ -234,6 +236,19 @@ impl World {
                 .as_ref()
                 .is_none_or(|process| process.replica.waiting() == 0 && process.work.is_empty())
         })
+    }
+
+    /// I51: no request is left. Only a removed node may keep a read whose index it never gets.
+    fn report_waiters(&mut self, core: &[NodeId]) {
+        let members = self.common_leader(core).map(|(_, well)| well).unwrap_or_default();
+        for id in core {
+            let Some(process) = &self.cluster.machine(*id).process else { continue };
+            let oldest = process.waits.oldest();
+            if process.replica.waiting() > 0 || oldest.is_some() && members.contains(id) {
+                let what = format!("node {id} never answers a request: {oldest:?}");
+                self.cluster.observer.violated("I51", what);
+            }
+        }
     }
 
     /// Waits for a single leader, then for all healed members to reach the end of its log at that

@@ -95,6 +95,7 @@ impl World {
         self.clients.history.clear();
         self.clients.doubts.clear();
         self.cluster.executed_at.clear();
+        self.cluster.aim = Default::default();
         self.cluster.observer.store_recreated(now);
         if let Some(state) = restored {
             self.cluster.observer.store_restored(now, state.applied());

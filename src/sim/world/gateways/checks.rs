@@ -11,8 +11,9 @@ use quorate_protocol::wire::client::{Consistency, ErrorCode, Get, OpResult, Succ
 use quorate_state::kv::{ReadOp, StateMachine};
 
 use super::saboteur::Faults;
-use super::{Checked, Scene, violated};
+use super::{Checked, STEP, Scene, violated};
 use crate::coverage::Sometimes;
+use crate::world::cluster::Cluster;
 use crate::world::cluster::process::Process;
 
 /// How long a call is retried, as documented.
@@ -21,6 +22,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const SLACK: Duration = Duration::from_millis(50);
 /// How long a call may take once its node knows a working leader.
 const PROMPT: Duration = Duration::from_millis(600);
+/// How long a call may take while the cluster is well. Its session and its write each take a step
+/// to the leader, two to commit and one back. The node then applies the write in one more.
+const WELL_STEPS: u32 = 9;
 /// The maximum age that F2 asks for.
 const MAX_AGE_MS: u64 = 200;
 
@@ -138,6 +142,17 @@ impl Checks {
 
     pub(super) fn crashed(&mut self, node: NodeId) {
         self.waiting.retain(|_, (at, _)| *at != node);
+    }
+
+    /// I51 for a call that is answered now, in a run whose delays are fixed.
+    pub(super) fn check_delay(&self, cluster: &mut Cluster, call: u64) {
+        if let Some(&(node, start)) = self.waiting.get(&call)
+            && cluster.wellness.covers(node, start.0)
+            && let took = Moment(cluster.now).since(start)
+            && took > STEP * WELL_STEPS
+        {
+            cluster.observer.violated("I51", format!("call {call} on node {node} took {took:?}"));
+        }
     }
 
     pub(super) fn nothing_is_late(&self, now: Moment, node: NodeId) -> Checked {

@@ -242,6 +242,9 @@ impl Gateway {
         for finished in effects.finished {
             match finished.waiter {
                 Waiter::Counter(call) => {
+                    if self.is_spared {
+                        scene.checks.check_delay(cluster, call);
+                    }
                     let since = self.is_spared.then_some(self.route_changed);
                     checks::answered(scene, self.process(cluster), since, call, &finished.result)?;
                 }

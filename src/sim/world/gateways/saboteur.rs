@@ -159,6 +159,7 @@ impl Saboteur {
         let ms = scene.chance.pick(&[300, 1_500, 3_000, 6_000]);
         let until = scene.now + Duration::from_millis(ms);
         let other = scene.chance.pick(&cluster.ids());
+        cluster.wellness.disturb();
         let machine = cluster.machine_mut(id);
         let gateway = at(all, id);
         gateway.is_spared = false;

@@ -11,9 +11,11 @@ use quorate_state::kv::{Command, drawn, session_lifetime_ms};
 
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
+use crate::facts::Fact;
 use crate::world::clients::strangers::reply;
 use crate::world::cluster::Cluster;
 use crate::world::cluster::process::{Question, Reply};
+use crate::world::cluster::swarm::AIMED;
 use crate::world::ending::PROBE;
 use crate::world::queue::Event;
 
@@ -197,12 +199,16 @@ impl Server<'_> {
     }
 
     fn answer_read(&mut self, node: NodeId, question: &Question) {
+        self.cluster.note_answer(node, question, None);
         if self.is_turned_out(question.conn, node) {
             return;
         }
         let Some(process) = &self.cluster.machine(node).process else { return };
         let result = process.state.read(&question.op);
         let index = process.state.applied();
+        if question.conn == AIMED {
+            return self.cluster.observer.tell(self.cluster.now, &Fact::Served { node, index });
+        }
         if let Some(mailbox) = self.cluster.mailbox(node) {
             return mailbox.reads.push((question.id, Outcome { index, result }));
         }
@@ -213,6 +219,7 @@ impl Server<'_> {
     }
 
     pub(crate) fn refuse_read(&mut self, node: NodeId, question: &Question, failure: Failure) {
+        self.cluster.note_answer(node, question, Some(&failure));
         if failure.code == ErrorCode::NoLeader && self.cluster.machine(node).leads() {
             self.cluster.observer.sometimes(Sometimes::ReadRefusedOnStepDown);
         }
@@ -223,6 +230,7 @@ impl Server<'_> {
     }
 
     pub(crate) fn answer_write(&mut self, node: NodeId, reply: &Reply, outcome: Outcome) {
+        self.cluster.note_reply(node, reply, &outcome);
         let Outcome { index, result } = outcome;
         let is_unknown = result.as_ref().is_err_and(|it| it.code == ErrorCode::UnknownOutcome);
         match *reply {
@@ -237,13 +245,16 @@ impl Server<'_> {
                 let answer = (sender, term, Outcome { index, result });
                 process.mailbox.as_mut().expect("it has a gateway").answers.push(answer);
             }
+            Reply::Checkpoint(applied) if result.is_ok() => {
+                self.cluster.confirm_checkpoint(node, applied);
+            }
             Reply::Change if index > Index(0) => {
                 self.cluster.observer.sometimes(Sometimes::ChangeDone);
             }
             Reply::Change if is_unknown => {
                 self.cluster.observer.sometimes(Sometimes::ChangeEndedUnknown);
             }
-            Reply::Change | Reply::Nobody => {}
+            Reply::Change | Reply::Checkpoint(_) | Reply::Nobody => {}
         }
     }
 

@@ -19,6 +19,7 @@ use quorate_state::levels::V0_3;
 use super::Server;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
+use crate::world::cluster::audit::waits::Request::Relayed;
 use crate::world::cluster::process::Question;
 use crate::world::queue::{Event, Hop};
 
@@ -253,6 +254,9 @@ impl Server<'_> {
         if let Request::Ordered { command, .. } = &request {
             relays.forwarded.expect(now, command, tag);
         }
+        if let Some((process, id)) = self.cluster.machine_mut(node).process.as_mut().zip(id) {
+            process.waits.begin(now.0, Relayed(conn, id));
+        }
         self.send_request(route.connection, conn, tag, request);
     }
 
@@ -274,6 +278,9 @@ impl Server<'_> {
         let open = process.relays.tunnels.open();
         for Finished { waiter, index, result } in process.relays.tunnels.drain() {
             let Some((conn, id)) = waiter else { continue };
+            if let Some(process) = &mut self.cluster.machine_mut(node).process {
+                process.waits.end(Relayed(conn, id));
+            }
             let is_open = self.guest(conn).is_some_and(|guest| guest.tunnel == open);
             assert!(!is_open || index <= applied, "node {node} answers {index} before applying it");
             if result.is_ok() && id > 0 {

@@ -1,6 +1,8 @@
 //! Situations that the simulation must reach for its result to mean anything. A large campaign
 //! fails if one of them never occurs.
 
+pub(crate) mod meetings;
+
 macro_rules! sometimes {
     ($($(#[doc = $doc:literal])+ $name:ident,)*) => {
         /// A situation that must occur at least once in a campaign.
@@ -313,6 +315,52 @@ sometimes! {
     RepliesLimited,
     /// the log refused a write because of the quota of a prefix
     PrefixQuotaRefused,
+    /// a leader refused a write because a member lacked memory
+    MemoryRefused,
+    /// a leader refused a write because its disk was low on space
+    DiskRefused,
+    /// a reply was dropped because of the limit on all replies
+    ReplyDropped,
+    /// a node restarted soon after the quota refused a write
+    QuotaMetRestart,
+    /// a snapshot was installed soon after the quota refused a write
+    QuotaMetSnapshot,
+    /// the leader changed soon after the quota refused a write
+    QuotaMetElection,
+    /// a node restarted soon after a prefix's quota refused a write
+    PrefixMetRestart,
+    /// a snapshot was installed soon after a prefix's quota refused a write
+    PrefixMetSnapshot,
+    /// the leader changed soon after a prefix's quota refused a write
+    PrefixMetElection,
+    /// a node restarted soon after a reply was dropped
+    RepliesMetRestart,
+    /// a snapshot was installed soon after a reply was dropped
+    RepliesMetSnapshot,
+    /// the leader changed soon after a reply was dropped
+    RepliesMetElection,
+    /// a node restarted soon after a write was refused for memory
+    MemoryMetRestart,
+    /// a snapshot was installed soon after a write was refused for memory
+    MemoryMetSnapshot,
+    /// the leader changed soon after a write was refused for memory
+    MemoryMetElection,
+    /// a node restarted soon after a write was refused for disk space
+    DiskMetRestart,
+    /// a snapshot was installed soon after a write was refused for disk space
+    DiskMetSnapshot,
+    /// the leader changed soon after a write was refused for disk space
+    DiskMetElection,
+    /// a request came and was answered while the cluster was well
+    WaitJudged,
+    /// a busy node made a checkpoint because of the time spent on applying
+    CheckpointByTime,
+    /// an idle node made a checkpoint early
+    CheckpointWhileIdle,
+    /// a node handed over and refused requests before it stopped
+    StoppedInOrder,
+    /// a leader got a read right after another node had committed more
+    ReadAtAnOutdatedLeader,
     /// a leader proposed a retention after an upgrade
     RetainedAfterUpgrade,
     /// a retention let the history grow beyond its size

@@ -1,0 +1,27 @@
+//! The claims that need to see inside a process: its requests, its queues and its state. These
+//! checks only observe, so they never change a run.
+//!
+//! | File | Claim |
+//! |---|---|
+//! | `waits.rs`, `well.rs` | I51 |
+//! | `sizes.rs` | I52 |
+//! | `schedule.rs` | I53 |
+//! | `read_back.rs` | I54 |
+
+mod read_back;
+pub(super) mod schedule;
+mod sizes;
+pub(crate) mod waits;
+pub(super) mod well;
+
+/// The id and the sentence of each claim that is checked inside the processes.
+pub const AUDITS: [(&str, &str); 4] = [
+    (
+        "I51",
+        "while a cluster is well, a request waits only for links, disks, processors and the \
+         documented pauses, and needs no retry",
+    ),
+    ("I52", "the size of a store, and what a write would add to it, are what the model computes"),
+    ("I53", "a checkpoint begins when it is due by entries, bytes, time or request, and only then"),
+    ("I54", "each checkpoint and snapshot reads back as the state that it was made from"),
+];
