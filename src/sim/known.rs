@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_protocol::types::{
     Entry, HardState, Index, Member, Membership, NodeId, Payload, Position, Term,
 };
-use quorate_raft::{Persist, RoleKind};
+use quorate_raft::{Persist, RoleKind, Status};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::facts::Fact;
@@ -280,29 +280,7 @@ impl Known {
                 node.let_go = node.let_go.max(persist.reset.map_or(Index(0), |base| base.index));
                 node.durable_hard_state = persist.hard_state.unwrap_or(node.durable_hard_state);
             }
-            Fact::Drained { node, status, .. } => {
-                let image = self.nodes.entry(*node).or_default();
-                image.role = Some(status.role);
-                if status.role == RoleKind::Leader {
-                    if image.led_in != Some(status.term) {
-                        image.led_with = image.memberships[..1].to_vec();
-                    }
-                    image.led_in = Some(status.term);
-                }
-                image.term = status.term;
-                image.commit = status.commit;
-                while self.committed.last().index < image.commit
-                    && let Some(entry) = image.log.get(self.committed.last().index.next())
-                {
-                    let index = self.committed.last().index.next();
-                    self.committed.entries.push(entry);
-                    if let Some(membership) = image.log.memberships.get(&index) {
-                        self.committed.memberships.insert(index, membership.clone());
-                    }
-                    self.committed_in.push(status.term);
-                }
-                self.newly_committed.1 = self.committed.last().index;
-            }
+            Fact::Drained { node, status, .. } => self.drained(*node, status),
             Fact::Applied { node, entry, .. } => {
                 self.node_mut(*node).applied = entry.index;
                 if entry.index.0 == self.oracle.executions().len() as u64 + 1 {
@@ -364,6 +342,30 @@ impl Known {
             | Fact::WatchDelivered { .. }
             | Fact::WatchEnded { .. } => {}
         }
+    }
+
+    fn drained(&mut self, node: NodeId, status: &Status) {
+        let image = self.nodes.entry(node).or_default();
+        image.role = Some(status.role);
+        if status.role == RoleKind::Leader {
+            if image.led_in != Some(status.term) {
+                image.led_with = image.memberships[..1].to_vec();
+            }
+            image.led_in = Some(status.term);
+        }
+        image.term = status.term;
+        image.commit = status.commit;
+        while self.committed.last().index < image.commit
+            && let Some(entry) = image.log.get(self.committed.last().index.next())
+        {
+            let index = self.committed.last().index.next();
+            self.committed.entries.push(entry);
+            if let Some(membership) = image.log.memberships.get(&index) {
+                self.committed.memberships.insert(index, membership.clone());
+            }
+            self.committed_in.push(status.term);
+        }
+        self.newly_committed.1 = self.committed.last().index;
     }
 
     /// Records that the node now has a new, empty disk.
