@@ -331,4 +331,36 @@ mod tests {
         let with = |recent_bytes| is_due(&Retention { recent_bytes, ..wanted }, 0, &history);
         assert_eq!((with(wanted.recent_bytes - 1_000), with(GIB / 2)), (false, true));
     }
+
+    #[test]
+    fn the_defaults_follow_from_the_memory() {
+        for (memory, quota, history) in [(80, 10, 8), (800, 352, 64), (4_096, 2_000, 256)] {
+            let it = Capacity::of_memory(memory << 20);
+            assert_eq!((it.quota_bytes, it.history_memory_bytes), (quota << 20, history << 20));
+        }
+        let known = Capacities::new(NodeId(1), of(GIB), DEFAULTS);
+        assert_eq!([0, GIB, 9 * GIB].map(|quota| known.reply_bytes(quota) >> 20), [1, 128, 256]);
+        assert_eq!(known.wanted(&three(), &Reach::default()).recent_bytes, GIB * 3 / 2);
+    }
+
+    #[test]
+    fn a_retention_is_due_beyond_a_quarter_of_the_history_or_a_change_of_an_eighth() {
+        let old = Retention {
+            recent_bytes: 800,
+            removal_bytes: 800,
+            memory_bytes: 400,
+            ..Retention::default()
+        };
+        let first = |(bound, bytes, size)| {
+            is_due(&old, size, &Reach { bound: Some(bound), bytes, ..Reach::default() })
+        };
+        assert_eq!([(800, 100, 0), (0, 1, (16 << 20) - 1)].map(first), [false; 2]);
+        assert_eq!([(800, 101, 0), (0, 1, 16 << 20)].map(first), [true; 2]);
+        let history = Reach { bound: Some(1), retention: Some(old), ..Reach::default() };
+        for (bytes, expected) in [(700, false), (699, true)] {
+            assert_eq!(is_due(&Retention { recent_bytes: bytes, ..old }, 0, &history), expected);
+            assert_eq!(is_due(&Retention { removal_bytes: bytes, ..old }, 0, &history), expected);
+        }
+        assert!(is_due(&Retention { quota_bytes: 1, ..old }, 0, &history));
+    }
 }

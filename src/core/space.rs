@@ -134,4 +134,16 @@ mod tests {
         assert!(reason.starts_with("node 2 has nearly used up its memory"), "{reason}");
         assert!(Full::of(account, 1_601, None).is_none());
     }
+
+    #[test]
+    fn sessions_have_their_own_way_out_and_use_up_no_reserve() {
+        for (part, start) in [("sessions", "end"), ("replies", "end"), ("access", "remove")] {
+            assert!(way_out([("keys", 1), (part, 2)]).starts_with(start), "{part}");
+        }
+        let mut reserve = Reserve::default();
+        reserve.begin_round(&full(9_000));
+        let account = Account { sessions: 50, replies: 50, ..full(9_000).account };
+        reserve.begin_round(&Full { account, ..full(9_000) });
+        assert!(reserve.admits(small(100)));
+    }
 }

@@ -282,4 +282,17 @@ mod tests {
         assert_eq!(all.last().unwrap().names, ["raft"]);
         assert_eq!(watch.round(&signs(true), || panic!("a healthy round reads no file")), None);
     }
+
+    #[test]
+    fn the_state_is_silent_from_the_second_round_without_its_own_progress() {
+        for (name, expected) in [("state", [false, true, true]), ("log", [false; 3])] {
+            let signs = [Sign { name, id: None, has_progressed: false }];
+            let mut watch = Watch::default();
+            let found = [(); 3].map(|()| {
+                watch.round(&signs, Samples::new);
+                watch.is_state_silent(&signs)
+            });
+            assert_eq!(found, expected);
+        }
+    }
 }

@@ -115,3 +115,13 @@ fn a_follower_that_is_unsure_gets_its_writes_through_or_refused_for_good() {
     let command = Command::Resolve { session: 1, id: 1 }.encode();
     assert_eq!(levels.postponed(&command, &members()).unwrap().code, ErrorCode::Unsupported);
 }
+
+#[test]
+fn an_old_member_is_listed_and_holds_up_renewals_until_it_is_upgraded() {
+    let mut levels = restarted();
+    for (level, is_news) in [(V0_1, true), (V0_1, false), (V0_2, true)] {
+        assert_eq!(levels.learn(NodeId(2), level), is_news);
+        assert_eq!(levels.rows(&members())[1], MemberLevel { id: NodeId(2), level });
+        assert_eq!(levels.renewals_postponed(&members()).is_some(), level == V0_1);
+    }
+}

@@ -102,3 +102,64 @@ fn signs_of_life_end_without_progress() {
     signs.answered();
     assert_eq!((0..1_000).filter(|_| signs.is_due(None, Duration::ZERO)).count(), 120);
 }
+
+#[test]
+fn patience_grows_by_the_time_of_the_transfer_and_of_two_syncs() {
+    let ms = Duration::from_millis;
+    let mut tunnels = opened();
+    commit(&mut tunnels, WRITE);
+    send(&mut tunnels, WRITE, 32_000);
+    assert_eq!((tunnels.route(), tunnels.waiting(), tunnels.bytes()), (Some(ROUTE), 2, 32_001));
+    assert_eq!([2_499, 2_500].map(|it| tunnels.is_stuck(NOW + ms(it), ms(250))), [false, true]);
+    tunnels.applied(NOW + ms(100), Index(7));
+    assert_eq!((tunnels.waiting(), tunnels.bytes()), (1, 32_000));
+    send(&mut tunnels, WRITE, 1);
+    assert_eq!([6_599, 6_600].map(|it| tunnels.is_stuck(NOW + ms(it), ms(250))), [false, true]);
+    tunnels.follow(None);
+    assert_eq!((tunnels.waiting(), tunnels.bytes()), (0, 0));
+    let mut signs = SignsOfLife::default();
+    assert_eq!((0..100).filter(|_| signs.is_due(Some(32_000), ms(250))).count(), 14);
+}
+
+#[test]
+fn an_answer_without_a_command_or_an_entry_waits_for_nothing() {
+    for (bytes, index) in [(0, 7), (1, 0)] {
+        let mut tunnels = opened();
+        let tag = send(&mut tunnels, None, bytes).unwrap();
+        let answer = Answer { tag, index: Index(index), result: Ok(Success::Empty) };
+        assert_eq!(tunnels.answered(NOW, answer, Some(ROUTE.term)), None);
+        assert_eq!(codes(&mut tunnels), [None]);
+    }
+}
+
+#[test]
+fn a_client_waits_in_vain_after_half_a_second_with_a_hung_state() {
+    let mut signs = SignsOfLife::default();
+    let in_vain = [(); 4].map(|()| {
+        signs.is_due(None, Duration::ZERO);
+        signs.waits_in_vain(true)
+    });
+    assert_eq!(in_vain, [false, false, false, true]);
+    assert!(!signs.waits_in_vain(false));
+    signs.arrived();
+    assert!(!signs.waits_in_vain(true));
+}
+
+#[test]
+fn a_client_is_near_below_three_quarters_of_the_leaders_distance() {
+    let ms = Duration::from_millis;
+    let far = Situation {
+        node: NodeId(2),
+        leader: Some(NodeId(1)),
+        distance: Some(ms(80)),
+        is_possible: true,
+        tunnel: None,
+    };
+    let admissions = [(59, 1_499), (60, 0), (59, 1_500)]
+        .map(|(trip, waited)| far.admit(Relay::Near, ms(trip), ms(waited)));
+    assert_eq!(admissions, [Admission::Wait, Admission::Redirect, Admission::Redirect]);
+    assert_eq!(
+        Situation { node: NodeId(1), ..far }.admit(Relay::Always, ms(1), ms(0)),
+        Admission::Direct
+    );
+}

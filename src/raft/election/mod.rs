@@ -4,6 +4,8 @@
 mod failures;
 pub(super) mod priority;
 pub(super) mod stuck;
+#[cfg(test)]
+mod tests;
 pub(super) mod transfer;
 pub(super) mod trust;
 

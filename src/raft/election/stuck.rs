@@ -203,3 +203,29 @@ impl Node {
 fn allowance(took: Duration) -> Duration {
     (took * (FASTER_BY - 1)).min(LONGEST_WRITE_DELAY)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_is_overdue_later_after_a_slow_entry_or_a_pause_of_the_node() {
+        let at = |ms: u64| Moment(ms * 1_000);
+        for (took, pause, overdue) in [
+            (0, 0, 3_000),
+            (0, 700, 3_700),
+            (1_500, 0, 6_000),
+            (1_500, 700, 6_700),
+            (2_500, 0, 8_500),
+        ] {
+            let mut pace = StatePace::default();
+            pace.follow(at(0), Index(1), true);
+            pace.follow(at(took), Index(2), true);
+            pace.skip(Duration::from_millis(pause));
+            assert_eq!([499, 500].map(|ms| pace.is_late(at(took + pause + ms))), [false, true]);
+            assert_eq!([overdue - 1, overdue].map(|ms| pace.is_overdue(at(ms))), [false, true]);
+            pace.follow(at(overdue), Index(2), false);
+            assert!(!pace.is_late(at(overdue)));
+        }
+    }
+}

@@ -144,4 +144,15 @@ mod tests {
         repeats.sweep_when_due(Moment(0) + IDLE * 2, Index(5_000));
         assert!(repeats.appended.is_empty());
     }
+
+    #[test]
+    fn a_flood_of_sessions_is_swept_before_the_time() {
+        let mut repeats = Repeats::default();
+        let swept = (1..20_000).find(|session| {
+            repeats.find_or_add(WriteId { session: *session, ..WRITE }, Index(0), Index(0));
+            repeats.sweep_when_due(Moment(0), Index(0));
+            repeats.appended.is_empty()
+        });
+        assert_eq!(swept, Some(16_385));
+    }
 }

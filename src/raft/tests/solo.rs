@@ -2,23 +2,23 @@
 
 use super::harness::foreign;
 use crate::types::{HardState, Index, Member, Membership, Moment, NodeId, Position, Term};
-use crate::{Boot, Config, Effects, Input, Message, Node};
+use crate::{AppendOutcome, Boot, Config, Effects, Input, Message, Node};
 
-pub(super) struct Solo {
-    pub(super) node: Node,
-    pub(super) now: u64,
+pub(crate) struct Solo {
+    pub(crate) node: Node,
+    pub(crate) now: u64,
     /// The number of the last `Persist`.
-    pub(super) seq: u64,
+    pub(crate) seq: u64,
 }
 
 /// A position, the way the paper's figures write it.
-pub(super) fn at(index: u64, term: u64) -> Position {
+pub(crate) fn at(index: u64, term: u64) -> Position {
     Position { term: Term(term), index: Index(index) }
 }
 
 impl Solo {
     /// Node 1 of `size` nodes, with entries of these terms after the first entry.
-    pub(super) fn new(size: u64, terms: &[u64], term: u64, vote: Option<u64>) -> Self {
+    pub(crate) fn new(size: u64, terms: &[u64], term: u64, vote: Option<u64>) -> Self {
         let member = |id| Member::voter(NodeId(id), String::new(), String::new());
         let mut boot = Boot::first(Membership::of((1..=size).map(member).collect()));
         boot.entries.extend((2..).zip(terms).map(|(index, term)| foreign(index, *term)));
@@ -27,8 +27,21 @@ impl Solo {
         Self { node, now: 0, seq: 0 }
     }
 
+    /// A leader of three whose followers have just stored its whole log, and that moment.
+    pub(crate) fn settled_leader() -> (Node, Moment) {
+        let mut solo = Self::new(3, &[], 1, None);
+        solo.feed([2, 3].map(|id| Input::Connected { peer: NodeId(id) }));
+        let term = solo.lead();
+        for from in [2, 3] {
+            let outcome = AppendOutcome::Accepted(Index(2));
+            solo.hear(from, Message::AppendEntriesReply { term, prev: Index(1), outcome });
+        }
+        solo.feed([Input::Applied { index: Index(2) }]);
+        (solo.node, Moment(solo.now * 1_000))
+    }
+
     /// Steps through all inputs, then drains once.
-    pub(super) fn feed(&mut self, inputs: impl IntoIterator<Item = Input>) -> Effects {
+    pub(crate) fn feed(&mut self, inputs: impl IntoIterator<Item = Input>) -> Effects {
         let now = Moment(self.now * 1_000);
         for input in inputs {
             self.node.step(now, input);
@@ -41,23 +54,23 @@ impl Solo {
         effects
     }
 
-    pub(super) fn hear(&mut self, from: u64, message: Message) -> Effects {
+    pub(crate) fn hear(&mut self, from: u64, message: Message) -> Effects {
         self.feed([received(from, message)])
     }
 
     /// Reports everything that was handed out so far as durable.
-    pub(super) fn sync(&mut self) -> Effects {
+    pub(crate) fn sync(&mut self) -> Effects {
         self.feed([Input::Persisted { seq: self.seq }])
     }
 
     /// Advances the clock by `ms` milliseconds and ticks.
-    pub(super) fn wait(&mut self, ms: u64) -> Effects {
+    pub(crate) fn wait(&mut self, ms: u64) -> Effects {
         self.now += ms;
         self.feed([Input::Tick])
     }
 
     /// Ticks until the election timeout has passed, and returns the effects.
-    pub(super) fn time_out(&mut self) -> Effects {
+    pub(crate) fn time_out(&mut self) -> Effects {
         for _ in 0..200 {
             let effects = self.wait(10);
             if !effects.is_empty() {
@@ -69,7 +82,7 @@ impl Solo {
 
     /// Makes this node the leader of the next term, with its no-op durable. No follower has
     /// accepted the no-op yet.
-    pub(super) fn lead(&mut self) -> Term {
+    pub(crate) fn lead(&mut self) -> Term {
         self.time_out();
         let term = self.node.term().next();
         for from in 2..=self.node.membership.members.len() as u64 {
@@ -84,12 +97,12 @@ impl Solo {
     }
 }
 
-pub(super) fn received(from: u64, message: Message) -> Input {
+pub(crate) fn received(from: u64, message: Message) -> Input {
     Input::Received { from: NodeId(from), message }
 }
 
 /// The messages that are sent at once, and those sent after the sync.
-pub(super) fn messages(effects: &Effects) -> (Vec<&Message>, Vec<&Message>) {
+pub(crate) fn messages(effects: &Effects) -> (Vec<&Message>, Vec<&Message>) {
     let then = effects.persist.iter().flat_map(|persist| &persist.then);
     (effects.messages.iter().map(|(_, m)| m).collect(), then.map(|(_, m)| m).collect())
 }

@@ -231,4 +231,18 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn it_stays_shallow_in_falling_order_and_after_removals() {
+        let mut ranges = Ranges::default();
+        let range = |number| (key(number), End::Open);
+        (0..2_000).rev().for_each(|number| ranges.insert(&range(number), (1, 1)));
+        (0..2_000).step_by(2).for_each(|number| ranges.remove(&range(number), (1, 1)));
+        assert!(depth(&ranges.root) < 60, "{}", depth(&ranges.root));
+        let mut open = Vec::from_iter(&ranges.root);
+        while let Some(node) = open.pop() {
+            let below = [&node.left, &node.right].into_iter().flatten();
+            open.extend(below.inspect(|child| assert!(child.priority <= node.priority)));
+        }
+    }
 }

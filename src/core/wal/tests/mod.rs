@@ -14,6 +14,7 @@ use quorate_raft::LogStore;
 mod cuts;
 mod damage;
 mod failed_sync;
+mod feed;
 mod fetch;
 mod model;
 mod salvage;

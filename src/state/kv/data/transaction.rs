@@ -371,3 +371,23 @@ fn unavailable(revision: u64) -> Failure {
     let message = format!("revision {revision} cannot be read");
     Failure { revision: Some(revision), ..Failure::new(ErrorCode::Compacted, message) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removal_copies_its_keys_for_a_rollback_unless_it_is_the_only_write_and_the_last_step() {
+        for (is_last_step, has_written, copies) in
+            [(true, false, 0), (false, false, 1), (true, true, 1)]
+        {
+            let mut data = Data::default();
+            let changes = &mut Changes::since(1);
+            data.execute(WriteOp::Increment { key: "a".into(), by: 1 }, 9, Index(1), changes)
+                .unwrap();
+            let mut run = Run { is_last_step, has_written, ..data.begin(9, Index(2), changes) };
+            data.delete_within(KeyRange::all(), false, &mut run, changes).unwrap();
+            assert_eq!(run.before.len(), copies);
+        }
+    }
+}

@@ -23,11 +23,6 @@ fn revoke(name: &str) -> AccessOp {
     AccessOp::Revoke(name.to_owned())
 }
 
-/// A write without a session.
-fn once(op: WriteOp) -> Command {
-    Command::Write { session: 0, id: 0, acked: 0, value_bytes: VALUE_BYTES, op }
-}
-
 impl Replica {
     fn by(&mut self, token: u64, command: Command) -> OpResult {
         self.apply(&Command::By { token, command: Box::new(command) })
@@ -86,14 +81,14 @@ fn a_revoked_token_writes_nothing() {
     let app = replica.create("app", Role::Writer, "");
     let session = replica.open_by(app);
     replica.by(app, write(session, 1, put("a", "1"))).unwrap();
-    replica.by(app, once(put("b", "1"))).unwrap();
+    replica.by(app, sessionless(put("b", "1"))).unwrap();
     replica.access(revoke("app")).unwrap();
     // An earlier attempt may have been executed, as is the case for the first write here.
     for id in [1, 2] {
         let late = replica.by(app, write(session, id, put("a", "2")));
         assert_eq!(code(&late), Some(ErrorCode::SessionExpired));
     }
-    let late = replica.by(app, once(put("b", "2")));
+    let late = replica.by(app, sessionless(put("b", "2")));
     assert_eq!(code(&late), Some(ErrorCode::Unauthenticated));
     let open = Command::OpenSession { ttl_ms: 1, window: 1, max_sessions: 9, number: 0 };
     assert_eq!(code(&replica.by(app, open)), Some(ErrorCode::Unauthenticated));
@@ -137,17 +132,17 @@ fn revoking_a_lease_with_keys_of_another_token_is_permission_denied() {
     replica.write(WriteOp::GrantLease { lease: 7, ttl_ms: 1_000 }).unwrap();
     replica.write(lend("b1", 7)).unwrap();
     replica.write(lend("a1", 7)).unwrap();
-    let end = || once(WriteOp::RevokeLease { lease: 7 });
+    let end = || sessionless(WriteOp::RevokeLease { lease: 7 });
     assert_eq!(code(&replica.by(bob, end())), Some(ErrorCode::PermissionDenied));
     assert!(replica.entry("a1").is_some());
     // Attaching a key to the lease is refused too, even within a transaction.
     let hang = Step::Write(lend("b2", 7));
     let within = Transaction { failure: vec![hang], ..Transaction::default() };
     for op in [lend("b2", 7), WriteOp::Transaction(Box::new(within))] {
-        assert_eq!(code(&replica.by(bob, once(op))), Some(ErrorCode::PermissionDenied));
+        assert_eq!(code(&replica.by(bob, sessionless(op))), Some(ErrorCode::PermissionDenied));
     }
     replica.write(delete("a1")).unwrap();
-    replica.by(bob, once(lend("b2", 7))).unwrap();
+    replica.by(bob, sessionless(lend("b2", 7))).unwrap();
     replica.by(bob, end()).unwrap();
 }
 
@@ -162,12 +157,12 @@ fn where_tokens_are_required_nobody_writes_without_one() {
     replica.write(put("a", "1")).expect("they may still");
     let sneaks = replica.access(token("mine", Role::Admin, ""));
     assert_eq!(code(&sneaks), Some(ErrorCode::PermissionDenied));
-    replica.by(root, once(access(AccessOp::Set(Mode::Require)))).unwrap();
+    replica.by(root, sessionless(access(AccessOp::Set(Mode::Require)))).unwrap();
     let refused = [
-        (once(put("a", "2")), ErrorCode::Unauthenticated),
+        (sessionless(put("a", "2")), ErrorCode::Unauthenticated),
         (write(session, 1, put("a", "2")), ErrorCode::SessionExpired),
         (Command::Resolve { session, id: 1 }, ErrorCode::SessionExpired),
-        (once(access(AccessOp::Set(Mode::Off))), ErrorCode::Unauthenticated),
+        (sessionless(access(AccessOp::Set(Mode::Off))), ErrorCode::Unauthenticated),
     ];
     for (command, wanted) in refused {
         assert_eq!(code(&replica.apply(&command)), Some(wanted), "{command:?}");
@@ -182,7 +177,7 @@ fn the_last_admin_cannot_be_revoked_and_no_token_grants_more_than_it_has() {
     let root = replica.create("root", Role::Admin, "");
     let ops = replica.create("ops", Role::Admin, "ops/");
     replica.access(AccessOp::Set(Mode::Require)).unwrap();
-    let mut change = |by, op| code(&replica.by(by, once(access(op))));
+    let mut change = |by, op| code(&replica.by(by, sessionless(access(op))));
     assert_eq!(change(root, revoke("root")), Some(ErrorCode::BadRequest), "the last one");
     for more in [token("x", Role::Reader, ""), token("x", Role::Reader, "app/"), revoke("root")] {
         assert_eq!(change(ops, more), Some(ErrorCode::PermissionDenied));

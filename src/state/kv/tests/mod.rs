@@ -4,18 +4,23 @@ mod access;
 mod account;
 mod batches;
 mod command;
+mod copies;
 mod data;
 mod etcd;
 mod events;
+mod exports;
+mod files;
 mod hash;
 mod history;
 mod leases;
+mod listings;
 mod model;
 mod numbers;
 mod pacemaker;
 mod past;
 mod quotas;
 mod read;
+mod requests;
 mod resolve;
 mod restored;
 mod retention;
@@ -24,6 +29,7 @@ mod sessions;
 mod snapshot;
 mod times;
 mod transactions;
+mod users;
 
 use bytes::Bytes;
 use quorate_protocol::types::{Entry, Index, Payload, Term};
@@ -220,4 +226,24 @@ impl Replica {
             other => panic!("{other:?}"),
         }
     }
+}
+
+impl Replica {
+    /// A replica that keeps its history, after these writes.
+    fn after(ops: impl IntoIterator<Item = WriteOp>) -> Self {
+        let mut replica = Self::default();
+        replica.apply(&Command::KeepHistory { bytes: 1 << 30 }).unwrap();
+        replica.write_all(ops);
+        replica
+    }
+
+    fn write_all(&mut self, ops: impl IntoIterator<Item = WriteOp>) {
+        for op in ops {
+            self.write(op).unwrap();
+        }
+    }
+}
+
+fn sessionless(op: WriteOp) -> Command {
+    Command::Write { session: 0, id: 0, acked: 0, value_bytes: VALUE_BYTES, op }
 }

@@ -94,3 +94,17 @@ fn a_quota_needs_a_prefix_and_members_of_this_version() {
         [V0_5; 2]
     );
 }
+
+#[test]
+fn a_quota_warns_from_four_fifths_and_its_refusal_names_the_prefix() {
+    let mut replica = Replica::after([quota("t/", 1_000)]);
+    let near = [799, 800, 799].map(|size| {
+        assert!(replica.takes(sized("t/1", size)));
+        replica.state.summary().prefixes_near_quota
+    });
+    assert_eq!(near, [0, 1, 0]);
+    let refusal = replica.write(put("t/2", "")).unwrap_err();
+    assert_eq!(crate::kv::Quota::exceeded_in(&refusal), Some("\"t/\""));
+    let is_taken = |length| replica.write(quota(&"x".repeat(length), 1)).is_ok();
+    assert_eq!([1_024, 1_025].map(is_taken), [true, false]);
+}

@@ -14,6 +14,7 @@ use crate::kv::{Builder, Command, StateMachine, WriteOp};
 
 mod cases;
 mod crowds;
+mod publishing;
 mod slices;
 
 /// Revision, key, kind.

@@ -1,5 +1,8 @@
 //! Tests with reports that real nodes give only briefly, or only in other versions.
 
+mod judged;
+mod raised;
+
 use proptest::prelude::*;
 
 use super::*;

@@ -1,5 +1,7 @@
 //! The decisions that no simulated run reaches. The simulator checks the others.
 
+mod published;
+
 use super::*;
 use crate::capacity::{Capacities, Capacity, Policy};
 use crate::floor::{Floor, PATIENCE};
@@ -8,7 +10,12 @@ use quorate_protocol::types::{Entry, Member, Membership, NodeId, Payload, Positi
 use quorate_raft::Boot;
 use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, ReadOp, StateMachine, WriteOp};
 
-struct Plain;
+#[derive(Default)]
+struct Plain {
+    conditions: Conditions,
+    /// Raft's inputs other than ticks, if a test asks for them.
+    inputs: Option<Vec<String>>,
+}
 
 impl Host for Plain {
     type Reply = u64;
@@ -37,9 +44,16 @@ impl Host for Plain {
         None
     }
     fn conditions(&mut self) -> Conditions {
-        Conditions::default()
+        self.conditions.clone()
     }
-    fn observe(&mut self, _: Observation<'_, u64>) {}
+    fn observe(&mut self, observation: Observation<'_, u64>) {
+        if let Some(inputs) = &mut self.inputs
+            && let Observation::Steps(input) = observation
+            && !matches!(input, raft::Input::Tick)
+        {
+            inputs.push(format!("{input:?}"));
+        }
+    }
 }
 
 impl Asked for ReadOp {
@@ -92,7 +106,7 @@ impl Solo {
             snapshot_entries: 100_000,
             tickets_after: 0,
         };
-        let replica = Replica::new(node, config, Arc::clone(&shared), Plain);
+        let replica = Replica::new(node, config, Arc::clone(&shared), Plain::default());
         let mut solo = Self {
             replica,
             shared,

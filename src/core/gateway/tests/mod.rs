@@ -1,5 +1,7 @@
 //! The decisions that the table in `tests/gateway` cannot reach with real nodes.
 
+mod rules;
+
 use bytes::{Bytes, BytesMut};
 
 use super::*;
@@ -18,7 +20,7 @@ fn ago(millis: u64) -> Moment {
 }
 
 /// The status of a follower that has just heard its leader.
-fn heard() -> Status {
+pub(crate) fn heard() -> Status {
     let members = (1..=3).map(|id| Member::voter(NodeId(id), "peer:1", "client:1"));
     let boot = Boot::first(Membership::of(members.collect()));
     let status = Node::new(Config::new(NodeId(1), 1), boot, NOW).status();

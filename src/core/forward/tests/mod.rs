@@ -1,5 +1,7 @@
 //! The cases that the simulator, which forwards only writes, does not cover.
 
+mod timing;
+
 use bytes::Bytes;
 
 use super::*;
@@ -187,4 +189,20 @@ fn a_stopping_node_closes_a_session_that_a_former_leader_may_have_opened() {
     (0..2).for_each(|_| serve(&mut forwarder, 2));
     forwarder.wind_down();
     assert_eq!(drain(&mut forwarder, 0, 2).requests.len(), 2);
+}
+
+#[test]
+fn answers_arrive_unchanged_in_messages_of_a_bounded_size() {
+    let long = Err(Failure::new(ErrorCode::BadRequest, "x".repeat(1 << 20)));
+    let results = [
+        long,
+        Ok(Success::Status(Box::default())),
+        Ok(Success::Members(vec![])),
+        Ok(Success::Empty),
+    ];
+    let answers = results.map(|result| Answer { tag: 1, index: Index(2), result });
+    let mut decoder = Decoder::default();
+    let messages = Encoder::default().answers(Term(3), answers.iter().cloned());
+    let decoded: Vec<_> = messages.iter().map(|it| decoder.answers(it).unwrap()).collect();
+    assert!(decoded == [0..1, 1..3, 3..4].map(|part| (Term(3), answers[part].to_vec())));
 }

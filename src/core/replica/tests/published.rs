@@ -1,0 +1,161 @@
+//! What a replica publishes for the other threads, and what it proposes unasked.
+
+use quorate_protocol::types::{Change, MemberRole};
+use quorate_protocol::wire::client::{Admin, Get};
+use quorate_state::levels::V0_4;
+
+use super::*;
+
+#[test]
+fn watches_need_a_state_above_the_floor_and_a_directory() {
+    let Solo { shared, .. } = Solo::leader(&[], false);
+    let mark = shared.mark();
+    let admits = |mark| {
+        shared.set_mark(mark);
+        shared.admits_watches()
+    };
+    let marks =
+        [Mark { is_above_floor: false, ..mark }, Mark { answerable: Index(0), ..mark }, mark];
+    assert_eq!(marks.map(admits), [false, false, true]);
+    assert_eq!(shared.require_state(), Ok(()));
+    let lost = refusals::lost_directory(NodeId(1));
+    let refusal = |awaited| shared.failure(raft::Refusal::NoLeader, || awaited);
+    assert_eq!(refusal(None).leader.map(|it| it.id), Some(NodeId(1)));
+    assert!(refusal(Some("n7".to_owned())).message.contains("n7"));
+    shared.set_directory_lost(true);
+    assert!(!shared.admits_watches());
+    assert_eq!([refusal(None), shared.require_state().unwrap_err()], [lost.clone(), lost]);
+}
+
+#[test]
+fn a_lease_ends_when_empty_only_in_a_store_that_has_left_version_0_3_already() {
+    let Solo { shared, .. } = Solo::leader(&[put()], false);
+    let old = shared.mark();
+    assert_eq!(shared.keep_way_back(&sized("a", 1)), Ok(()));
+    let allows = |mark| {
+        shared.set_mark(mark);
+        shared.keep_way_back(&WriteOp::EndLeaseWhenEmpty { lease: 1 }).is_ok()
+    };
+    let [mut timed, mut retained] = [old; 2];
+    timed.history.has_times = true;
+    retained.history.retention = Some(Default::default());
+    assert_eq!([timed, retained, old].map(allows), [true, true, false]);
+    assert_eq!([Mark { used_level: V0_4, ..old }, old].map(allows), [true; 2], "a level stays");
+}
+
+#[test]
+fn a_leaders_read_waits_only_for_a_revision_that_it_lacks() {
+    let Solo { shared, state, .. } = Solo::leader(&[], false);
+    for get in [Get { min_revision: 5, ..Get::default() }, Get { revision: 5, ..Get::default() }] {
+        let indexes =
+            [4, 5, 6].map(|revision| shared.index_for(&ReadOp::Get(get.clone()), revision));
+        assert_eq!(indexes, [state.applied(), Index(0), Index(0)]);
+    }
+    [Moment(9), Moment(3)].into_iter().for_each(|asked| shared.note_confirmed(asked));
+    assert_eq!(shared.freshness(NOW, false, |it| it.confirmed), Moment(9));
+    assert!(shared.numbers_sessions() && shared.allows_everything());
+}
+
+#[test]
+fn a_read_waits_for_its_index_and_for_a_lost_state() {
+    let Solo { shared, state, .. } = Solo::leader(&[], false);
+    let mut reads = Reads::default();
+    let asked =
+        vec![(state.applied(), ReadOp::Tokens), (state.applied().next(), ReadOp::Leases(0))];
+    assert_eq!(reads.ask(&shared, NOW, asked), [ReadOp::Tokens]);
+    shared.set_mark(Mark { answerable: state.applied().next(), ..shared.mark() });
+    assert_eq!(reads.ready(&shared, NOW), [ReadOp::Leases(0)]);
+    shared.set_mark(Mark { is_above_floor: false, ..shared.mark() });
+    shared.set_status(raft::Status { lacks_state: true, ..raft::Status::clone(&shared.status()) });
+    assert_eq!(reads.ask(&shared, NOW, vec![(Index(0), ReadOp::Tokens)]), []);
+}
+
+#[test]
+fn new_limits_are_proposed_once_and_at_most_every_second() {
+    let old = [
+        Command::KeepHistory { bytes: 1 << 30 },
+        Command::Retain(Default::default()),
+        Command::LimitReplies { bytes: 1 },
+    ];
+    let mut solo = Solo::leader(&old.map(|it| it.encode()), false);
+    let mut after = |quota_mib: u64, ticks| {
+        let before = solo.state.applied().0;
+        solo.set_capacity(Capacity { quota_bytes: quota_mib << 20, ..Capacity::UNLIMITED });
+        solo.tick(ticks);
+        let Mark { history, summary, .. } = solo.shared.mark();
+        let quota_bytes = history.retention.unwrap().quota_bytes;
+        [solo.state.applied().0 - before, quota_bytes >> 20, summary.reply_limit_bytes >> 20]
+    };
+    assert_eq!(after(80, 1), [2, 80, 10]);
+    assert_eq!(after(160, 99), [0, 80, 10]);
+    assert_eq!(after(160, 1), [2, 160, 20]);
+    assert_eq!(after(160, 300), [0, 160, 20]);
+}
+
+#[test]
+fn a_replica_rests_only_without_renewals_and_without_a_checkpoint_ahead() {
+    let mut solo = Solo::leader(&[], false);
+    let rests = |solo: &Solo| solo.replica.rests_until(solo.now).is_some_and(|end| end > solo.now);
+    for (ms, expected) in [(99, true), (1, false)] {
+        solo.run(Input::Applied(Applied::of(&solo.state, 0, Duration::from_millis(ms))));
+        assert_eq!(rests(&solo), expected);
+    }
+    let mut solo = Solo::leader(&[], false);
+    solo.replica.step(solo.now, Input::Renew(vec![(1, ReadOp::Tokens)]));
+    assert!(!rests(&solo));
+}
+
+#[test]
+fn writes_are_counted_while_they_wait_and_the_first_is_timed() {
+    let Solo { mut replica, now, .. } = Solo::leader(&[put()], false);
+    let writes = [1, 2].map(|reply| Proposal { command: put(), reply, place: None });
+    replica.step(now, Input::Propose(writes.into()));
+    assert_eq!(replica.waiting(), 2);
+    let seq = replica.drain(now).persists[0].seq;
+    let took = Duration::from_millis(7);
+    replica.step(now + took, raft::Input::Persisted { seq }.into());
+    assert_eq!((replica.drain(now + took).write_took, replica.waiting()), (Some(took), 0));
+    replica.step(now + took, Input::Stop { steps_down: false });
+    replica.step(now + took, Input::Read { questions: vec![ReadOp::Tokens], may_use_lease: false });
+    assert_eq!(replica.drain(now + took).refused, [(ReadOp::Tokens, refusals::leaving())]);
+}
+
+#[test]
+fn an_added_member_has_no_vote_and_a_transfer_to_node_0_leaves_the_choice() {
+    for (standby, role) in [(true, MemberRole::Standby), (false, MemberRole::Learner)] {
+        let add = Admin::AddMember { id: NodeId(2), peer: "p".into(), client: "c".into(), standby };
+        let added = [Change::Add(Member { role, ..Member::voter(NodeId(2), "p", "c") })];
+        let forced = Operation::from(add).forced();
+        assert!(
+            matches!(forced, Operation::ChangeMembers { changes, force: true } if changes == added)
+        );
+    }
+    let any = Operation::from(Admin::TransferLeadership { to: NodeId(0) });
+    assert!(matches!(any, Operation::TransferLeadership { to: None }));
+}
+
+#[test]
+fn raft_hears_of_each_change_of_the_hosts_conditions_once() {
+    let well = Conditions::default;
+    for (conditions, words) in [
+        (Conditions { is_short_of_space: true, ..well() }, "ShortOfSpace(true)"),
+        (Conditions { is_state_silent: true, ..well() }, "StateSilent(true)"),
+        (Conditions { wants_checkpoint: true, ..well() }, "Checkpoint"),
+        (Conditions { distant: vec![NodeId(1)], ..well() }, "Shortcuts(true)"),
+        (
+            Conditions { is_stopping: true, ..well() },
+            "priorities: false, allows_trouble: false, allows_comparing: false, is_stopping: true",
+        ),
+        (
+            Conditions { yielding: Yielding::ToPriority, ..well() },
+            "priorities: true, allows_trouble: false, allows_comparing: true",
+        ),
+        (Conditions { yielding: Yielding::ToHealth, ..well() }, "allows_trouble: true"),
+    ] {
+        let mut solo = Solo::leader(&[], false);
+        *solo.replica.host() = Plain { conditions, inputs: Some(Vec::new()) };
+        solo.tick(3);
+        let inputs = solo.replica.host().inputs.take().unwrap();
+        assert!(inputs.len() == 1 && inputs[0].contains(words), "{words}: {inputs:?}");
+    }
+}
