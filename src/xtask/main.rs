@@ -1,5 +1,6 @@
 //! `cargo xtask`: the commands of Quorate's developers. [`steps`] lists what they run.
 
+mod mutants;
 mod needs;
 mod run;
 mod shell;
@@ -18,11 +19,18 @@ Usage: cargo xtask COMMAND
   ci [OPTION] [STEP..]          the steps of CI that are due, or the given ones
   release [OPTION] [STEP..]     check the versions, run CI, hunt all planted bugs, build the files
   bench [NAME [ARGUMENT..]]     a benchmark: side_by_side (the default), operations or core
+  mutants [OPTION..]            run or resume a round of bugs that cargo-mutants chooses
 
 Options of ci and release:
   --all                         also the steps that are not due; a release always runs them
   --list                        print the steps, and what is missing for each; run nothing
   --install                     install what is missing without asking
+
+Options of mutants, besides --install:
+  --seed N                      the round; by default, the next after those in docs/mutants.tsv
+  --count N                     how many mutants that compile; by default, 60
+  --jobs N                      how many cores to use; by default, all
+  --again                       try the last round's survivors on the newest commit
 ";
 
 /// The test programs that start no node, besides the unit tests.
@@ -36,6 +44,7 @@ fn main() -> ExitCode {
         ["ci", rest @ ..] => run_steps(&CI.iter().collect::<Vec<_>>(), rest),
         ["release", rest @ ..] => release(rest),
         ["bench", rest @ ..] => bench(rest),
+        ["mutants", rest @ ..] => mutants::run(rest),
         [] | ["help" | "--help" | "-h"] => {
             print!("{USAGE}");
             Ok(())

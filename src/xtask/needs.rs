@@ -45,6 +45,16 @@ pub(crate) const NEXTEST: Need = Need {
     probe: "cargo nextest --version",
     remedy: Remedy::Run("cargo install --locked cargo-nextest@0.9.143"),
 };
+pub(crate) const CARGO_MUTANTS: Need = Need {
+    name: "cargo-mutants, in target/",
+    probe: "target/mutants/tool/bin/cargo-mutants mutants --version | grep -Fw 27.1.0",
+    remedy: Remedy::Run("cargo install --locked --root target/mutants/tool cargo-mutants@27.1.0"),
+};
+pub(crate) const PATCH: Need = Need {
+    name: "patch and prlimit",
+    probe: "hash patch prlimit",
+    remedy: Remedy::Apt("patch util-linux"),
+};
 pub(crate) const NODE: Need =
     Need { name: "Node.js", probe: "hash node npm", remedy: Remedy::Apt("nodejs npm") };
 pub(crate) const PYTHON: Need = Need {

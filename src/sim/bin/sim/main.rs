@@ -32,6 +32,7 @@ mod plant;
 mod record;
 mod replay;
 mod saved;
+mod score;
 mod watchdog;
 
 /// Runs the whole cluster in one deterministic process, under faults.

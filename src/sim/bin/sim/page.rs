@@ -7,6 +7,7 @@ use quorate_sim::invariants;
 use quorate_sim::ledger::{Hunt, Torture};
 
 use crate::ledger::{Campaign, Ledger, project, read};
+use crate::score::Score;
 
 /// A generated part of a page: its name and its text.
 type Part = (&'static str, String);
@@ -33,13 +34,17 @@ pub(crate) fn write() -> ExitCode {
 }
 
 fn pages(ledger: &Ledger) -> Vec<(&'static str, Vec<Part>)> {
+    let score = Score::read();
+    let proof = format!("{}\n{}", proof(ledger), score.headline());
     let reliability = vec![
-        ("proof", proof(ledger)),
+        ("proof", proof.clone()),
+        ("survivors", score.survivors()),
+        ("hunt", ledger.hunt.as_ref().map(hunt).unwrap_or_default()),
         ("totals", totals(ledger)),
         ("invariants", claims()),
         ("tortures", tortures(ledger)),
     ];
-    vec![("docs/reliability.md", reliability), ("README.md", vec![("proof", proof(ledger))])]
+    vec![("docs/reliability.md", reliability), ("README.md", vec![("proof", proof)])]
 }
 
 /// A page with its parts replaced.
@@ -85,12 +90,11 @@ fn proof(ledger: &Ledger) -> String {
         count => format!("{count} violations"),
     };
     format!(
-        "**{} runs, {} simulated cluster-hours, {} faults: {violations}** at commit {}.{}",
+        "**{} runs, {} simulated cluster-hours, {} faults: {violations}** at commit {}.",
         grouped(sum(|campaign| campaign.runs)),
         grouped(sum(|campaign| campaign.virtual_ms) / 3_600_000),
         grouped(sum(fault_count)),
         newest(ledger).next().map_or("none", |campaign| &campaign.commit),
-        ledger.hunt.as_ref().map(hunt).unwrap_or_default(),
     )
 }
 
@@ -98,7 +102,7 @@ fn hunt(hunt: &Hunt) -> String {
     let Hunt { commit, by_seeds, by_tests } = hunt;
     let all = by_seeds + by_tests;
     format!(
-        "\nAt commit {commit}, seeds found {by_seeds} of {all} planted bugs, and tests found the other {by_tests}."
+        "At commit {commit}, seeds found {by_seeds} of {all} planted bugs, and tests found the other {by_tests}."
     )
 }
 

@@ -1,0 +1,77 @@
+//! The score of the newest round in `docs/mutants.tsv`, which `cargo xtask mutants` writes.
+
+use crate::ledger::project;
+
+struct Row {
+    seed: String,
+    commit: String,
+    verdict: String,
+    mutant: String,
+    note: String,
+}
+
+/// The verdicts of one round.
+pub(crate) struct Score(Vec<Row>);
+
+impl Score {
+    pub(crate) fn read() -> Self {
+        Self::of(&std::fs::read_to_string(project("docs/mutants.tsv")).unwrap_or_default())
+    }
+
+    fn of(text: &str) -> Self {
+        let row = |line: &str| {
+            let mut fields = line.split('\t');
+            let [seed, commit, verdict, mutant, note] =
+                std::array::from_fn(|_| fields.next().unwrap_or_default().to_owned());
+            Row { seed, commit, verdict, mutant, note }
+        };
+        let mut rows: Vec<Row> = text.trim_end().lines().skip(1).map(row).collect();
+        let newest = rows.last().map(|row| row.seed.clone());
+        rows.retain(|row| Some(&row.seed) == newest.as_ref());
+        Self(rows)
+    }
+
+    pub(crate) fn headline(&self) -> String {
+        let count = |verdict: &str| self.0.iter().filter(|row| row.verdict == verdict).count();
+        let caught = count("caught");
+        let harmless = count("harmless");
+        let harmful = self.0.len() - harmless;
+        format!(
+            "At commit {}, tests and seeds caught **{caught} of {harmful} random bugs ({} %)** \
+             from cargo-mutants,\nnot counting {harmless} that did no harm.",
+            self.0.first().map_or("none", |row| &row.commit),
+            caught * 100 / harmful.max(1),
+        )
+    }
+
+    /// A table of the mutants that were not caught.
+    pub(crate) fn survivors(&self) -> String {
+        let line = |row: &Row| {
+            // The line and the column are right only at the round's commit.
+            let file = row.mutant.split(':').next().unwrap_or_default();
+            let change = row.mutant.split_once(' ').map_or("", |(_, change)| change);
+            let [change, note] = [change, &row.note].map(|text| text.replace('|', "\\|"));
+            let module = file.trim_start_matches("src/").trim_end_matches(".rs").replace('/', "::");
+            let harm = if row.verdict == "harmless" { "none: " } else { "" };
+            format!("| {} | `{change}` | {harm}{note} |\n", module.trim_end_matches("::mod"))
+        };
+        let lines: String = self.0.iter().filter(|row| row.verdict != "caught").map(line).collect();
+        format!("| module | survivor | harm |\n|---|---|---|\n{lines}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_score_is_of_the_newest_round_without_its_harmless_survivors() {
+        let rows = ["1\ta\tcaught", "2\tb\tcaught", "2\tb\tsurvived", "2\tb\tharmless"];
+        let lines = rows.map(|row| format!("\n{row}\tsrc/raft/log/mod.rs:1:2: replace |\twhy"));
+        let score = Score::of(&lines.concat());
+        assert!(score.headline().contains("b, tests and seeds caught **1 of 2 random bugs (50 %)"));
+        assert!(
+            score.survivors().ends_with("| why |\n| raft::log | `replace \\|` | none: why |\n")
+        );
+    }
+}
