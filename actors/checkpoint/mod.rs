@@ -32,6 +32,9 @@ pub struct CheckpointActor {
     metrics: Metrics,
     /// The last index of the most recently installed snapshot.
     installed: Index,
+    /// The answer for a state that was not saved because its memory is damaged. Raft keeps the log,
+    /// and asks for no other checkpoint, until a snapshot has replaced that state.
+    withheld: Option<Captured>,
 }
 
 /// The recipients of a CheckpointActor's events.
@@ -51,7 +54,7 @@ impl CheckpointActor {
         metrics: Metrics,
     ) -> Self {
         view.space.checkpoint_bytes.store(store.bytes(), Ordering::Relaxed);
-        Self { store, above, view, metrics, installed: Index(0) }
+        Self { store, above, view, metrics, installed: Index(0), withheld: None }
     }
 
     /// Waits until the disk has room for a checkpoint: a long log is better than a full disk. Later
@@ -100,6 +103,20 @@ impl CheckpointActor {
         self.rest(took.saturating_sub(self.store.values_time()), room)
     }
 
+    fn save_own(&mut self, state: StateMachine, changes: Option<Changes>, room: u64) {
+        let state_bytes = state.summary().state_bytes;
+        let mut done = Captured { position: state.position(), rest: Duration::ZERO, state_bytes };
+        // A state captured before a snapshot was installed must not overwrite that snapshot.
+        if done.position.index > self.installed {
+            if self.view.shared.comparison.damage().is_some() {
+                self.withheld = Some(done);
+                return;
+            }
+            done.rest = self.save(state, changes, room);
+        }
+        self.above.captured.do_send(done);
+    }
+
     fn has_room_for(&self, bytes: u64) -> bool {
         self.view.measure_disk();
         self.view.space.has_room_for(bytes)
@@ -132,7 +149,6 @@ impl Handler<Save> for CheckpointActor {
     type Result = ();
     fn handle(&mut self, Save { state, changes, install }: Save, _: &mut Self::Context) {
         let position = state.position();
-        let state_bytes = state.summary().state_bytes;
         let room = self.store.room(&state, changes.as_ref());
         self.await_room(room);
         // A stopping node does not need another checkpoint.
@@ -142,12 +158,10 @@ impl Handler<Save> for CheckpointActor {
         if install {
             self.installed = self.installed.max(position.index);
             let rest = self.save(state, changes, room);
+            self.withheld.take().into_iter().for_each(|it| self.above.captured.do_send(it));
             return self.above.saved.do_send(Saved { rest });
         }
-        // A state captured before a snapshot was installed must not overwrite that snapshot.
-        let is_newer = position.index > self.installed;
-        let rest = if is_newer { self.save(state, changes, room) } else { Duration::ZERO };
-        self.above.captured.do_send(Captured { position, rest, state_bytes });
+        self.save_own(state, changes, room);
     }
 }
 

@@ -71,10 +71,18 @@ fn state_at(index: u64) -> StateMachine {
 
 /// Starts an actor that reports to `observer`. Its disk has `free` bytes and must keep 200 free.
 fn actor(written: &SavedPositions, observer: &Addr<Observer>, free: u64) -> Addr<CheckpointActor> {
+    actor_with(written, observer, fixture::view(free, 200))
+}
+
+fn actor_with(
+    written: &SavedPositions,
+    observer: &Addr<Observer>,
+    view: Arc<View>,
+) -> Addr<CheckpointActor> {
     let above =
         Above { captured: observer.clone().recipient(), saved: observer.clone().recipient() };
     let store = Box::new(Recording(Arc::clone(written)));
-    CheckpointActor::new(store, above, fixture::view(free, 200), Metrics::default()).start()
+    CheckpointActor::new(store, above, view, Metrics::default()).start()
 }
 
 #[actix_rt::test]
@@ -109,4 +117,18 @@ async fn a_checkpoint_that_was_captured_before_a_snapshot_is_not_written_over_it
     assert_eq!(*written.lock(), [at(3), at(9), at(12)]);
     let (captured, saved, _) = observer.send(GetObserved).await.unwrap();
     assert_eq!((captured, saved), (vec![at(3), at(5), at(9), at(12)], 1), "all are answered");
+}
+
+#[actix_rt::test]
+async fn damaged_memory_never_replaces_the_checkpoint() {
+    let written = SavedPositions::default();
+    let observer = Observer::default().start();
+    let view = fixture::view(u64::MAX, 200);
+    view.shared.comparison.note_damage("a bit".to_owned());
+    let actor = actor_with(&written, &observer, view);
+    for (index, install, count) in [(3, false, 0), (9, true, 1)] {
+        actor.send(Save { state: state_at(index), changes: None, install }).await.unwrap();
+        let (captured, ..) = observer.send(GetObserved).await.unwrap();
+        assert_eq!((written.lock().len(), captured.len()), (count, count));
+    }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use quorate_core::compare::Copies;
 use quorate_core::health::Archives;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::{Membership, NodeId};
@@ -60,6 +61,7 @@ pub trait Inspector: Send {
 pub struct Notes {
     archives: Archives,
     names: BTreeMap<u64, String>,
+    copies: Copies,
 }
 
 /// The result of [`Inspector::reload`].
@@ -96,6 +98,7 @@ pub(crate) fn start(inspector: Box<dyn Inspector>, gateway: Arc<Gateway>) -> Fin
     notes.archives = notes.archives.resumed(unix_ms());
     gateway.view.findings.update(|found| found.archives.clone_from(&notes.archives));
     gateway.view.peers.names.0.set(notes.names.clone());
+    gateway.view.shared.comparison.resume_copies(&notes.copies);
     let saved = (notes, Instant::now());
     let checkup =
         Checkup { inspector, gateway, had_fault: false, logged, wants_all_records: true, saved };
@@ -157,9 +160,15 @@ impl Checkup {
         let records = view.observer.take_unsaved(self.wants_all_records, INTERVAL);
         self.wants_all_records = records.is_none_or(|it| self.inspector.save_timeline(it));
         let archives = view.findings.get().archives.clone();
-        let notes = Notes { archives, names: view.peers.names.0.copy() };
+        let notes = Notes {
+            archives,
+            names: view.peers.names.0.copy(),
+            copies: view.shared.comparison.copies(),
+        };
         let (saved, at) = &self.saved;
-        let is_news = notes.archives.ids() != saved.archives.ids() || notes.names != saved.names;
+        let is_news = notes.archives.ids() != saved.archives.ids()
+            || notes.names != saved.names
+            || notes.copies != saved.copies;
         let is_due = is_last_time || is_news || at.elapsed() > ARCHIVES_INTERVAL;
         if is_due && notes != *saved && self.inspector.save_notes(&notes) {
             self.saved = (notes, Instant::now());

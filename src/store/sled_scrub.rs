@@ -1,7 +1,7 @@
 //! Reads the files of an open sled database again, and checks sled's own checksums. Reading through
 //! sled would only show its cache, and opening a copy would cost as much as a start.
 //!
-//! The format is that of `sled-0.34.7:src/pagecache/logger.rs` and `serialization.rs`:
+//! See `sled-0.34.7:src/pagecache/logger.rs` and `sled-0.34.7:src/serialization.rs`:
 //!
 //! ```text
 //!   a segment   checksum 4 │ its place in sled's log 8 │ 8 │ messages ..      or only zeros

@@ -118,6 +118,7 @@ async fn a_node_that_is_wrong_twice_serves_nothing_until_an_operator_allows_it()
     assert_eq!(stale_read(&cluster).0, 503);
     for (request, body) in [
         ("GET /readyz", ""),
+        ("GET /v1/top", ""),
         ("GET /v1/backup?consistency=stale", ""),
         ("POST /v3/kv/range", r#"{"key":"YmFsYW5jZQ==","serializable":true}"#),
     ] {
@@ -128,6 +129,11 @@ async fn a_node_that_is_wrong_twice_serves_nothing_until_an_operator_allows_it()
     let client = cluster.client().await;
     client.put("with", "its vote").await.unwrap();
     assert_eq!(client.get("balance").await.unwrap().entry.unwrap().value, "right");
+    let said = |words: &[&str]| cluster.quorate(words).code_and_text().1;
+    wait_until("a status in which writes go on", || !said(&["status"]).contains("writes wait"));
+    wait_until("a refused transfer", || {
+        said(&["leader", "transfer", "--to", "1"]).contains("cannot lead")
+    });
     std::fs::remove_file(dir.join(FILE)).unwrap();
     assert_healed(&cluster).await;
 }

@@ -225,6 +225,8 @@ export class Watch {
     this.#lastProblem = withoutCredentials(`${address}: ${error.message}`);
     const dependsOnNode = hasCode(error, "compacted", "unsupported", ...TEMPORARY_CODES);
     if (error instanceof NotExecuted && !dependsOnNode) return this.end(error);
+    // With revision 1, a node says that its events may have been wrong.
+    if (error instanceof Compacted && error.revision === 1) return this.end(error);
     this.#pool.log(`a watch is reconnecting: ${this.#lastProblem}`);
     this.#failures.set(address, error);
     if (!this.#route.endpoints.every((other) => this.#failures.has(other))) return;

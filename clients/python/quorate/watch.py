@@ -18,6 +18,8 @@ BUFFER_BYTES = 8 << 20
 """How much may wait for a slow reader. Later changes are fetched from the nodes' history."""
 CHANGE_BYTES = 256
 """About what a change takes in memory, besides its key and values."""
+NO_RESUMING = 1
+"""The revision of a `compacted` from a node whose events may have been wrong."""
 NODE_ERRORS = frozenset({"compacted", "unsupported", "internal"})
 """Errors after which another node is tried, in addition to those that may be retried."""
 
@@ -161,6 +163,8 @@ class Watcher:
             connection.unsubscribe(subscription)
         if error := subscription.error:
             if not error.may_retry and error.code not in NODE_ERRORS:
+                raise error
+            if isinstance(error, Compacted) and error.revision == NO_RESUMING:
                 raise error
             self._failures[connection.address] = error
             self.trouble = error.message

@@ -80,7 +80,7 @@ pub(super) struct Report {
     /// A hash of the node's version.
     pub(super) version: u32,
     pub(super) is_quarantined: bool,
-    /// The index of the last snapshot that the node has installed since its start.
+    /// The index of the last snapshot that the node has installed.
     pub(super) copied_at: Index,
     pub(super) latest: Index,
     /// The round indexes are the multiples of two to this power.

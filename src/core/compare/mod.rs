@@ -12,7 +12,9 @@
 //! Only some indexes are compared, so a wrong value that is overwritten at once can go unseen. So
 //! does a bug that acts alike on all nodes.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use quorate_protocol::types::{Index, Moment, NodeId};
 use quorate_raft::{Status, Trust};
@@ -80,6 +82,15 @@ pub struct Standing {
     pub stage: Stage,
     /// What showed that the state was wrong.
     pub cause: String,
+}
+
+/// Which states are copies of a leader's, by the indexes of their snapshots. A node keeps this across
+/// a restart, or a wrong leader and its copy could outvote the only node that is right.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Copies {
+    own: u64,
+    /// The peers that have agreed with this node after such a snapshot.
+    confirmed: BTreeMap<u64, u64>,
 }
 
 /// A node's side of the comparison. Any thread may use it, and none waits.
@@ -166,8 +177,7 @@ impl Comparison {
     }
 
     fn has_no_voter_left(&self, now: Moment, raft: &Status) -> bool {
-        let peers = self.peers.get();
-        let is_out = |id| id == raft.id || peers.is_quarantined(now, id) == Some(true);
+        let is_out = |id| id == raft.id || self.is_quarantined(now, id);
         let members = &raft.membership;
         members.votes(raft.id) && members.voters().count() > 1 && members.voters().all(is_out)
     }
@@ -206,9 +216,27 @@ impl Comparison {
         }
     }
 
-    /// The peers whose states differ from this node's, each with the first index that showed it.
-    pub fn differences(&self) -> Vec<(NodeId, Index)> {
-        self.peers.get().differences().collect()
+    /// The peers whose states have differed from this node's for that long, each with the first
+    /// index that showed it.
+    pub fn differences(&self, lasting: Duration) -> Vec<(NodeId, Index)> {
+        self.peers.get().differences(lasting).collect()
+    }
+
+    /// Whether a peer has lately reported that it is in quarantine.
+    pub fn is_quarantined(&self, now: Moment, peer: NodeId) -> bool {
+        self.peers.get().is_quarantined(now, peer) == Some(true)
+    }
+
+    /// What to store, whenever it has changed.
+    pub fn copies(&self) -> Copies {
+        let confirmed = self.peers.get().confirmed.clone();
+        Copies { own: self.copied_at.load(Ordering::Acquire), confirmed }
+    }
+
+    /// Goes on from what was stored. Call it before the first report.
+    pub fn resume_copies(&self, stored: &Copies) {
+        self.copied_at.store(stored.own, Ordering::Release);
+        self.peers.update(|peers| peers.confirmed.clone_from(&stored.confirmed));
     }
 
     /// The present stage.

@@ -19,17 +19,21 @@ struct Peer {
     /// `None` if its version sends no reports.
     report: Option<Report>,
     hashes: BTreeMap<Index, Hash>,
-    /// The index since which its state is known to differ from this node's.
-    differs_from: Option<Index>,
+    /// The index and the time since which its state is known to differ from this node's.
+    differs_from: Option<(Index, Moment)>,
 }
 
 /// All peers that have been heard.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Peers(BTreeMap<NodeId, Peer>);
+pub(super) struct Peers {
+    all: BTreeMap<NodeId, Peer>,
+    /// See [`Copies`](super::Copies).
+    pub(super) confirmed: BTreeMap<u64, u64>,
+}
 
 impl Peers {
     pub(super) fn hear(&mut self, now: Moment, id: NodeId, report: Option<Report>) {
-        let peer = self.0.entry(id).or_default();
+        let peer = self.all.entry(id).or_default();
         let copied_at = |report: &Option<Report>| report.as_ref().map(|it| it.copied_at);
         let usable = report.as_ref().filter(|it| !it.is_quarantined);
         if usable.is_none() || copied_at(&report) != copied_at(&peer.report) {
@@ -45,27 +49,34 @@ impl Peers {
 
     /// Compares with each member at the newest common index. Without one, nothing new is known.
     pub(super) fn compare(&mut self, own: &Hashes, members: &Membership) {
-        self.0.retain(|id, _| members.member(*id).is_some());
-        for peer in self.0.values_mut() {
-            let mut newest_first = peer.hashes.iter().rev();
-            let common = newest_first.find_map(|(at, hash)| Some((*at, own.get(*at)? != *hash)));
-            if let Some((index, differs)) = common {
-                peer.differs_from = differs.then_some(peer.differs_from.unwrap_or(index));
+        self.all.retain(|id, _| members.member(*id).is_some());
+        for (id, peer) in &mut self.all {
+            let common =
+                || peer.hashes.iter().filter_map(|(at, hash)| Some((*at, own.get(*at)? != *hash)));
+            if let Some((index, differs)) = common().next_back() {
+                peer.differs_from =
+                    differs.then_some(peer.differs_from.unwrap_or((index, peer.heard)));
+            }
+            let copied_at = peer.report.as_ref().map_or(0, |it| it.copied_at.0);
+            if copied_at > 0 && common().any(|(_, differs)| !differs) {
+                self.confirmed.insert(id.0, copied_at);
             }
         }
     }
 
     pub(super) fn forget_differences(&mut self) {
-        self.0.values_mut().for_each(|peer| peer.differs_from = None);
+        self.all.values_mut().for_each(|peer| peer.differs_from = None);
     }
 
-    /// The peers whose states differ from this node's, each with the first index that showed it.
-    pub(super) fn differences(&self) -> impl Iterator<Item = (NodeId, Index)> {
-        self.0.iter().filter_map(|(id, peer)| Some((*id, peer.differs_from?)))
+    pub(super) fn differences(&self, lasting: Duration) -> impl Iterator<Item = (NodeId, Index)> {
+        self.all.iter().filter_map(move |(id, peer)| {
+            let (index, since) = peer.differs_from?;
+            (peer.heard.since(since) >= lasting).then_some((*id, index))
+        })
     }
 
     pub(super) fn all_run(&self, now: Moment, version: u32) -> bool {
-        let mut present = self.0.keys().filter_map(|id| self.present(now, *id));
+        let mut present = self.all.keys().filter_map(|id| self.present(now, *id));
         present.all(|peer| peer.report.as_ref().is_some_and(|it| it.version == version))
     }
 
@@ -76,7 +87,7 @@ impl Peers {
 
     /// Names a majority of the voters that had one hash where this node had another.
     pub(super) fn outvote(&self, now: Moment, own: &Hashes, all: &Membership) -> Option<String> {
-        let mut reported = self.0.values().flat_map(|peer| &peer.hashes);
+        let mut reported = self.all.values().flat_map(|peer| &peer.hashes);
         reported.find_map(|(index, hash)| {
             own.get(*index).filter(|own| own != hash)?;
             let agrees = |id| self.witness(now, id).and_then(|it| it.get(index)) == Some(hash);
@@ -87,15 +98,16 @@ impl Peers {
         })
     }
 
-    /// A peer's hashes, unless it has installed a snapshot since the states differ. It would then
-    /// only repeat its leader, which may be the wrong one.
+    /// A peer's hashes, unless it has not agreed with this node since its last snapshot. It might
+    /// then only repeat a leader that is wrong.
     fn witness(&self, now: Moment, id: NodeId) -> Option<&BTreeMap<Index, Hash>> {
         let peer = self.present(now, id)?;
         let copied_at = peer.report.as_ref()?.copied_at;
-        self.differences().all(|(_, since)| copied_at < since).then_some(&peer.hashes)
+        (copied_at == Index(0) || self.confirmed.get(&id.0) == Some(&copied_at.0))
+            .then_some(&peer.hashes)
     }
 
     fn present(&self, now: Moment, id: NodeId) -> Option<&Peer> {
-        self.0.get(&id).filter(|peer| now.since(peer.heard) < SILENCE)
+        self.all.get(&id).filter(|peer| now.since(peer.heard) < SILENCE)
     }
 }

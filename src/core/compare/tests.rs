@@ -90,7 +90,10 @@ fn only_a_node_that_differs_from_an_agreeing_majority_stops() {
 
 #[test]
 fn a_node_heals_once_and_then_needs_an_operator() {
-    let group = Group::of(&[2, 1, 1]);
+    let mut group = Group::of(&[2, 1, 1]);
+    group.send(2, 1);
+    assert_eq!(group.node(1).differences(Duration::from_micros(1)), []);
+    group.now = Moment(5_000_000);
     let node = group.node(1);
     assert!(!group.send(2, 1));
     group.assert_alarm("states_differ", "than n2 since index 10");
@@ -102,7 +105,7 @@ fn a_node_heals_once_and_then_needs_an_operator() {
     node.note_snapshot(Index(11), 5);
     assert_eq!(group.exchange(), [Healed, Trusted, Trusted]);
     group.assert_alarm("state_replaced", FILE);
-    assert_eq!(group.node(2).differences(), []);
+    assert_eq!(group.node(2).differences(Duration::ZERO), []);
 
     group.reach(12, &[4, 3, 3]);
     group.exchange();
@@ -143,6 +146,8 @@ fn mixed_versions_and_a_change_of_members_only_warn() {
     ];
     for doubt in doubts {
         let mut group = Group::of(&[2, 1, 1, 1, 1]);
+        group.send(2, 1);
+        group.now = Moment(5_000_000);
         doubt(&mut group);
         assert!((2..=4).all(|from| !group.send(from, 1)));
         group.assert_alarm("states_differ", "since index 10");
@@ -150,18 +155,25 @@ fn mixed_versions_and_a_change_of_members_only_warn() {
 }
 
 #[test]
-fn a_peer_is_no_witness_if_it_is_absent_or_in_quarantine_or_a_copy() {
+fn a_peer_is_no_witness_if_it_is_absent_or_in_quarantine() {
     let mut group = Group::of(&[2, 1, 1]);
     group.send(2, 1);
     group.now = Moment(10_000_000);
     assert!(!group.send(3, 1));
     group.node(2).resume(Standing { stage: Repeated, cause: String::new() });
     assert!(!group.send(2, 1));
+}
 
-    for (copied_at, stage) in [(9, Found), (10, Trusted)] {
-        let group = Group::of(&[2, 1, 1]);
-        group.send(2, 1);
-        group.node(3).note_snapshot(Index(copied_at), 1);
+#[test]
+fn a_wrong_leader_and_its_copy_outvote_nobody_even_after_restarts() {
+    for (copied, stage) in [(1, Found), (2, Trusted)] {
+        let mut group = Group::of(&[1, copied, copied]);
+        group.node(3).note_snapshot(Index(10), copied);
+        assert_eq!(group.exchange(), [Trusted; 3]);
+        for node in &mut group.nodes {
+            let stored = std::mem::take(node).copies();
+            node.resume_copies(&stored);
+        }
         group.reach(11, &[4, 3, 3]);
         assert_eq!(group.exchange()[0], stage);
     }
@@ -173,7 +185,7 @@ fn a_difference_counts_after_an_overwrite_but_the_warning_ends() {
     group.send(2, 1);
     group.reach(11, &[3, 3, 3]);
     group.send(2, 1);
-    assert_eq!(group.node(1).differences(), []);
+    assert_eq!(group.node(1).differences(Duration::ZERO), []);
     assert!(group.send(3, 1));
 }
 

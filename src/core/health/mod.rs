@@ -12,7 +12,8 @@ use serde::Serialize;
 
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{
-    DIRECTORY_LOST, DISK_HANGS, LACKS_STATE, MemberInfo, PeerStatus, Status, THREAD_STUCK,
+    DIRECTORY_LOST, DISK_HANGS, LACKS_STATE, MemberInfo, PeerStatus, STATE_WRONG, Status,
+    THREAD_STUCK,
 };
 
 mod alarms;
@@ -127,7 +128,9 @@ pub fn assess(reports: &[&Status]) -> Health {
 /// Like [`assess`], given the members that cannot report because a thread is stuck.
 #[must_use]
 pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health {
-    stuck.extend(reports.iter().filter(|it| it.has_alarm(THREAD_STUCK)).map(|it| NodeId(it.node)));
+    // A node in quarantine applies nothing either, and still stores entries.
+    let is_stuck = |it: &Status| it.has_alarm(THREAD_STUCK) || it.has_alarm(STATE_WRONG);
+    stuck.extend(reports.iter().filter(|it| is_stuck(it)).map(|it| NodeId(it.node)));
     let split = split::find(reports);
     let nobody = Status::default();
     let best = best_informed(reports).unwrap_or(&nobody);
@@ -252,7 +255,7 @@ fn condition(id: NodeId, own: Option<&Status>, leader: Option<&Status>) -> Condi
     match leader {
         _ if has(DIRECTORY_LOST) => Condition::DirectoryLost,
         _ if has(DISK_HANGS) => Condition::DiskHangs,
-        _ if has(LACKS_STATE) => Condition::NeedsSnapshot,
+        _ if has(LACKS_STATE) && !has(STATE_WRONG) => Condition::NeedsSnapshot,
         Some(leader) if leader.node != id.0 => as_follower(id, own, leader),
         _ if own.is_some() => Condition::Well,
         _ => Condition::Unreachable,

@@ -1,7 +1,12 @@
 //! The causes of the alarms about a wrong or damaged state.
 
+use std::time::Duration;
+
 use super::{Signs, names};
 use crate::compare::{FILE, Stage, Standing};
+
+/// A difference is reported after this time. Usually the wrong node has stopped by then.
+const SETTLING: Duration = Duration::from_secs(5);
 
 pub(super) fn wrong(signs: &Signs<'_>) -> Option<String> {
     let Standing { stage, cause } = signs.comparison.standing();
@@ -38,12 +43,12 @@ pub(super) fn differ(signs: &Signs<'_>) -> Option<String> {
              Report this, then delete {FILE} in its data directory"
         ));
     }
-    let mut all = signs.comparison.differences();
+    let mut all = signs.comparison.differences(SETTLING);
     all.retain(|(id, _)| signs.raft.membership.member(*id).is_some() && !stage.is_quarantine());
     let index = all.iter().map(|(_, index)| index).min()?;
     Some(format!(
         "has had another state than {} since index {index}. A node heals by itself only if a majority \
-         of one version agrees: start all members, and finish any upgrade",
+         of one version agrees: see \"A wrong state\" in docs/troubleshooting.md",
         names(all.iter().map(|(id, _)| *id))
     ))
 }
@@ -51,9 +56,7 @@ pub(super) fn differ(signs: &Signs<'_>) -> Option<String> {
 pub(super) fn damaged(signs: &Signs<'_>) -> Option<String> {
     let in_memory = signs.comparison.damage().filter(|_| !signs.comparison.stage().is_quarantine());
     if let Some(cause) = in_memory {
-        return Some(format!(
-            "has damaged memory ({cause}): restart it now, before a checkpoint stores the damage"
-        ));
+        return Some(format!("has damaged memory ({cause}), and writes no checkpoint: restart it"));
     }
     let cause = signs.findings.checkpoint.as_ref()?;
     Some(format!(

@@ -272,6 +272,14 @@ impl<H: Host> Replica<H> {
             Operation::ChangeMembers { changes, force } => {
                 raft::Input::ChangeMembers { ticket: ticket(reply), changes, force }
             }
+            Operation::TransferLeadership { to: Some(to) }
+                if self.raft.shared.comparison.is_quarantined(self.raft.now, to) =>
+            {
+                return self
+                    .out
+                    .answers
+                    .push((reply, Outcome::failed(refusals::wrong_successor(to))));
+            }
             Operation::TransferLeadership { to } => {
                 raft::Input::TransferLeadership { ticket: ticket(reply), to }
             }
@@ -286,6 +294,8 @@ impl<H: Host> Replica<H> {
         let result = if let Err(failure) = self.raft.shared.require_state() {
             // The client must not retry, since no other node can do this.
             Err(Failure { code: ErrorCode::Unsupported, ..failure })
+        } else if self.raft.shared.comparison.damage().is_some() {
+            Err(refusals::damaged_memory(status.id))
         } else if status.applied == status.checkpoint_index {
             Ok(Success::Empty)
         } else {

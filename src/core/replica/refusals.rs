@@ -92,6 +92,18 @@ pub(super) fn wrong_state(own: NodeId) -> Failure {
     Failure::new(ErrorCode::NoLeader, text)
 }
 
+pub(super) fn wrong_successor(to: NodeId) -> Failure {
+    Failure::new(
+        ErrorCode::BadRequest,
+        format!("node {to} cannot lead, because its state is wrong"),
+    )
+}
+
+pub(super) fn damaged_memory(own: NodeId) -> Failure {
+    let text = format!("node {own} has damaged memory, and keeps its last checkpoint: restart it");
+    Failure::new(ErrorCode::Unsupported, text)
+}
+
 /// The error for a request that arrives while the node is stopping.
 #[must_use]
 pub fn leaving() -> Failure {

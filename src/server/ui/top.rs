@@ -167,6 +167,8 @@ impl Collector {
     }
 
     async fn take_turn(&self) -> Result<SemaphorePermit<'_>, Failure> {
+        // A node in quarantine learns of no revoked token.
+        self.0.dialler.board.shared.require_trust()?;
         let turn = timeout(TIMEOUT, self.0.surveys.acquire()).await.ok().and_then(Result::ok);
         let text = "too many callers ask this node about its clients: retry after a pause";
         turn.ok_or_else(|| Failure::new(ErrorCode::Overloaded, text))

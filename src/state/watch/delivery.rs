@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use quorate_protocol::wire::client::EventKind;
+use quorate_protocol::wire::client::{EventKind, NO_RESUMING};
 
 use super::index::Index;
 use super::notices::{EventEncoder, LargeEvents, Selected};
 use super::queues::NOTICE_BYTES;
-use super::refusals::{compacted, too_long};
+use super::refusals::{compacted, too_long, wrong_state};
 use super::{
     Delivery, Group, Notice, Notices, Previous, StreamNotice, Watch, WatchId, Watches, revision_of,
 };
@@ -75,8 +75,13 @@ impl Watches {
     /// Ends every watch as compacted.
     pub(super) fn end_all(&mut self, out: &mut Notices) {
         let all: Vec<WatchId> = self.watches.keys().copied().collect();
-        all.into_iter()
-            .for_each(|name| self.end_compacted(name, self.applied, self.applied + 1, out));
+        for name in all {
+            let revision = if self.is_stream(name.0) { self.applied + 1 } else { NO_RESUMING };
+            self.remove(name);
+            if self.connections.contains_key(&name.0) {
+                out.add(name.0, name.1, Notice::End(wrong_state(revision)));
+            }
+        }
         self.large_events = LargeEvents::default();
     }
 

@@ -197,7 +197,7 @@ impl Publisher {
         self.watches.taken(connection, events, bytes);
     }
 
-    /// Ends every watch as compacted, because the state is wrong. etcd's clients then read their
+    /// Ends every watch as compacted, because the state is wrong. Clients then read their
     /// keys again, which corrects their caches.
     #[must_use]
     pub fn end_all(&mut self) -> Notices {

@@ -22,3 +22,9 @@ pub(super) fn no_watch(watch: u64) -> Failure {
     let text = format!("this connection has no watch {watch}: it has ended, or never existed");
     Failure::new(ErrorCode::NotFound, text)
 }
+
+pub(super) fn wrong_state(revision: u64) -> Failure {
+    let message =
+        "this node's state is wrong, so its events may have been: read the keys, and watch again";
+    Failure { revision: Some(revision), ..Failure::new(ErrorCode::Compacted, message) }
+}

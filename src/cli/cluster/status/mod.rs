@@ -433,7 +433,7 @@ fn hashes(answers: &[Answer]) -> String {
         )
     });
     if let Some((index, _)) = by_index.iter().find(|(_, hashes)| hashes.len() > 1) {
-        return format!("{data}, STATE HASHES DIFFER at {index}: stop writing and report this");
+        return format!("{data}, STATE HASHES DIFFER at {index}: run quorate doctor");
     }
     let most = by_index.iter().max_by_key(|(_, hashes)| hashes.values().sum::<u64>());
     match most.and_then(|(index, hashes)| Some((index, hashes.iter().next()?))) {

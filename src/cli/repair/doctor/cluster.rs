@@ -212,7 +212,7 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
             "the leader cannot reach n{id} at {peer}: check that address and its network{}",
             compare_logs(own?, survey.leader()?)
         )),
-        // Its alarm names the thread.
+        // Its alarm names the cause.
         Condition::Behind if survey.health.stuck.contains(id) => None,
         Condition::Behind => {
             let leader = survey.leader()?;
@@ -313,8 +313,8 @@ fn different_states(survey: &Survey, scrapes: &Scrapes) -> Vec<String> {
     }
     let describe = |([one, other], index): ([u64; 2], String)| {
         format!(
-            "n{one} and n{other} have different states at index {index}: stop both, keep their \
-             directories, and report it"
+            "n{one} and n{other} have different states at index {index}: see \"A wrong state\" in \
+             docs/troubleshooting.md"
         )
     };
     found.into_iter().map(describe).collect()

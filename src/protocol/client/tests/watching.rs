@@ -317,3 +317,15 @@ fn a_node_that_has_no_number_is_left_while_that_of_the_store_is_known() {
     rig.pass(Duration::from_secs(1));
     assert_eq!((rig.asked_from(), rig.ended.len()), (vec![12], 0));
 }
+
+#[test]
+fn a_watch_whose_node_was_wrong_is_not_resumed_on_another() {
+    let mut rig = Rig::new();
+    let failure = Failure { revision: Some(1), ..Failure::new(ErrorCode::Compacted, "wrong") };
+    let mut out = BytesMut::new();
+    let id = *rig.asked.keys().next().unwrap();
+    encode_watch_answer(&mut out, id, &Err(failure.clone()), StoreId::UNKNOWN);
+    rig.watcher.frame(rig.now, &out.freeze());
+    rig.carry_out();
+    assert_eq!((rig.ended, rig.addresses.len()), (vec![failure], 1));
+}

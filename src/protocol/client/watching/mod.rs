@@ -25,7 +25,7 @@ use super::Config;
 use super::route::Route;
 use crate::types::Moment;
 use crate::wire::client::{
-    Begin, ErrorCode, Events, Failure, Hello, Op, RawReply, Replies, Success, WatchOp,
+    Begin, ErrorCode, Events, Failure, Hello, NO_RESUMING, Op, RawReply, Replies, Success, WatchOp,
     decode_event, decode_success, encode_request, store_of_reply,
 };
 use followed::{Followed, Refusals, is_final};
@@ -458,7 +458,7 @@ impl Watcher {
                 return self.route.succeeded();
             }
         };
-        if failure.code == ErrorCode::Compacted {
+        if failure.code == ErrorCode::Compacted && failure.revision != Some(NO_RESUMING) {
             let by = &mut followed.refusals.by;
             // A second refusal from one node means that the others have refused or are unreachable.
             if by.insert(self.address.clone()) && by.len() < self.route.count() {

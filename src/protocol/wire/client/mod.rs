@@ -48,6 +48,9 @@ pub use status::{
 pub use transaction::{Compare, Relation, Target, Transaction};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};
 
+/// The `revision` of a `compacted` after which a watch must not be resumed on another node.
+pub const NO_RESUMING: u64 = 1;
+
 /// The websocket path for sessions, on a node's client address.
 pub const SESSION_PATH: &str = "/v1/session";
 

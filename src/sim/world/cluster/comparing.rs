@@ -1,6 +1,8 @@
 //! Carries the nodes' reports on their states, and makes one state wrong if the plan says so. That
 //! state gets a session that no client knows, so all answers stay right.
 
+use std::time::Duration;
+
 use quorate_core::compare::Stage;
 use quorate_protocol::types::{Entry, NodeId, Payload};
 use quorate_state::kv::{Command, StateMachine};
@@ -76,7 +78,7 @@ impl Cluster {
     fn tell_comparison(&mut self, node: NodeId) {
         let Some(process) = &self.machine(node).process else { return };
         let stage = process.shared.comparison.stage();
-        let differs = !process.shared.comparison.differences().is_empty();
+        let differs = !process.shared.comparison.differences(Duration::ZERO).is_empty();
         let is_wrong = is_wrong(&process.state);
         let serves = process.shared.admits_watches() || process.shared.require_state().is_ok();
         if stage != Stage::Trusted || differs || is_wrong {
