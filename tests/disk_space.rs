@@ -143,6 +143,12 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     assert!(cluster.is_running(1));
     println!("refused after {} MiB of 64, keeping 12 free and 16 set aside", written / MIB);
 
+    // A checkpoint that is under way has been promised its room.
+    let database = cluster.data_dir(1).join("state/db");
+    wait_until("the end of the checkpoints", || {
+        let written = database.metadata().unwrap().modified().unwrap();
+        written.elapsed().is_ok_and(|quiet| quiet.as_secs() >= 3)
+    });
     // Another program fills the rest of the disk. Reads and restarts still work.
     small.fill(0);
     assert_eq!(client.get("key").await.unwrap().entry.unwrap().value, "before");

@@ -83,7 +83,7 @@ test("waiting outlasts an outage, and a wait that ends in it leaves no place", a
 
 test("500 waiters take turns in order over a few connections", async (t) => {
   const { db } = await setUp(t, { config: "[limits]\nconnections_per_address = 8" });
-  const signal = AbortSignal.timeout(60_000);
+  const signal = AbortSignal.timeout(ttl);
   const turns = [];
   const work = async ({ fence }) => {
     turns.push(fence);

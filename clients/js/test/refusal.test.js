@@ -9,9 +9,11 @@ import { mockNode, setUp } from "./support.js";
 for (const nodes of [1, 3]) {
   test(`a leader of ${nodes} at its limit of connections is quoted`, async (t) => {
     const config = "[limits]\nconnections_per_address = 1\n[raft]\nelection_timeout_ms = 3000";
-    const { cluster, db } = await setUp(t, { nodes, config });
+    // A follower would relay a client that seems distant, as on a busy machine.
+    const relay = false;
+    const { cluster, db } = await setUp(t, { nodes, config, relay });
     await db.put("a", "1");
-    const second = connect(cluster.endpoints, { deadline: 5000 }).then((other) => other.close());
+    const second = connect(cluster.endpoints, { deadline: 5000, relay }).then((it) => it.close());
     await assert.rejects(second, /limits\.connections_per_address/);
   });
 }
