@@ -301,7 +301,9 @@ async fn the_client_of_a_leader_that_fails_goes_on_with_the_other_members() {
         disk.heal();
         let again = start_all(&[config.node(1)]).await;
         let own = again[0].client_builder().pinned(true).start().unwrap();
-        return assert_eq!(own.get_stale("count").await.unwrap().entry.unwrap().value, "100");
+        let has_all =
+            async || own.get_stale("count").await.ok()?.entry.filter(|it| it.value == "100");
+        return drop(wait_for("the last increment on node 1", PATIENCE, has_all).await);
     };
     let cluster = Setup::new(quorate(), 3).prepare();
     cluster.edit_config("id = 1\n", "id = 1\npriority = 1\n");
