@@ -7,7 +7,7 @@ use super::solo::{Solo, at};
 use crate::leader::progress::Progress;
 use crate::node::Role;
 use crate::types::{Change, Index, MemberRole, Membership, Moment, NodeId, Term, Ticket};
-use crate::{Boot, Config, Input, Message, Node, Refusal, WriteId};
+use crate::{AppendOutcome, Boot, Config, Input, Message, Node, Refusal, WriteId};
 
 fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -151,4 +151,25 @@ fn a_repeated_write_takes_no_entry_and_shares_the_outcome_of_the_first() {
     assert_eq!(node.status().last_index, Index(3));
     node.step(now, Input::StepDown);
     assert_eq!(node.refused(), [1, 2].map(|it| (Ticket(it), Refusal::Unknown)));
+}
+
+#[test]
+fn a_refusal_by_a_voter_without_a_log_is_no_contact() {
+    for (hint, counts) in [(at(0, 0), false), (at(1, 1), true)] {
+        let (mut node, then) = Solo::settled_leader();
+        node.append_answered(then + ms(1), NodeId(2), Index(2), AppendOutcome::Rejected(hint));
+        assert_eq!(progress(&mut node, 2).last_contact > then, counts);
+    }
+}
+
+#[test]
+fn a_candidate_awaits_slow_votes_until_they_are_due() {
+    let mut solo = Solo::new(3, &[], 1, None);
+    solo.time_out();
+    solo.hear(2, Message::PreVoteReply { term: Term(2), granted: true });
+    solo.now += 300;
+    solo.sync();
+    let due = solo.node.slowness.votes_due;
+    assert!(solo.node.awaits_election_result(Moment(due.0 - 1)));
+    assert!(!solo.node.awaits_election_result(due));
 }

@@ -295,3 +295,13 @@ fn older_members_get_no_message_about_trouble() {
         assert!(matches!(step, PriorityStep::Bid(it) if !it.is_fit && it.trouble == Trouble::None));
     }
 }
+
+#[test]
+fn a_handover_ends_at_once_when_its_target_hangs_up() {
+    let mut cluster = cluster(&[0, 1, 0]);
+    let target = |cluster: &Cluster| cluster.node(1).status().transfers_to;
+    cluster.run_until(10_000, "a handover", |it| target(it).is_some());
+    cluster.isolate(2);
+    cluster.feed(1, Input::Silenced { peer: NodeId(2) });
+    assert_eq!(target(&cluster), None);
+}

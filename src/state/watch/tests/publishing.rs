@@ -214,3 +214,23 @@ fn shared_events_give_their_values_in_pieces_of_a_size() {
         events == SharedEvents::of(&changes, false) && events != SharedEvents::of(&changes, true)
     );
 }
+
+#[test]
+fn a_wrong_state_ends_all_watches_so_that_none_is_resumed() {
+    for (is_stream, end) in [(false, "End(1)"), (true, "End(3)")] {
+        let mut node = Node::new(Bounds::default());
+        node.begin(1, is_stream, from(0));
+        node.put(1, 1);
+        assert_eq!([shown(node.publisher.end_all()), node.put(1, 1)], [end, ""]);
+    }
+}
+
+#[test]
+fn a_stream_gets_a_revision_that_is_too_large_to_verify_at_once() {
+    let [small, large] = [1, (16 << 20) + 1].map(|length| {
+        let mut node = Node::new(Bounds::default());
+        node.begin(1, true, from(0));
+        node.put(1, length)
+    });
+    assert!(large.starts_with(&small) && !large.contains("End"), "{small}, {large}");
+}

@@ -104,16 +104,3 @@ fn each_watch_gets_its_own_part_of_a_large_revision() {
     watches.publish(&history, 2, &mut || true, &mut out);
     assert_eq!(events(out), Vec::from_iter((1..=500).map(|id| (id, 2, 100))));
 }
-
-#[test]
-fn a_wrong_state_ends_all_watches_so_that_none_is_resumed() {
-    let history = History::of_test(1 << 20);
-    let mut watches = stream_of(1, everything, &history);
-    let native = WatchOp::Begin(Wanted::of(everything(0)).into());
-    watches.request(STREAM + 1, 1, &native, Moment(0), &history, &mut Notices::default());
-    let mut out = Notices::default();
-    watches.end_all(&mut out);
-    let notices = out.into_iter().flat_map(|(_, notices)| notices);
-    let ends = notices.map(|(_, it)| if let Notice::End(end) = it { end.revision } else { None });
-    assert_eq!((ends.collect(), watches.len()), (vec![Some(2), Some(1)], 0));
-}
