@@ -256,6 +256,9 @@ async fn a_follower_low_on_space_keeps_replicating_and_refuses_writes_as_leader(
 
     let (code, said) = cluster.quorate(&["leader", "transfer", "--to", "1"]).code_and_text();
     assert_eq!(code, Some(0), "{said}");
+    // A change of leader may close the old connection under a write, whose outcome is then unknown.
+    cluster.settled().await;
+    let client = cluster.client().await;
     assert!(refused(&client, put("key", 5)).await.is_some());
     assert!(client.get("key").await.unwrap().entry.is_some());
     small.empty();

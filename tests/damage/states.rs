@@ -135,6 +135,7 @@ async fn a_node_that_is_wrong_twice_serves_nothing_until_an_operator_allows_it()
         said(&["leader", "transfer", "--to", "1"]).contains("cannot lead")
     });
     std::fs::remove_file(dir.join(FILE)).unwrap();
+    cluster.start_node(3);
     assert_healed(&cluster).await;
 }
 
