@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{Lookup, Outcome, Proposal, Shared};
 use crate::floor::PATIENCE;
-use quorate_protocol::types::{Index, Moment};
+use quorate_protocol::types::{Index, Moment, Term};
 use quorate_state::kv::{ReadOp, StateMachine};
 
 /// What decides when a question may be answered.
@@ -23,15 +23,17 @@ pub trait Asked {
 
 /// The questions that wait for a newer state.
 pub struct Reads<Q> {
-    /// By the index that must be applied first.
-    waiting: BTreeMap<Index, Vec<Q>>,
+    /// By the index that must be applied first, each with the index that it came with.
+    waiting: BTreeMap<Index, Vec<(Index, Q)>>,
+    /// The term in which this node led, if questions wait for its [read index](Shared::index_for).
+    led_in: Option<Term>,
     /// Those that wait for the [floor](crate::floor), each with its deadline.
     below_floor: VecDeque<(Moment, Q)>,
 }
 
 impl<Q> Default for Reads<Q> {
     fn default() -> Self {
-        Self { waiting: BTreeMap::new(), below_floor: VecDeque::new() }
+        Self { waiting: BTreeMap::new(), led_in: None, below_floor: VecDeque::new() }
     }
 }
 
@@ -43,6 +45,7 @@ impl<Q: Asked> Reads<Q> {
         // The status is how a node reports that its state is lost or wrong.
         let is_lost = !mark.is_above_floor
             && (shared.status().lacks_state || shared.require_trust().is_err());
+        let term = shared.status().term;
         let mut ready = Vec::with_capacity(questions.len());
         for (index, question) in questions {
             // A question with an index waits for a commit that is newer than the floor.
@@ -51,9 +54,12 @@ impl<Q: Asked> Reads<Q> {
                 continue;
             }
             let needed = question.read().map(|op| shared.index_for(op, mark.summary.revision));
+            if needed > Some(index.max(mark.answerable)) {
+                self.led_in.get_or_insert(term);
+            }
             match index.max(needed.unwrap_or_default()) {
                 index if index <= mark.answerable => ready.push(question),
-                index => self.waiting.entry(index).or_default().push(question),
+                awaited => self.waiting.entry(awaited).or_default().push((index, question)),
             }
         }
         ready
@@ -64,7 +70,12 @@ impl<Q: Asked> Reads<Q> {
         let mark = shared.mark();
         let later = self.waiting.split_off(&mark.answerable.next());
         let due = std::mem::replace(&mut self.waiting, later);
-        let mut ready: Vec<Q> = due.into_values().flatten().collect();
+        let mut ready: Vec<Q> = due.into_values().flatten().map(|(_, question)| question).collect();
+        // The next leader may have replaced those entries, and its log may never get that long.
+        if self.led_in.take_if(|term| *term < shared.status().term).is_some() {
+            let all = std::mem::take(&mut self.waiting).into_values().flatten().collect();
+            ready.extend(self.ask(shared, now, all));
+        }
         if mark.is_above_floor && !self.below_floor.is_empty() {
             let held = self.below_floor.drain(..).map(|(_, question)| (Index(0), question));
             let held = held.collect();

@@ -159,3 +159,21 @@ fn raft_hears_of_each_change_of_the_hosts_conditions_once() {
         assert!(inputs.len() == 1 && inputs[0].contains(words), "{words}: {inputs:?}");
     }
 }
+
+#[test]
+fn a_read_of_a_future_revision_does_not_wait_for_the_entries_of_a_deposed_leader() {
+    let Solo { shared, state, .. } = Solo::leader(&[], false);
+    let future = ReadOp::Get(Get { revision: 99, ..Get::default() });
+    shared.set_read_index(Index(50));
+    let mut reads = Reads::default();
+    let questions = vec![(state.applied(), future.clone()), (Index(40), ReadOp::Tokens)];
+    assert_eq!(reads.ask(&shared, NOW, questions), []);
+    assert_eq!(reads.ready(&shared, NOW), []);
+    let old = raft::Status::clone(&shared.status());
+    shared.set_status(raft::Status {
+        role: raft::RoleKind::Follower,
+        term: old.term.next(),
+        ..old
+    });
+    assert_eq!(reads.ready(&shared, NOW), [future]);
+}
