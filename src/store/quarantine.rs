@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_core::compare::{FILE, Stage, Standing};
 use quorate_protocol::types::Index;
 
-/// Reads the standing; `None` if there is no file. A file that cannot be read needs an operator.
+/// Reads the standing, if it has a file. An unreadable file keeps the node in quarantine.
 #[must_use]
 pub fn load(data_dir: &Path) -> Option<Standing> {
     let parsed = match std::fs::read_to_string(data_dir.join(FILE)) {

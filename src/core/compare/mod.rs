@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Each node judges only itself, by the reports that its peers send every two seconds. No node can
-//! stop another, and a node in quarantine is no witness, so the majority stays in service. With
+//! stop another, and reports from quarantine do not count, so the majority stays in service. With
 //! mixed versions, during a change of members, or without a majority, a difference is only a warning.
 //!
 //! Only some indexes are compared, so a wrong value that is overwritten at once can go unseen. So
