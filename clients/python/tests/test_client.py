@@ -11,6 +11,7 @@ from quorate import sync, testing
 
 
 def test_the_fixture_serves_a_node(quorate_cluster):
+    # This node outlives the file, so all other tests write to `endpoints`.
     with sync.connect(quorate_cluster.endpoints) as db:
         assert db.put("a", b"\x00\xff") > 0
         assert db.get("a").value == b"\x00\xff"
@@ -20,8 +21,8 @@ def test_the_fixture_serves_a_node(quorate_cluster):
         assert db.transaction(quorate.Txn().if_absent("a").put("a", "1")).succeeded is False
 
 
-def test_threads_share_a_blocking_client(quorate_cluster):
-    with sync.connect(quorate_cluster.endpoints) as db:
+def test_threads_share_a_blocking_client(endpoints):
+    with sync.connect(endpoints) as db:
         threads = [
             threading.Thread(target=lambda: [db.increment("t") for _ in range(50)])
             for _ in range(8)
@@ -33,8 +34,8 @@ def test_threads_share_a_blocking_client(quorate_cluster):
         assert db.get("t").text == "400"
 
 
-def test_a_blocking_watch_and_lock(quorate_cluster):
-    with sync.connect(quorate_cluster.endpoints) as db:
+def test_a_blocking_watch_and_lock(endpoints):
+    with sync.connect(endpoints) as db:
         revision = db.put("w/1", "x")
         changes = db.watch(prefix="w/", from_revision=revision)
         assert next(changes).value == b"x"
@@ -51,8 +52,8 @@ def test_a_blocking_watch_and_lock(quorate_cluster):
             lost.__exit__(None, None, None)
 
 
-def test_json_and_entries(quorate_cluster):
-    with sync.connect(quorate_cluster.endpoints) as db:
+def test_json_and_entries(endpoints):
+    with sync.connect(endpoints) as db:
         db.put("json", '{"a": [1]}')
         read = db.get("json")
         assert read.json() == {"a": [1]}
@@ -60,9 +61,9 @@ def test_json_and_entries(quorate_cluster):
         assert not db.put_if("json", "[]", read)
 
 
-def test_a_call_that_cannot_be_sent_is_refused_alone(quorate_cluster):
+def test_a_call_that_cannot_be_sent_is_refused_alone(endpoints):
     async def main():
-        async with quorate.connect(quorate_cluster.endpoints) as db:
+        async with quorate.connect(endpoints) as db:
             long = (
                 quorate.Txn()
                 .put("1", bytes(900_000))
@@ -85,10 +86,10 @@ def test_a_call_that_cannot_be_sent_is_refused_alone(quorate_cluster):
     asyncio.run(main())
 
 
-def test_close_ends_watches_leases_and_locks(quorate_cluster):
+def test_close_ends_watches_leases_and_locks(endpoints):
     async def main():
-        db = await quorate.connect(quorate_cluster.endpoints)
-        other = await quorate.connect(quorate_cluster.endpoints)
+        db = await quorate.connect(endpoints)
+        other = await quorate.connect(endpoints)
         lease = await db.lease(30).__aenter__()
         await lease.put("lasts", "here")
 
@@ -118,14 +119,14 @@ def test_close_ends_watches_leases_and_locks(quorate_cluster):
         asyncio.run(main())
 
 
-def test_mistakes_are_named(quorate_cluster):
+def test_mistakes_are_named(endpoints):
     with pytest.raises(TypeError, match="token"):
-        sync.connect(quorate_cluster.endpoints, token=5)
+        sync.connect(endpoints, token=5)
     with pytest.raises(FileNotFoundError, match=r"none\.pem"):
-        sync.connect(quorate_cluster.endpoints, ca="none.pem")
+        sync.connect(endpoints, ca="none.pem")
     with pytest.raises(AttributeError, match="await"):
-        quorate.connect(quorate_cluster.endpoints).get("a")
-    db = sync.connect(quorate_cluster.endpoints)
+        quorate.connect(endpoints).get("a")
+    db = sync.connect(endpoints)
     with pytest.raises(ValueError, match="deadline"):
         db.within(0).get("a")
     db.close()
@@ -139,10 +140,10 @@ def test_an_unreachable_cluster_is_reported_in_time(unused_address):
     assert refused.value.may_retry
 
 
-def test_nothing_is_left_of_many_clients(quorate_cluster):
+def test_nothing_is_left_of_many_clients(endpoints):
     async def come_and_go(count):
         for _ in range(count):
-            async with quorate.connect(quorate_cluster.endpoints) as db:
+            async with quorate.connect(endpoints) as db:
                 await db.get("a")
         await asyncio.sleep(0.1)
         return len(os.listdir("/proc/self/fd")), len(asyncio.all_tasks())

@@ -17,8 +17,8 @@ def test_there_are_examples():
 
 
 @pytest.mark.parametrize("example", EXAMPLES)
-def test_an_example_runs(example, quorate_cluster, tmp_path):
-    named = re.sub(r"127\.0\.0\.1:7101[\d.:,]*", quorate_cluster.endpoints, example)
+def test_an_example_runs(example, endpoints, tmp_path):
+    named = re.sub(r"127\.0\.0\.1:7101[\d.:,]*", endpoints, example)
     file = tmp_path / "test_example.py"
     file.write_text(named)
     runner = [sys.executable, "-m", "pytest", "-q"] if "def test_" in example else [sys.executable]
