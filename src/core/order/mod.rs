@@ -19,6 +19,10 @@
 //! write blocks later ones for [`PATIENCE`]. Writes on different connections are not ordered. They
 //! need not be, because a client that reconnects resends all its unanswered writes.
 
+mod committed;
+
+pub(crate) use committed::Committed;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -146,7 +150,7 @@ impl Order {
         }
     }
 
-    /// Records that a write got its answer without being proposed, so it will not come again.
+    /// Records that a write has its final answer, so it will not come again.
     pub fn answered(&mut self, place: Place) {
         if self.awaited.remove(&place.id).is_some() {
             self.holds_up = None;

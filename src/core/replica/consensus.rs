@@ -202,7 +202,10 @@ impl<H: Host> Consensus<H> {
                 out.write_took = Some(self.now.since(since));
             }
             match self.tickets.take(ticket) {
-                Some(Waiting::Write(reply, _)) => waiting.push((index, reply)),
+                Some(Waiting::Write(reply, place)) => {
+                    self.tickets.note_commit(&reply, place, self.now);
+                    waiting.push((index, reply));
+                }
                 Some(Waiting::Advance(renewals)) => {
                     out.look_up = settled(ticket, true).or(out.look_up.take());
                     out.renewed.extend(renewals.into_iter().map(|question| (index, question)));

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use hashbrown::HashTable;
 
 use super::{Host, Proposal, refusals};
-use crate::order::{Order, Place};
+use crate::order::{Committed, Order, Place};
 use quorate_protocol::types::{Moment, Ticket, WriteId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft::Refusal;
@@ -33,6 +33,7 @@ pub(super) struct Tickets<H: Host> {
     timed: Option<(Ticket, Moment)>,
     /// By the connection's number.
     orders: BTreeMap<u64, ConnectionOrder<H>>,
+    committed: Committed,
     /// How many of Raft's refusals since the last drain are already recorded.
     noted: usize,
 }
@@ -53,7 +54,14 @@ fn hash(ticket: Ticket) -> u64 {
 
 impl<H: Host> Tickets<H> {
     pub(super) fn after(last: u64) -> Self {
-        Self { waiting: HashTable::new(), last, timed: None, orders: BTreeMap::new(), noted: 0 }
+        Self {
+            waiting: HashTable::new(),
+            last,
+            timed: None,
+            orders: BTreeMap::new(),
+            committed: Committed::default(),
+            noted: 0,
+        }
     }
 
     pub(super) fn add(&mut self, waiting: Waiting<H>) -> Ticket {
@@ -106,7 +114,11 @@ impl<H: Host> Tickets<H> {
         }
         match &checked {
             Err(failure) if failure.code == ErrorCode::Overloaded => {
-                order_of(&mut self.orders, connection).order.refused(place, Refusal::Overloaded);
+                if !self.committed.covers(H::number_and_window(connection).0, place) {
+                    order_of(&mut self.orders, connection)
+                        .order
+                        .refused(place, Refusal::Overloaded);
+                }
             }
             // The client will not resend it.
             Err(_) => self.note_answer(proposal),
@@ -120,6 +132,16 @@ impl<H: Host> Tickets<H> {
         if let Some((place, connection)) = proposal.place.zip(H::connection_of(&proposal.reply))
             && let Some(known) = self.orders.get_mut(&H::number_and_window(connection).0)
         {
+            known.order.answered(place);
+        }
+    }
+
+    /// Records that a write is committed, so that a refused copy of it holds up nothing.
+    pub(super) fn note_commit(&mut self, reply: &H::Reply, place: Option<Place>, now: Moment) {
+        let Some((place, connection)) = place.zip(H::connection_of(reply)) else { return };
+        let (number, _) = H::number_and_window(connection);
+        self.committed.note(number, place, now);
+        if let Some(known) = self.orders.get_mut(&number) {
             known.order.answered(place);
         }
     }
@@ -164,6 +186,7 @@ impl<H: Host> Tickets<H> {
             let found = self.waiting.find(hash(*ticket), |(known, _)| known == ticket);
             if let Some((_, Waiting::Write(reply, Some(place)))) = found
                 && let Some(connection) = H::connection_of(reply)
+                && !self.committed.covers(H::number_and_window(connection).0, *place)
             {
                 order_of(&mut self.orders, connection).order.refused(*place, *why);
             }

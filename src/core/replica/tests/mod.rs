@@ -315,3 +315,14 @@ fn replies_get_their_limit_only_when_they_exceed_it() {
     assert_eq!(limits, [0, 0, 0, 2 << 20]);
     assert!(solo.state.summary().account.replies < 2 << 20);
 }
+
+#[test]
+fn a_refused_copy_of_a_committed_write_holds_up_no_later_write() {
+    let delete = || WriteOp::Delete { key: "a".into(), return_previous: false };
+    let mut solo = Solo::with_session();
+    solo.send(1, delete()).unwrap();
+    solo.run(raft::Input::StepDown.into());
+    assert_eq!(solo.send(1, delete()).unwrap_err().code, ErrorCode::NoLeader);
+    solo.tick(200);
+    assert_eq!(solo.send(2, delete()), Ok(()));
+}

@@ -145,7 +145,9 @@ impl Cluster {
         // A timer runs by a node's clock, and fires at the next tick.
         let timer = |us: u64| us * 1_000_000 / slowest + knobs.tick_ms * 1_000;
         // A held write may miss one advance of the clock, because renewals are being gathered.
-        let write = 2 * timer(GATHERING_US);
+        // Where the log has little room, Raft may also refuse an advance, and the next one follows.
+        let advances = if knobs.uncommitted_bytes < AMPLE_BYTES { 4 } else { 2 };
+        let write = advances * timer(GATHERING_US);
         // A member without a vote gets its entries in batches.
         let lag = if status.membership.votes(id) { 0 } else { timer(knobs.heartbeat_ms * 1_000) };
         let may_be_lost = !self.wellness.covers(id, wait.arrived);
