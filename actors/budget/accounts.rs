@@ -3,15 +3,13 @@
 //! A connection gets more only while it holds less than is free. So one greedy connection can take
 //! at most half of the total, and two can take a third each, which leaves room for a newcomer (the
 //! dynamic thresholds of Choudhury and Hahne, 1998). A large amount is granted only if at least the
-//! same amount stays free. The connections of one token get no more once they hold seven eighths.
+//! same amount stays free. The connections of one token have [its share](quorate_state::shares).
 //! Waiting tokens take turns, and so do the connections of each token.
 
 use std::collections::{HashMap, VecDeque};
 
+use quorate_state::shares::may_take;
 use tokio::sync::oneshot;
-
-/// A token gets more only while it holds less than this many times what is free.
-const TOKEN_FACTOR: usize = 7;
 
 /// The token and the connection that a turn is charged to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -64,7 +62,7 @@ impl<T> Accounts<T> {
 
     fn token_has_room(&self, token: u64) -> bool {
         let held = self.tokens.get(&token).map_or(0, |account| account.held);
-        self.free > 0 && (token == 0 || held < self.free.saturating_mul(TOKEN_FACTOR))
+        may_take(token, held as u64, self.free as u64)
     }
 
     fn fits(&self, owner: Owner, amount: usize) -> bool {

@@ -3,12 +3,14 @@
 //! wait for each other.
 
 mod accounts;
+mod places;
 mod queue;
 mod shares;
 #[cfg(test)]
 mod tests;
 
 pub use accounts::Owner;
+pub use places::{Kind, Place, Places};
 pub use queue::{Budget, Turn};
 pub use shares::Share;
 use shares::Shares;
@@ -16,6 +18,9 @@ use shares::Shares;
 use std::sync::atomic::AtomicUsize;
 
 use crate::settings::Queues;
+
+/// How many connections and sessions are kept beyond their limits, for operators.
+pub const SPARE: usize = 16;
 
 /// How many calls may wait for each one that runs.
 const WAITING_PER_CALL: usize = 16;

@@ -6,20 +6,22 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
 use std::task::Waker;
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use quorate_core::gateway::Way;
 use quorate_protocol::types::Moment;
+use quorate_protocol::wire::client::REPAIR_PROGRAM;
 use quorate_sync::{Mutex, MutexGuard};
 
 use super::activity::Activity;
 use super::report::Scope;
 use super::samples::Samples;
 use super::tally::{Counts, Identity, Owner, Slow, Tally};
-use super::{Register, text};
+use super::{Register, WatchCount, holder, text};
+use crate::budget::Kind;
 
 /// Up to this many leases are kept without checking whether they have ended.
 const FEW_LEASES: usize = 32;
@@ -27,7 +29,9 @@ const FEW_LEASES: usize = 32;
 /// The counters of one client connection. On drop, they are added to those of closed connections.
 pub struct Meter {
     from: SocketAddr,
-    register: Arc<Register>,
+    pub(super) register: Arc<Register>,
+    /// The address or token whose share has this connection.
+    pub(super) holder: AtomicU64,
     pub(super) opened: Moment,
     /// The counts of the current period.
     requests: AtomicU64,
@@ -44,6 +48,7 @@ pub struct Meter {
     way: AtomicU8,
     token: AtomicU64,
     has_program: AtomicBool,
+    pub(super) is_repair: AtomicBool,
     is_closed: AtomicBool,
     socket_task: AtomicWaker,
     tally: Mutex<Tally>,
@@ -55,8 +60,11 @@ impl Meter {
         let host = Some(from.ip().to_canonical());
         let mut tally = Tally::of(Identity { host, ..Identity::default() });
         tally.current.samples = Samples::new(opened.0);
+        let holder = holder::of_address(from.ip());
+        register.places.change(Kind::Connection, |shares| shares.add(holder, 1));
         Self {
             from,
+            holder: AtomicU64::new(holder),
             register,
             opened,
             requests: AtomicU64::new(0),
@@ -70,6 +78,7 @@ impl Meter {
             way: AtomicU8::new(u8::MAX),
             token: AtomicU64::new(u64::MAX),
             has_program: AtomicBool::new(false),
+            is_repair: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
             socket_task: AtomicWaker::new(),
             tally: Mutex::new(tally),
@@ -117,6 +126,7 @@ impl Meter {
     pub(crate) fn rename(&self, program: &[u8]) {
         self.has_program.store(true, Relaxed);
         self.tally().who.program = text::program(program);
+        self.is_repair.store(program.starts_with(REPAIR_PROGRAM.as_bytes()), Relaxed);
     }
 
     /// Records an accepted token or user; 0 for none.
@@ -170,12 +180,12 @@ impl Meter {
         self.tally().watched = Some(watch.kept());
     }
 
-    /// Whether an operator has closed the connection. The socket must then fail.
+    /// Whether the node has closed the connection. The socket must then fail.
     pub fn is_closed(&self) -> bool {
         self.is_closed.load(SeqCst)
     }
 
-    /// Wakes the socket's task when an operator closes the connection.
+    /// Wakes the socket's task when the node closes the connection.
     pub fn wake_when_closed(&self, task: &Waker) {
         self.socket_task.register(task);
         if self.is_closed() {
@@ -185,6 +195,10 @@ impl Meter {
 
     pub(super) fn close(&self) {
         log::info!("client: closing the connection of {} for an operator", self.describe());
+        self.cut();
+    }
+
+    pub(super) fn cut(&self) {
         self.is_closed.store(true, SeqCst);
         self.socket_task.wake();
     }
@@ -255,23 +269,9 @@ impl Drop for Meter {
         if !tally.who.protocol.is_empty() {
             self.register.connections.dec();
         }
+        let holder = self.holder.load(Relaxed);
+        self.register.places.change(Kind::Connection, |shares| shares.remove(holder, 1));
         self.register.depart(self.from, tally);
-    }
-}
-
-/// How many watches a connection has. The state's thread counts them. It must not hold the whole
-/// meter, because dropping that takes a lock of a client thread.
-#[derive(Clone, Default)]
-pub(crate) struct WatchCount(Arc<AtomicUsize>);
-
-impl WatchCount {
-    /// Counts the watches that have begun and ended.
-    pub(crate) fn change(&self, change: isize) {
-        self.0.store(self.get().saturating_add_signed(change), Relaxed);
-    }
-
-    pub(super) fn get(&self) -> usize {
-        self.0.load(Relaxed)
     }
 }
 

@@ -11,7 +11,7 @@
 //! the one before it. A closed connection is added to the others of its host, token and program, so
 //! a program that connects for each request is seen too.
 //!
-//! Nothing here decides how a request is served, and nothing is stored.
+//! Nothing is stored, and only `holder` decides how a request is served.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
@@ -23,6 +23,7 @@ use quorate_protocol::types::Moment;
 use quorate_state::kv::ReadOp;
 use quorate_sync::{Mutex, Published};
 
+use crate::budget::Places;
 use crate::runtime::tasks;
 use crate::view::View;
 
@@ -30,6 +31,7 @@ mod activity;
 mod busy;
 mod cluster;
 mod habit;
+mod holder;
 mod meter;
 mod programs;
 mod ranking;
@@ -40,14 +42,15 @@ mod tally;
 #[cfg(test)]
 mod tests;
 mod text;
+mod watch_count;
 
 pub(crate) use activity::Activity;
 pub use meter::Meter;
-pub(crate) use meter::WatchCount;
 pub use report::{
     Busy, ClientRow, Habit, Holder, Order, Question, Rates, Scope, SlowRow, Top, Who,
 };
 use tally::{Identity, Slow, Tally};
+pub(crate) use watch_count::WatchCount;
 
 /// How long a period lasts.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -73,6 +76,7 @@ pub struct Census {
 struct Register {
     view: Arc<View>,
     connections: Gauge,
+    places: Arc<Places>,
     entries: Mutex<Entries>,
 }
 
@@ -87,13 +91,13 @@ struct Entries {
 
 impl Census {
     /// Creates a node's first census. `connections` is the gauge of open connections.
-    pub(crate) fn new(view: &Arc<View>, connections: &Gauge) -> Self {
-        Self { own: Register::new(view, connections), all: Arc::default() }
+    pub(crate) fn new(view: &Arc<View>, connections: &Gauge, places: &Arc<Places>) -> Self {
+        Self { own: Register::new(view, connections, places), all: Arc::default() }
     }
 
     /// Starts the census of the calling thread, which serves clients.
     pub(crate) fn for_this_thread(&self) -> Self {
-        let own = Register::new(&self.own.view, &self.own.connections);
+        let own = Register::new(&self.own.view, &self.own.connections, &self.own.places);
         self.all.update(|all| all.push(Arc::clone(&own)));
         tasks::spawn(Arc::clone(&own).keep_time());
         Self { own, all: Arc::clone(&self.all) }
@@ -132,12 +136,17 @@ impl Census {
 }
 
 impl Register {
-    fn new(view: &Arc<View>, connections: &Gauge) -> Arc<Self> {
+    fn new(view: &Arc<View>, connections: &Gauge, places: &Arc<Places>) -> Arc<Self> {
         let began = [view.clock.now(); 2];
         let entries =
             Entries { open: HashMap::new(), closed: BTreeMap::new(), slow: Vec::new(), began };
         let connections = connections.clone();
-        Arc::new(Self { view: Arc::clone(view), connections, entries: Mutex::new(entries) })
+        Arc::new(Self {
+            view: Arc::clone(view),
+            connections,
+            places: Arc::clone(places),
+            entries: Mutex::new(entries),
+        })
     }
 
     /// The open connections. Dropping a meter locks `entries`, so never drop one under that lock.

@@ -18,6 +18,7 @@ use crate::runtime::tasks;
 use crate::settings::Settings;
 
 mod recovery;
+mod shares;
 mod values;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -114,6 +115,7 @@ impl Checkup {
             self.examine();
             self.save(false);
             values.examine(&self.gateway);
+            shares::examine(&self.gateway);
             self.log_alarms();
             if let Some((request, user)) = self.inspector.take_request() {
                 self.inspector.answer(&request, recovery::execute(&self.gateway, &request, user));

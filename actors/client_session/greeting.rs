@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use actix::prelude::*;
 use quorate_core::gateway::Way;
-use quorate_protocol::wire::client::{Hello, Relay, Success, Welcome};
+use quorate_protocol::wire::client::{Failure, Hello, Relay, Success, Welcome};
 use quorate_state::kv::Command;
 
 use super::{ClientSessionActor, Phase};
@@ -48,8 +48,16 @@ impl ClientSessionActor {
         self.spawn(0, async |client| client.authenticate().await.map(|()| Success::Empty), ctx);
     }
 
-    /// Asks for a place in the tunnel, if the client wants one.
+    /// Takes a place in the token's share, and one in the tunnel if the client wants that.
     fn bind(&mut self, session: Option<u64>, ctx: &mut Context<Self>) {
+        self.place = None;
+        match self.client.charge_websocket() {
+            Ok(place) => self.place = place,
+            Err(failure) => {
+                self.end(1013, "too many connections".to_owned());
+                return self.refuse(failure, ctx);
+            }
+        }
         let wish = self.relay.filter(|wish| *wish != Relay::Never);
         let Some(wish) = wish.filter(|_| !self.gateway.view.leads()) else {
             return self.enter(session, ctx);
@@ -81,11 +89,10 @@ impl ClientSessionActor {
                 self.phase = Phase::Open(0);
                 return self.answer(0, Ok(Success::Hello(self.welcome(0, 0))), ctx);
             }
-            None => {
-                let (command, number) =
-                    self.gateway.new_session(self.gateway.settings.queues.sessions);
-                (command, Greeting::Opens(number))
-            }
+            None => match self.client.new_session() {
+                Ok((command, number)) => (command, Greeting::Opens(number)),
+                Err(failure) => return self.refuse(failure, ctx),
+            },
             Some(session) => (Command::KeepAlive { session }, Greeting::Resumes(session)),
         };
         self.phase = Phase::Greeting(greeting);
@@ -93,6 +100,13 @@ impl ClientSessionActor {
         let mut batch = Batch::of(&self.client);
         batch.session(command, reply);
         batch.send();
+    }
+
+    fn refuse(&mut self, failure: Failure, ctx: &mut Context<Self>) {
+        self.phase = Phase::New;
+        self.unbind();
+        self.hello_failure = Some(failure.clone());
+        self.answer(0, Err(failure), ctx);
     }
 
     fn welcome(&self, session: u64, next_id: u64) -> Welcome {
@@ -117,10 +131,7 @@ impl ClientSessionActor {
         ctx: &mut Context<Self>,
     ) {
         if let Err(failure) = outcome.result {
-            self.phase = Phase::New;
-            self.unbind();
-            self.hello_failure = Some(failure.clone());
-            return self.answer(0, Err(failure), ctx);
+            return self.refuse(failure, ctx);
         }
         let (session, next_id) = match greeting {
             Greeting::Proves(session) => return self.bind(session, ctx),

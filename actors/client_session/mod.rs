@@ -20,7 +20,7 @@ use quorate_protocol::wire::client::{Decoded, Failure, Malformed, OpResult, Rela
 use tokio::sync::mpsc;
 
 use crate::access::caller::Caller;
-use crate::budget::LONG_WRITE_KEYS;
+use crate::budget::{LONG_WRITE_KEYS, Place};
 use crate::gateway::{Batch, Client, Gateway, Watches};
 use crate::messages::reply::{Connection, Reply};
 use crate::messages::{Drain, WatchEnd};
@@ -59,6 +59,8 @@ pub struct ClientSessionActor {
     connection: u64,
     gateway: Arc<Gateway>,
     client: Rc<Client>,
+    /// The connection's place in its token's share, from `hello` on.
+    place: Option<Place>,
     phase: Phase,
     gate: Gate,
     /// Received frames that are not decoded yet.
@@ -112,6 +114,7 @@ impl ClientSessionActor {
         Self {
             connection,
             client: Rc::new(client.metered(meter.clone())),
+            place: None,
             phase: Phase::New,
             gate,
             frames: VecDeque::new(),

@@ -14,6 +14,7 @@ use quorate_protocol::types::{Moment, NodeId};
 use quorate_state::kv::ReadOp;
 
 use crate::board::levels::{draw, session_number};
+use crate::budget::SPARE;
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, CountWaiting, Drain, Question, Read, Returned, Submit};
 use crate::peer::dial::Dialler;
@@ -70,7 +71,8 @@ impl ForwardActor {
             bytes: usize::try_from(queues.arriving_bytes.saturating_mul(2)).unwrap_or(usize::MAX),
             window: WINDOW,
             session_ttl_ms: SESSION_TTL_MS,
-            max_sessions: queues.sessions,
+            // These sessions are few, and a client that leaks its own must not stop all others.
+            max_sessions: queues.sessions + SPARE as u64,
             value_bytes: dialler.settings.limits.value_bytes,
         };
         Self {

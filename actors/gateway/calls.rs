@@ -131,10 +131,10 @@ impl Client {
         status_of(self.send(|batch, reply| batch.status(reply)).await)
     }
 
-    /// Opens a session, unless the state has `max_sessions` already. Returns its number.
-    pub async fn open_session(&self, max_sessions: u64) -> Result<u64, Failure> {
+    /// Opens a session, and returns its number.
+    pub async fn open_session(&self) -> Result<u64, Failure> {
         self.caller()?;
-        let (command, number) = self.gateway.new_session(max_sessions);
+        let (command, number) = self.new_session()?;
         let outcome = self.send(|batch, reply| batch.session(command, reply)).await;
         outcome.result.map(|_| if number == 0 { outcome.index.0 } else { number })
     }

@@ -106,6 +106,7 @@ impl Client {
             self.identify();
             return Ok(());
         }
+        self.meter().filter(|it| it.exceeds_address_share()).inspect(|it| it.dismiss());
         let Gateway { strangers, view, .. } = &*self.gateway;
         Box::pin(strangers.slow_down(self.from, view.clock.now())).await;
         self.catch_up().await?;

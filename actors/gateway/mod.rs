@@ -23,15 +23,12 @@ use actix_ws::{AggregatedMessageStream, Session};
 use quorate_core::gateway::{ReadRoute, Way};
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Limits, Status, Success};
-use quorate_state::kv::{
-    Command, DEFAULT_CLOCK_INTERVAL, ReadOp, StateMachine, session_lifetime_ms,
-};
+use quorate_state::kv::{ReadOp, StateMachine};
 use quorate_sync::Published;
 use tokio::sync::Semaphore;
 
 use crate::access::strangers::Strangers;
-use crate::board::levels::session_number;
-use crate::budget::Budgets;
+use crate::budget::{Budgets, Places};
 use crate::census::Census;
 use crate::dispatch::DispatchActor;
 use crate::forward::local::Local;
@@ -54,6 +51,7 @@ mod client;
 mod metering;
 mod retries;
 mod selections;
+mod shares;
 mod surveys;
 mod turns;
 mod watches;
@@ -81,6 +79,8 @@ pub struct Gateway {
     pub strangers: Strangers,
     /// What all clients of the node share.
     pub budgets: Arc<Budgets>,
+    /// What they keep open.
+    pub places: Arc<Places>,
     /// The connections of clients.
     pub census: Census,
     /// Whether an operator has raised etcd's NOSPACE alarm on this node.
@@ -126,12 +126,14 @@ impl Gateway {
     ) -> Self {
         let own = ThreadActors::start(0, &local, dialler);
         let settings = Arc::clone(&dialler.settings);
+        let places = Places::new(&settings.queues);
         Self {
             view: Arc::clone(&local.view),
             limits: settings.limits,
             strangers: Strangers::default(),
             budgets: Arc::new(Budgets::of(&settings.queues)),
-            census: Census::new(&local.view, &metrics.connections),
+            census: Census::new(&local.view, &metrics.connections, &places),
+            places,
             has_space_alarm: Arc::default(),
             tunnel_load: Load::default(),
             backups: Arc::new(Semaphore::new(BACKUPS)),
@@ -255,14 +257,6 @@ impl Gateway {
             .dispatch
             .do_send(Dispatch { requests: Vec::new(), questions: vec![(route, question)] });
         outcome.await.result?.place().map(|(revision, _)| revision).ok_or_else(unexpected)
-    }
-
-    /// Returns the command that opens a session, and the session's number. While a member is too
-    /// old for random numbers, the number is 0 and the session is named by its log index.
-    pub(crate) fn new_session(&self, max_sessions: u64) -> (Command, u64) {
-        let number = session_number(&self.view);
-        let ttl_ms = session_lifetime_ms(self.limits.session_ttl_ms, DEFAULT_CLOCK_INTERVAL);
-        (Command::OpenSession { ttl_ms, window: self.limits.window, max_sessions, number }, number)
     }
 }
 

@@ -36,6 +36,7 @@ impl Client {
         let listener = Arc::new(Listener {
             thread,
             socket: self.socket,
+            token: self.token(),
             meter: meter.as_ref().map(Arc::downgrade).unwrap_or_default(),
             count,
             inbox,

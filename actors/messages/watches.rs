@@ -43,6 +43,8 @@ pub(crate) struct Listener {
     pub(crate) thread: Arc<ClientThread>,
     /// The socket's number. All streams of a gRPC connection have the same number.
     pub(crate) socket: u64,
+    /// The token whose share has these watches.
+    pub(crate) token: u64,
     /// Only a client thread may upgrade it; see [`WatchCount`].
     pub(crate) meter: Weak<Meter>,
     pub(crate) count: Option<WatchCount>,

@@ -73,11 +73,11 @@ impl Watchers {
                 Notices::default()
             }
             Attention::Streamed(op, to, _) => {
-                self.listeners.entry(connection).or_insert(to);
+                self.connect(connection, to);
                 self.publisher.stream_request(connection, op, now, &mut self.view.state.write())
             }
             Attention::Asked(id, op, to) => {
-                self.listeners.entry(connection).or_insert(to);
+                self.connect(connection, to);
                 self.publisher.request(connection, id, &op, now, &mut self.view.state.write())
             }
         };
@@ -88,6 +88,13 @@ impl Watchers {
         }
         self.ended(connection, before.saturating_sub(self.publisher.count()), why);
         self.send(notices);
+    }
+
+    fn connect(&mut self, connection: u64, to: Arc<Listener>) {
+        self.listeners.entry(connection).or_insert_with(|| {
+            self.publisher.connect(connection, to.token);
+            to
+        });
     }
 
     /// Logs and counts the end of some watches. By default, watches that the client ended itself
@@ -189,6 +196,7 @@ impl StateMachineActor {
             let Self { watchers, view, metrics, .. } = actor;
             watchers.tended = false;
             watchers.publisher.rest(&mut view.state.write());
+            view.watches.set(watchers.publisher.shares().clone());
             metrics.watch_lag.set(watchers.publisher.lag().cast_signed());
             // A node that is cut off does not know how stale its state is.
             if view.is_kept_up() {

@@ -4,6 +4,9 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use quorate_state::shares::Shares;
+use quorate_sync::Published;
+
 use crate::board::Board;
 
 #[cfg(test)]
@@ -25,12 +28,19 @@ pub struct View {
     pub(crate) state: SharedState,
     /// The tokens and their rights, as applied here.
     pub access: AppliedAccess,
+    /// How many watches each token has.
+    pub(crate) watches: Published<Shares>,
 }
 
 impl View {
     /// The view of a node that has no state yet.
     pub(crate) fn of(board: Arc<Board>) -> Self {
-        Self { board, state: SharedState::default(), access: AppliedAccess::default() }
+        Self {
+            board,
+            state: SharedState::default(),
+            access: AppliedAccess::default(),
+            watches: Published::default(),
+        }
     }
 }
 

@@ -363,6 +363,14 @@ groups:
           summary: '{{ $labels.instance }} has found wrong or damaged data: run quorate doctor'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratestatewrong'
 
+      - alert: QuorateGreedyClient
+        expr: quorate_alarm_active{alarm="greedy_client"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'One client of {{ $labels.instance }} holds most of a resource: run quorate doctor'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorategreedyclient'
+
       # The last known value counts, because an expired certificate also stops the scrapes.
       - alert: QuorateCertificateExpiring
         expr: |

@@ -835,6 +835,20 @@ tests:
         exp_samples:
           - {labels: '{severity="critical"}', value: 1}
 
+  - name: 'QuorateGreedyClient: a program leaks sessions'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="greedy_client"}
+        values: 0 0 1x9
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateGreedyClient",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateGreedyClient",alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}
+
   - name: 'QuorateDuplicateMember: a copy is started'
     interval: 1m
     input_series:

@@ -16,7 +16,7 @@ pub mod shared;
 
 use clap::CommandFactory;
 
-use args::{BackupCommand, Cli, Command, Common, ConfigCommand, MigrateArgs, help};
+use args::{BackupCommand, Cli, Command, Common, ConfigCommand, LeaseCommand, MigrateArgs, help};
 use cluster::{
     certs, configuration, etcd, events, launch, members, node, playground, status, tokens, top,
 };
@@ -62,7 +62,23 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
     if access::is_needed(&command) {
         access::prepare(&common)?;
     }
+    if frees_resources(&command) {
+        connect::use_spare_places();
+    }
     execute(&common, command).map_err(|failed| connect::explained(&common, failed))
+}
+
+/// Whether an operator may need a command when clients have used something up.
+fn frees_resources(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Del(_)
+            | Command::Du(_)
+            | Command::Token { .. }
+            | Command::Quota { .. }
+            | Command::Compact { .. }
+            | Command::Lease { command: LeaseCommand::Revoke { .. } }
+    )
 }
 
 /// Whether a command starts nodes, or fills their directories.

@@ -132,7 +132,7 @@ impl Question {
         let mut hello = BytesMut::new();
         encode_request(&mut hello, 0, &Op::Hello(self.hello.clone()), 0);
         let dial = Dial::race(address.clone(), &[]);
-        let mut socket = Socket::open(dial, 0, self.security.clone(), None);
+        let mut socket = Socket::open(dial, 0, self.security.clone(), None, None);
         let reply = loop {
             match socket.event().await {
                 Event::Connected => socket.send(hello.clone().freeze()),

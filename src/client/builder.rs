@@ -316,7 +316,9 @@ impl Builder {
         }
         let home = Home::new(self.cluster, &endpoints);
         let admission = Admission::new(home, self.deadline.min(self.config.silence) / 2);
-        let credentials = Credentials { security, token_file, admission };
+        let name = self.config.client_name.as_ref().filter(|name| name.is_ascii());
+        let program = name.and_then(|name| name.parse().ok());
+        let credentials = Credentials { security, program, token_file, admission };
         self.config.endpoints = endpoints;
         self.config.wall_clock = wall_clock();
         if self.is_short_lived {

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use quorate_protocol::client::Config;
-use tokio_tungstenite::tungstenite::http::header::{AUTHORIZATION, USER_AGENT};
+use tokio_tungstenite::tungstenite::http::header::AUTHORIZATION;
 use tokio_tungstenite::tungstenite::http::{HeaderMap, HeaderValue};
 
 const HEADER: &str = "quorate-hello";
@@ -44,9 +44,6 @@ impl EarlyHello {
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
             words.push("token");
-        }
-        if let Some(name) = config.client_name.as_ref().filter(|name| name.is_ascii()) {
-            headers.insert(USER_AGENT, name.parse().ok()?);
         }
         headers.insert(HEADER, words.join(", ").parse().ok()?);
         Some(Self { headers, is_sent: OnceLock::new() })

@@ -11,6 +11,7 @@ use quorate_protocol::client::{Dial, Verdict};
 use quorate_protocol::wire::client::{
     Hello, Introduction, Op, Replies, Success, decode_success, encode_answer, encode_request,
 };
+use tokio_tungstenite::tungstenite::http::HeaderValue;
 
 use crate::admission::{Admission, Question};
 use crate::early_hello::EarlyHello;
@@ -22,6 +23,8 @@ use crate::token_file::{TokenFile, hello_in};
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials {
     pub(crate) security: Security,
+    /// The program's name. A full node reads it before it accepts the websocket.
+    pub(crate) program: Option<HeaderValue>,
     pub(crate) token_file: Option<TokenFile>,
     pub(crate) admission: Admission,
 }
@@ -109,6 +112,7 @@ impl Link {
             self.turn,
             self.credentials.security.clone(),
             self.early_hello.clone(),
+            self.credentials.program.clone(),
         );
         self.turn += 1;
         self.greeting = Greeting::Unsent;

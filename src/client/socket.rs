@@ -14,7 +14,8 @@ use quorate_net::tls::{self, Security};
 use quorate_protocol::client::Dial;
 use quorate_protocol::wire::client::SESSION_PATH;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
-use tokio_tungstenite::tungstenite::http::StatusCode;
+use tokio_tungstenite::tungstenite::http::header::USER_AGENT;
+use tokio_tungstenite::tungstenite::http::{HeaderValue, StatusCode};
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
@@ -74,8 +75,9 @@ impl Socket {
         turn: usize,
         security: Security,
         hello: Option<Arc<EarlyHello>>,
+        program: Option<HeaderValue>,
     ) -> Self {
-        Socket::Opening(Box::pin(race(dial, turn, security, hello)))
+        Socket::Opening(Box::pin(race(dial, turn, security, hello, program)))
     }
 
     /// Queues a message, or drops it if there is no connection.
@@ -151,20 +153,21 @@ async fn race(
     turn: usize,
     security: Security,
     hello: Option<Arc<EarlyHello>>,
+    program: Option<HeaderValue>,
 ) -> Result<(Remote, Ws), String> {
     let security = &security;
-    let hello = hello.as_deref();
+    let (hello, program) = (hello.as_deref(), program.as_ref());
     let mut others = FuturesUnordered::new();
     for (address, delay) in dial.others {
         others.push(async move {
             tokio::time::sleep(delay).await;
-            connect(&address, turn, security, hello).await.ok()
+            connect(&address, turn, security, hello, program).await.ok()
         });
     }
     let mut opened = others.by_ref().filter_map(std::future::ready);
     tokio::select! {
         biased;
-        preferred = connect(&dial.address, turn, security, hello) => preferred,
+        preferred = connect(&dial.address, turn, security, hello, program) => preferred,
         Some(winner) = opened.next() => Ok(winner),
     }
 }
@@ -174,6 +177,7 @@ async fn connect(
     turn: usize,
     security: &Security,
     hello: Option<&EarlyHello>,
+    program: Option<&HeaderValue>,
 ) -> Result<(Remote, Ws), String> {
     if let Security::Tls { keyring, .. } = security
         && let Err(why) = keyring.refresh()
@@ -190,6 +194,7 @@ async fn connect(
     let mut request = url.into_client_request().map_err(|error| plain(&error))?;
     // On a loopback address, a slow connection only means a busy machine.
     let is_remote = || stream.tcp().peer_addr().is_ok_and(|peer| !peer.ip().is_loopback());
+    request.headers_mut().extend(program.map(|name| (USER_AGENT, name.clone())));
     if let Some(hello) = hello {
         let dialing = if is_remote() { started.elapsed() } else { Duration::ZERO };
         request.headers_mut().extend(hello.headers(dialing).await);

@@ -9,6 +9,7 @@ use actix::prelude::*;
 use actix_web::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::{Bytes, BytesMut};
+use quorate_actors::budget::SPARE;
 use quorate_actors::client_session::ClientSessionActor;
 use quorate_actors::client_session::outbox::Outbox;
 use quorate_actors::client_session::socket::{self, Gate};
@@ -23,6 +24,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure, Hello, Op, Relay, encod
 use quorate_sync::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
+use crate::accept::OnConnection;
 use crate::http;
 
 /// The longest reason that is logged: it may quote a header.
@@ -75,18 +77,20 @@ impl Clients {
     }
 
     /// The reason to refuse another connection from this address, if a limit is reached.
-    fn refusal(&self, from: Option<IpAddr>, settings: &Settings) -> Option<String> {
+    fn refusal(&self, from: Option<IpAddr>, is_repair: bool) -> Option<String> {
+        let settings = &self.settings;
+        let spare = if is_repair { SPARE } else { 0 };
         let open = self.open();
         let total = open.sessions.len();
         let most = settings.queues.connections;
-        if total >= most {
+        if total >= most + spare {
             return Some(format!(
                 "{total} connections are open, the limit is {most} (limits.connections)"
             ));
         }
         let here = open.sessions.values().filter(|(address, _)| *address == from).count();
         let most = settings.queues.connections_per_address;
-        (here >= most).then(|| format!("{here} connections from your address, the limit is {most} (limits.connections_per_address)"))
+        (here >= most + spare).then(|| format!("{here} connections from your address, the limit is {most} (limits.connections_per_address)"))
     }
 
     /// Logs a refusal, at most once a minute for each address and reason.
@@ -133,7 +137,7 @@ pub(super) async fn upgrade(
     }
     let settings = &clients.settings;
     let from = request.peer_addr().map(|address| address.ip());
-    if let Some(why) = clients.refusal(from, settings) {
+    if let Some(why) = clients.refusal(from, request.is_repair()) {
         clients.log_refusal(&request, &why);
         return Ok(http::overloaded(&why));
     }

@@ -250,7 +250,8 @@ async fn within_limit(
 
 /// Logs and returns the reason if the request's connection is over the limit.
 fn surplus(parts: &Parts, request: &ServiceRequest) -> Option<String> {
-    request.surplus().inspect(|why| parts.clients.log_refusal(request.request(), why))
+    let why = request.surplus().filter(|_| !request.is_repair());
+    why.inspect(|why| parts.clients.log_refusal(request.request(), why))
 }
 
 fn origin_refusal(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<HttpResponse> {

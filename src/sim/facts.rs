@@ -15,7 +15,7 @@ use quorate_protocol::types::{
 };
 use quorate_protocol::wire::client::{Events, Failure, Op, OpResult, Watch};
 use quorate_raft::{Message, Persist, Refusal, Status};
-use quorate_state::kv::{Account, Growth};
+use quorate_state::kv::{Account, Claim};
 use quorate_state::watch::Notice;
 
 /// The timing of a read that may use the read lease.
@@ -301,8 +301,10 @@ pub enum Fact<'a> {
         is_disk_full: bool,
         /// Whether it has had a tick in another role since it last decided.
         has_followed: bool,
+        /// Whether it has applied all earlier terms.
+        is_current: bool,
         /// The commands that it has just looked up and that are not retries, in order.
-        looked_up: &'a [(Bytes, Growth)],
+        looked_up: &'a [(Bytes, Claim)],
     },
     /// A leader has had the chance to propose new limits, and all members could read them.
     LimitsTended {

@@ -387,6 +387,28 @@ async fn version_0_3_0_verifies_a_backup_of_a_key_with_a_time_to_live() {
     quorate_harness::run(verify).success();
 }
 
+#[tokio::test]
+#[ignore = "needs the binaries that tests/released/build makes"]
+async fn older_versions_open_a_checkpoint_that_counts_overwrites() {
+    for old in (1..TODAY).map(binary) {
+        let mut cluster = Cluster::start(&old, 1, "");
+        cluster.client().await.put("key", "").await.unwrap();
+        cluster.stop(1);
+        cluster.start_node_with(1, &binary(TODAY));
+        let client = cluster.client().await;
+        for length in [3_000, 6_000] {
+            client.put("key", vec![7; length]).await.unwrap();
+        }
+        cluster.quorate(&["snapshot"]).success();
+        cluster.stop(1);
+        cluster.start_node_with(1, &old);
+        let entry = cluster.client().await.get("key").await.unwrap().entry.unwrap();
+        assert_eq!(entry.value.len(), 6_000);
+        let status = cluster.status(1).await.unwrap();
+        assert!(status.snapshot_index > 4, "{}", cluster.last_lines(1, 20));
+    }
+}
+
 /// No format tells 0.1.0 from 0.2.0, so 0.1.0 opens the directory and stops at the entry.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binaries that tests/released/build makes"]

@@ -12,9 +12,9 @@ use crate::space::way_out;
 use quorate_protocol::types::{Moment, NodeId};
 use quorate_protocol::wire::client::{
     ARCHIVE_LAGS, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS, CLOCKS_DIFFER, DAMAGE_FOUND,
-    DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, LACKS_STATE, LOW_MEMORY, LOW_SPACE, NOT_MEMBERS,
-    QUOTA_REACHED, SLOW_DISK, STATE_REPLACED, STATE_WRONG, STATES_DIFFER, Status, THREAD_STUCK,
-    UPKEEP_STUCK, VALUES_DAMAGED,
+    DIRECTORY_LOST, DISK_HANGS, DUPLICATE_MEMBER, GREEDY_CLIENT, LACKS_STATE, LOW_MEMORY,
+    LOW_SPACE, NOT_MEMBERS, QUOTA_REACHED, SLOW_DISK, STATE_REPLACED, STATE_WRONG, STATES_DIFFER,
+    Status, THREAD_STUCK, UPKEEP_STUCK, VALUES_DAMAGED,
 };
 use quorate_raft as raft;
 use quorate_state::kv::in_words;
@@ -68,7 +68,7 @@ impl Alarm {
     }
 }
 
-const TABLE: [Alarm; 21] = [
+const TABLE: [Alarm; 22] = [
     Alarm {
         is_raised: |it| it.lacks_bytes,
         explain: low_space,
@@ -187,6 +187,7 @@ const TABLE: [Alarm; 21] = [
     Alarm { cause: states::replaced, ..Alarm::named(STATE_REPLACED) },
     Alarm { cause: states::differ, ..Alarm::named(STATES_DIFFER) },
     Alarm { cause: states::damaged, ..Alarm::named(DAMAGE_FOUND) },
+    Alarm { cause: |it| it.findings.greed.clone(), ..Alarm::named(GREEDY_CLIENT) },
 ];
 
 impl Signs<'_> {

@@ -31,6 +31,8 @@ pub struct Findings {
     pub stores_lost_value: bool,
     /// The node's memory limit, if that memory is nearly used up.
     pub low_memory_of: Option<u64>,
+    /// Which tokens hold most of a resource.
+    pub greed: Option<String>,
     /// What is wrong with the data directory.
     pub directory: Option<String>,
     /// The peers to which no new connection can be made, each with the reason.

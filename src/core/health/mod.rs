@@ -21,6 +21,7 @@ mod archives;
 mod clocks;
 mod distance;
 mod findings;
+mod greed;
 mod report;
 mod split;
 mod states;
@@ -35,6 +36,7 @@ pub use archives::{ArchiveReport, Archives};
 pub use clocks::{Offset, Offsets, TOLERANCE_MS, differing_clocks, widest_difference};
 pub use distance::too_far;
 pub use findings::Findings;
+pub use greed::Greed;
 pub use report::{member_rows, report};
 pub use words::names;
 

@@ -8,11 +8,11 @@ use super::consensus::Consensus;
 use super::entries::propose;
 use super::{Effects, Host, Lookup, Proposal};
 use crate::gateway::{Doubts, check_proposal};
-use crate::space::Reserve;
+use crate::space::{LeaseRoom, Reserve};
 use quorate_protocol::types::{Ticket, WriteId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft::Refusal;
-use quorate_state::kv::{Command, Growth};
+use quorate_state::kv::{Claim, Command};
 use quorate_state::levels::V0_2;
 
 /// The commands that a leader holds, and what it lets them add to a full store.
@@ -21,12 +21,26 @@ pub(super) struct Admission<H: Host> {
     reserve: Reserve,
 }
 
-/// Why writes that add data are refused.
-struct Shortage {
-    reason: String,
-    /// Whether the store is full. If not, the disk is full, and there is no reserve because every
-    /// write takes disk space.
-    has_reserve: bool,
+/// Why writes that add data may be refused.
+enum Shortage {
+    /// The disk is full. There is no reserve, because every write takes disk space.
+    Disk(String),
+    /// The store is full.
+    Store(String),
+    /// A token's leases may have reached its share.
+    Leases(LeaseRoom),
+}
+
+impl Shortage {
+    /// The reason to refuse this command, if it adds data.
+    fn reason_for(&self, command: &Bytes) -> Option<&str> {
+        match self {
+            Self::Disk(reason) | Self::Store(reason) => Some(reason),
+            Self::Leases(_) => Command::decode(command)
+                .is_ok_and(|it| it.token() != 0 && it.grants_lease())
+                .then_some(LeaseRoom::REFUSAL),
+        }
+    }
 }
 
 impl<H: Host> Admission<H> {
@@ -42,67 +56,81 @@ impl<H: Host> Admission<H> {
     }
 
     /// Returns the proposals that may go to Raft, and holds or refuses the rest. `looked_up` has
-    /// the growth of the first proposals, which are known not to be retries.
+    /// the claims of the first proposals, which are known not to be retries.
     pub(super) fn admit(
         &mut self,
         proposals: Vec<Proposal<H::Reply>>,
-        looked_up: &[Growth],
+        looked_up: &[Claim],
         raft: &mut Consensus<H>,
     ) -> Vec<Proposal<H::Reply>> {
         // On a follower, Raft refuses everything and names the leader.
         if !raft.node.leads() {
             return proposals;
         }
-        let shortage = self.shortage(!looked_up.is_empty(), raft);
+        let mut shortage = self.shortage(looked_up, raft);
         let is_orderly = !raft.tickets.awaits_writes() && self.doubts.is_empty();
         if shortage.is_none() && is_orderly && raft.shared.allows_everything() {
             return proposals;
         }
         let judge = |(number, proposal)| {
-            self.judge(proposal, looked_up.get(number).copied(), shortage.as_ref(), raft)
+            self.judge(proposal, looked_up.get(number).copied(), shortage.as_mut(), raft)
         };
         proposals.into_iter().enumerate().filter_map(judge).collect()
     }
 
-    fn shortage(&mut self, ends_round: bool, raft: &Consensus<H>) -> Option<Shortage> {
+    fn shortage(&mut self, looked_up: &[Claim], raft: &Consensus<H>) -> Option<Shortage> {
         if let Some(reason) = raft.host.disk_shortage() {
-            return Some(Shortage { reason, has_reserve: false });
+            return Some(Shortage::Disk(reason));
         }
-        let Some(full) = raft.shared.full() else {
-            self.reserve = Reserve::default();
-            return None;
-        };
-        if ends_round {
-            self.reserve.begin_round(&full);
+        match raft.shared.room() {
+            Ok(leases) => {
+                self.reserve = Reserve::unused(raft.node.has_applied_earlier_terms());
+                leases.map(Shortage::Leases)
+            }
+            Err(full) => {
+                if let Some(first) = looked_up.first() {
+                    self.reserve.begin_round(&full, first.all_overwrites);
+                }
+                Some(Shortage::Store(full.reason()))
+            }
         }
-        Some(Shortage { reason: full.reason(), has_reserve: true })
+    }
+
+    fn fits(&mut self, claim: Claim, shortage: &mut Shortage) -> bool {
+        match shortage {
+            Shortage::Leases(room) => room.admits(claim),
+            Shortage::Store(_) => self.reserve.admits(claim),
+            Shortage::Disk(_) => false,
+        }
     }
 
     fn judge(
         &mut self,
         proposal: Proposal<H::Reply>,
-        growth: Option<Growth>,
-        shortage: Option<&Shortage>,
+        claim: Option<Claim>,
+        shortage: Option<&mut Shortage>,
         raft: &mut Consensus<H>,
     ) -> Option<Proposal<H::Reply>> {
         let command = &proposal.command;
-        let has_reserve = shortage.is_some_and(|it| it.has_reserve);
-        let check = |reason| raft.shared.with_upgrade(|it| check_proposal(command, reason, it));
-        let mut checked = check(shortage.map(|it| it.reason.as_str()));
+        let is_disk_full = matches!(shortage, Some(Shortage::Disk(_)));
+        let check = |reason: Option<&str>| {
+            raft.shared.with_upgrade(|it| check_proposal(command, reason, it))
+        };
+        let mut checked = check(shortage.as_ref().and_then(|it| it.reason_for(command)));
         let lacks_space = checked.as_ref().is_err_and(Failure::is_out_of_space);
-        if lacks_space && !has_reserve && raft.node.expects_relief(raft.now) {
+        if lacks_space && is_disk_full && raft.node.expects_relief(raft.now) {
             let text =
                 "the leader's disk is nearly full, and another node may take over: try again";
             checked = Err(Failure::new(ErrorCode::Overloaded, text));
         }
-        let may_fit = has_reserve && lacks_space;
-        if may_fit && growth.is_some_and(|growth| self.reserve.admits(growth)) {
+        let may_fit = lacks_space && !is_disk_full;
+        if may_fit && claim.zip(shortage).is_some_and(|(claim, it)| self.fits(claim, it)) {
             checked = check(None);
         }
         let connection = H::connection_of(&proposal.reply).map(|it| H::number_and_window(it).0);
-        let may_be_retry = growth.is_none() && Command::write_id(command).is_some();
+        let may_be_retry = claim.is_none() && Command::write_id(command).is_some();
         let is_blocked = connection.is_some_and(|connection| self.doubts.blocks(connection));
-        if is_blocked || (checked.is_err() && may_be_retry) || (may_fit && growth.is_none()) {
+        if is_blocked || (checked.is_err() && may_be_retry) || (may_fit && claim.is_none()) {
             if !self.doubts.is_full() {
                 let (bytes, ordered) = (command.len(), proposal.place.and(connection));
                 self.doubts.hold(proposal, bytes, ordered);
@@ -127,14 +155,14 @@ impl<H: Host> Admission<H> {
         Some(self.doubts.covered_by(ticket)?.iter().map(|it| it.command.clone()).collect())
     }
 
-    /// Ends a round, and answers the retries. Returns the other commands, and the growth of those
+    /// Ends a round, and answers the retries. Returns the other commands, and the claims of those
     /// that were looked up.
     pub(super) fn release(
         &mut self,
         found: Vec<Lookup>,
         raft: &mut Consensus<H>,
         out: &mut Effects<H>,
-    ) -> (Vec<Proposal<H::Reply>>, Vec<Growth>) {
+    ) -> (Vec<Proposal<H::Reply>>, Vec<Claim>) {
         let mut held = self.doubts.release().into_iter();
         let (mut proposals, mut looked_up) = (Vec::new(), Vec::new());
         for (found, proposal) in found.into_iter().zip(&mut held) {
@@ -143,9 +171,9 @@ impl<H: Host> Admission<H> {
                     raft.tickets.note_answer(&proposal);
                     out.answers.push((proposal.reply, outcome));
                 }
-                Lookup::New(growth) => {
+                Lookup::New(claim) => {
                     proposals.push(proposal);
-                    looked_up.push(growth);
+                    looked_up.push(claim);
                 }
             }
         }

@@ -11,7 +11,7 @@ use quorate_protocol::types::{
 };
 use quorate_protocol::wire::client::{Admin, Failure, OpResult, Success};
 use quorate_raft::{self as raft, Fetch, Install, Message, Note, Persist};
-use quorate_state::kv::{Growth, StateMachine, Timed};
+use quorate_state::kv::{Claim, StateMachine, Timed};
 
 /// A command, with the handle that receives its result.
 pub struct Proposal<R> {
@@ -99,7 +99,7 @@ pub enum Lookup {
     /// It is a retry, and this was its outcome.
     Retry(Outcome),
     /// It is not a retry, and executing it would add this much.
-    New(Growth),
+    New(Claim),
 }
 
 /// How far the state machine has got.

@@ -20,7 +20,7 @@ use std::time::Duration;
 use quorate_protocol::types::{Index, Moment};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Success};
 use quorate_raft::{self as raft, Node};
-use quorate_state::kv::Growth;
+use quorate_state::kv::Claim;
 
 mod admission;
 mod advances;
@@ -234,9 +234,9 @@ impl<H: Host> Replica<H> {
         self.raft.step(input);
     }
 
-    /// Admits and proposes commands. `looked_up` has the growth of the first ones, which are known
+    /// Admits and proposes commands. `looked_up` has the claims of the first ones, which are known
     /// not to be retries.
-    fn propose(&mut self, proposals: Vec<Proposal<H::Reply>>, looked_up: &[Growth]) {
+    fn propose(&mut self, proposals: Vec<Proposal<H::Reply>>, looked_up: &[Claim]) {
         if self.is_stopping {
             let refuse = |it: Proposal<_>| self.raft.refuse(it, refusals::leaving());
             return proposals.into_iter().for_each(refuse);

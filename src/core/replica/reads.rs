@@ -113,7 +113,7 @@ pub fn recall<R>(
 pub fn look_up(state: &StateMachine, commands: &[Bytes]) -> Vec<Lookup> {
     let look_up = |command| match state.first_reply(command) {
         Some(result) => Lookup::Retry(Outcome { index: state.applied(), result }),
-        None => Lookup::New(state.growth(command)),
+        None => Lookup::New(state.claim(command)),
     };
     commands.iter().map(look_up).collect()
 }

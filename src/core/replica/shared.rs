@@ -12,7 +12,7 @@ use crate::compare::Comparison;
 use crate::floor::Floor;
 use crate::gateway::{Freshness, Upgrade};
 use crate::levels::Levels;
-use crate::space::Full;
+use crate::space::{Full, LeaseRoom};
 use quorate_protocol::types::{Index, Moment, NodeId, StoreId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Leader};
 use quorate_raft::{Refusal, RoleKind, Status};
@@ -327,11 +327,17 @@ impl Shared {
     }
 
     /// Why the store is full, if it is.
-    pub(super) fn full(&self) -> Option<Full> {
+    pub fn full(&self) -> Option<Full> {
+        self.room().err()
+    }
+
+    /// The room for leases, if it is scarce. Fails if the store is full.
+    pub(super) fn room(&self) -> Result<Option<LeaseRoom>, Full> {
         let Mark { summary, history, .. } = self.mark();
         let status = self.status();
         let capacities = self.capacities();
         let quota_bytes = capacities.wanted(&status.membership, &history).quota_bytes;
         Full::of(summary.account, quota_bytes, capacities.lacking_memory(&status.membership))
+            .map_or_else(|| Ok(LeaseRoom::if_scarce(summary.account, quota_bytes)), Err)
     }
 }

@@ -12,11 +12,14 @@ use std::time::Duration;
 
 use actix_rt::net::TcpStream;
 use actix_web::dev::{Extensions, ServiceRequest};
+use actix_web::http::header::USER_AGENT;
 use actix_web::{HttpMessage, HttpRequest};
+use quorate_actors::budget::SPARE;
 use quorate_actors::settings::Queues;
 use quorate_actors::sockets::keepalive;
 use quorate_net::Stream;
 use quorate_net::tls::CertificateDer;
+use quorate_protocol::wire::client::REPAIR_PROGRAM;
 use socket2::SockRef;
 
 pub(crate) mod door;
@@ -24,8 +27,6 @@ pub(crate) mod hangup;
 
 /// The most open peer connections. Each member needs a few, and one for each of its client threads.
 const PEERS: usize = 256;
-/// How many clients over the limit still get an error message.
-const SPARE: usize = 16;
 
 /// The TCP connections of a node.
 #[derive(Clone, Debug)]
@@ -66,6 +67,12 @@ pub(crate) trait OnConnection: HttpMessage {
     /// The error message if the connection is over the limit.
     fn surplus(&self) -> Option<String> {
         self.of_connection().map(|Surplus(why)| why)
+    }
+
+    /// Whether the request may use a spare connection, to [free a resource](REPAIR_PROGRAM).
+    fn is_repair(&self) -> bool {
+        let program = self.headers().get(USER_AGENT);
+        program.is_some_and(|it| it.as_bytes().starts_with(REPAIR_PROGRAM.as_bytes()))
     }
 }
 

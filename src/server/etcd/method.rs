@@ -155,7 +155,10 @@ impl Method {
             {
                 Err(call.error(failure))
             }
-            Ok(()) | Err(_) => Ok(call),
+            Ok(()) | Err(_) => match call.client.charge_connection() {
+                Ok(()) => Ok(call),
+                Err(it) => Err(Error::new(Code::Unavailable, format!("quorate: {}", it.message))),
+            },
         }
     }
 

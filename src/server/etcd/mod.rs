@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_actors::gateway::Gateway;
 use quorate_actors::settings::Settings;
@@ -61,9 +60,6 @@ pub(crate) struct Shared {
     /// Lets one hash be computed at a time, because each holds a copy of the state.
     hashing: Arc<Semaphore>,
     passwords: auth::Hashing,
-    open_streams: AtomicUsize,
-    /// The streams without a valid token, which stay open until their client has read the refusal.
-    strangers_streams: AtomicUsize,
     grpc: grpc::Common,
     pub(crate) unfinished: unfinished::Unfinished,
     series: Arc<series::Series>,
@@ -74,11 +70,6 @@ impl Api {
         let settings = Arc::clone(&gateway.settings);
         Self { gateway, settings, shared, monitor: streams::Monitor::default() }
     }
-
-    /// The node's watch streams, keep-alive streams and waiting locks.
-    pub(crate) fn open_streams(&self) -> usize {
-        self.shared.open_streams.load(Ordering::Relaxed)
-    }
 }
 
 impl Shared {
@@ -88,8 +79,6 @@ impl Shared {
             raised_alarms: Mutex::default(),
             hashing: Arc::new(Semaphore::new(1)),
             passwords: auth::Hashing::new(settings.room.memory_bytes),
-            open_streams: AtomicUsize::new(0),
-            strangers_streams: AtomicUsize::new(0),
             grpc: grpc::Common::default(),
             unfinished: unfinished::Unfinished::default(),
             series: Arc::new(series::Series::new()),

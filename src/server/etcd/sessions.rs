@@ -9,11 +9,10 @@ use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::ErrorCode;
 
 use super::Call;
-use crate::http::sessions::most_without_connection;
 
 pub(super) async fn open(call: &Call, _: Empty) -> Result<Session, Error> {
     let gateway = call.gateway();
-    match call.client.open_session(most_without_connection(gateway)).await {
+    match call.client.open_session().await {
         Ok(id) => {
             Ok(Session { id, ttl_ms: gateway.limits.session_ttl_ms, window: gateway.limits.window })
         }

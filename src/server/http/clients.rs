@@ -19,6 +19,9 @@ use crate::browsers::origin::{client_addresses, is_addressed_to};
 /// The header by which a client asks not to be redirected.
 static RELAY: HeaderName = HeaderName::from_static("quorate-relay");
 
+/// The routes that show what is wrong, and so work beyond a token's share of the connections.
+const FOR_OPERATORS: [&str; 5] = ["/v1/status", "/v1/top", "/v1/events", "/v1/holders", "/v1/time"];
+
 impl Web {
     /// Authenticates a request, and waits for a slot. Call this before reading the body.
     pub(super) async fn client(&self, request: &RequestHead) -> Result<Client, Failure> {
@@ -52,6 +55,9 @@ impl Web {
             Client::new(&self.gateway, way, Caller::with_token(token), from).metered(meter);
         client.count_at_least("other");
         client.authenticate().await?;
+        if !FOR_OPERATORS.iter().any(|path| request.uri.path().starts_with(path)) {
+            client.charge_connection()?;
+        }
         client.take_slot().await?;
         Ok(client)
     }

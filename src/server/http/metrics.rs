@@ -8,6 +8,7 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use quorate_actors::budget::Kind;
 use quorate_actors::gateway::Gateway;
 use quorate_protocol::wire::client::{ErrorCode, Failure, Op};
 
@@ -44,22 +45,18 @@ pub(crate) fn text(gateway: &Gateway, connections: &Connections, api: &Api) -> S
     let Gateway { metrics, view, settings, .. } = gateway;
     let status = gateway.figures();
     let mut registry = Registry::default();
-    register_limits(&mut registry, gateway, connections, api);
+    register_limits(&mut registry, gateway, connections);
     if settings.web.etcd {
         api.register_series(&mut registry, &status);
     }
     metrics.text(&status, view, (settings.process)(), registry)
 }
 
-fn register_limits(
-    registry: &mut Registry,
-    gateway: &Gateway,
-    connections: &Connections,
-    api: &Api,
-) {
+fn register_limits(registry: &mut Registry, gateway: &Gateway, connections: &Connections) {
     let Gateway { metrics, settings, .. } = gateway;
     // The limit on watches also applies to the streams of etcd's API.
-    let watches = (metrics.watches.get() as f64).max(api.open_streams() as f64);
+    let watches =
+        (metrics.watches.get() as f64).max(gateway.places.shares(Kind::Stream).total() as f64);
     let used = Family::<[(&str, &str); 1], Gauge<f64, AtomicU64>>::default();
     for (limit, ratio) in [
         ("limits.connections", connections.used()),

@@ -1,7 +1,6 @@
 //! Sessions for programs that speak HTTP.
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use quorate_actors::gateway::Gateway;
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use serde_json::json;
 
@@ -9,17 +8,6 @@ use super::body::nothing;
 use super::conditions::unconditional;
 use super::params::bad_request;
 use super::{Web, respond};
-
-/// One in this many of `limits.sessions` is kept for websocket clients.
-const RESERVED_ONE_IN: u64 = 10;
-
-/// HTTP and gRPC may open a session only while the cluster has fewer sessions than this. Their
-/// sessions are not tied to a connection, so a program that opens one for each request would
-/// otherwise take them all.
-pub(crate) fn most_without_connection(gateway: &Gateway) -> u64 {
-    let most = gateway.settings.queues.sessions;
-    most - most / RESERVED_ONE_IN
-}
 
 pub(super) async fn open(
     request: HttpRequest,
@@ -29,9 +17,8 @@ pub(super) async fn open(
     let answer = async {
         nothing(&request, body).await?;
         unconditional(request.headers())?;
-        let most = most_without_connection(&web.gateway);
         let client = web.client(request.head()).await?;
-        let session = client.open_session(most).await.map_err(with_advice)?;
+        let session = client.open_session().await.map_err(with_advice)?;
         let session_ttl_ms = web.gateway.limits.session_ttl_ms;
         Ok(HttpResponse::Ok().json(json!({"session": session, "session_ttl_ms": session_ttl_ms})))
     };

@@ -3,6 +3,9 @@
 //! Unless it is the disk, it accepts exactly the small writes that fit the reserve. A retry is never
 //! refused if an attempt that came before it is executed.
 //!
+//! A token gets seven eighths of what the others leave of the reserve, and likewise of the room for
+//! leases. A leader that finds the store full continues with what is left of the reserve.
+//!
 //! The leader proposes the limits that follow from the members' capacities when they change. A
 //! default quota never rises until it has heard the quota of every member.
 //!
@@ -15,7 +18,7 @@ use bytes::Bytes;
 use quorate_core::capacity::{Capacity, Policy};
 use quorate_protocol::types::{Entry, Index, NodeId, Payload, Term};
 use quorate_raft::Status;
-use quorate_state::kv::{Account, Command, Growth, Retention};
+use quorate_state::kv::{Account, Claim, Command, LEASE_BYTES, Retention};
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -36,9 +39,13 @@ struct Heard {
     capacities: BTreeMap<NodeId, Capacity>,
     policy: Policy,
     is_short: bool,
+    /// How many more leases fit, if leases take more room than is free.
+    scarce_leases: Option<u64>,
     is_disk_full: bool,
     /// The lowest size, without sessions, since it has found the store full.
     reserve_from: Option<u64>,
+    /// Whether it has found room in the store since it began to lead.
+    had_room: bool,
     /// The writes of the current round, each with whether it must be refused.
     verdicts: Vec<(Bytes, bool)>,
     /// Until when it may wait for the retention that it has proposed.
@@ -53,8 +60,10 @@ impl Heard {
             capacities: BTreeMap::new(),
             policy,
             is_short: false,
+            scarce_leases: None,
             is_disk_full: false,
             reserve_from: None,
+            had_room: false,
             verdicts: Vec::new(),
             awaits_retention: 0,
             awaits_reply_limit: 0,
@@ -98,15 +107,38 @@ impl Heard {
     }
 
     /// Decides which of the writes that were looked up fit the reserve.
-    fn share_reserve(&mut self, quota: u64, account: Account, looked_up: &[(Bytes, Growth)]) {
+    fn share_reserve(&mut self, quota: u64, account: Account, looked_up: &[(Bytes, Claim)]) {
         let size = account.keys + account.leases + account.access;
-        let from = *self.reserve_from.insert(self.reserve_from.unwrap_or(size).min(size));
+        let reserve = (quota / 16).min(4 << 20);
+        let excess = account.total().checked_sub(quota).unwrap_or(u64::MAX);
+        let earlier = if self.had_room { 0 } else { looked_up[0].1.all_overwrites };
+        let first = size - earlier.min(excess).min(reserve);
+        let from = *self.reserve_from.insert(self.reserve_from.unwrap_or(first).min(size));
         let mut used = size - from;
-        for (command, growth) in looked_up.iter().filter(|(it, _)| needs_space(it)) {
+        let mut held = BTreeMap::new();
+        for (command, claim) in looked_up.iter().filter(|(it, _)| needs_space(it)) {
+            let Claim { growth, token, overwrites, .. } = *claim;
+            let held = held.entry(token).or_insert(overwrites.min(size - from));
             let extra = if growth.changes_access { ACCESS_BYTES } else { 0 };
-            let has_room = used + growth.most_bytes <= (quota / 16).min(4 << 20) + extra;
+            let left = (reserve + extra).checked_sub(used + growth.most_bytes);
+            let has_room = left.is_some_and(|left| token == 0 || extra > 0 || *held / 7 <= left);
             let fits = growth.most_bytes == 0 || (growth.is_small && has_room);
-            used += if fits { growth.most_bytes } else { 0 };
+            if fits {
+                used += growth.most_bytes;
+                *held += growth.most_bytes;
+            }
+            self.verdicts.push((command.clone(), !fits));
+        }
+    }
+
+    /// Decides which of the leases that were looked up fit their tokens' shares.
+    fn share_leases(&mut self, mut free: u64, looked_up: &[(Bytes, Claim)]) {
+        let mut held = BTreeMap::new();
+        for (command, claim) in looked_up.iter().filter(|(it, _)| is_tenants_lease(it)) {
+            let held = held.entry(claim.token).or_insert(claim.leases);
+            let fits = *held / 7 < free;
+            *held += u64::from(fits);
+            free -= u64::from(fits);
             self.verdicts.push((command.clone(), !fits));
         }
     }
@@ -131,7 +163,9 @@ impl Heard {
                 self.due_reply_limit(known, status) == Some(bytes)
             }
             _ if self.is_disk_full => is_refused == needs_space(bytes),
-            _ if self.is_short && needs_space(bytes) => {
+            _ if (self.is_short && needs_space(bytes))
+                || (self.scarce_leases.is_some() && is_tenants_lease(bytes)) =>
+            {
                 self.verdicts.contains(&(bytes.clone(), is_refused))
             }
             _ => !is_refused,
@@ -161,6 +195,10 @@ impl Heard {
             None => Ok(()),
         }
     }
+}
+
+fn is_tenants_lease(command: &Bytes) -> bool {
+    Command::decode(command).is_ok_and(|it| it.token() != 0 && it.grants_lease())
 }
 
 fn applied(known: &Known, status: &Status) -> Index {
@@ -242,15 +280,23 @@ impl Invariant for Quota {
             Fact::QuotaHeard { node, from, capacity } => {
                 self.of(node)?.capacities.insert(from, capacity);
             }
-            Fact::Admits { status, account, is_disk_full, has_followed, looked_up } => {
+            Fact::Admits { status, account, is_disk_full, has_followed, is_current, looked_up } => {
                 let heard = self.of(status.id)?;
                 let quota = heard.wanted(known, status).quota_bytes;
                 let lacks = |id| heard.capacities.get(&id).is_some_and(|it| it.lacks_memory);
                 heard.is_short = account.total() >= quota || status.membership.ids().any(lacks);
                 heard.is_disk_full = is_disk_full;
                 heard.verdicts.clear();
-                if has_followed || !(heard.is_short || is_disk_full) {
+                let has_room = !(heard.is_short || is_disk_full);
+                if has_followed || has_room {
                     heard.reserve_from = None;
+                    heard.had_room = has_room && is_current;
+                }
+                let free = quota.saturating_sub(account.total());
+                let is_scarce = has_room && account.access > 0 && account.leases >= free;
+                heard.scarce_leases = is_scarce.then(|| free.div_ceil(LEASE_BYTES));
+                if let Some(free) = heard.scarce_leases {
+                    heard.share_leases(free, looked_up);
                 }
                 if heard.is_short && !is_disk_full && !looked_up.is_empty() {
                     heard.share_reserve(quota, account, looked_up);

@@ -137,9 +137,24 @@ impl Access {
     }
 
     /// The name of the token or user with this number.
-    pub(super) fn name(&self, number: u64) -> Option<&String> {
+    #[must_use]
+    pub fn name(&self, number: u64) -> Option<&String> {
         let user = || self.users.users.iter().find(|(_, user)| user.number == number);
         self.tokens.get(&number).map(|known| &known.token.name).or_else(|| Some(user()?.0))
+    }
+
+    /// Whether this is the number of a revoked token or a deleted user.
+    #[must_use]
+    pub fn is_gone(&self, number: u64) -> bool {
+        number != 0 && self.rights(number).is_none() && self.name(number).is_none()
+    }
+
+    /// Whether a token or user with another name exists, apart from the admins.
+    #[must_use]
+    pub fn has_tenant_beside(&self, name: &str) -> bool {
+        let admin = Rights::Grant(Grant::all());
+        let mut tenants = self.lookup.rights.iter().filter(|(_, rights)| **rights != admin);
+        tenants.any(|(number, _)| self.name(*number).is_some_and(|it| it != name))
     }
 
     pub(super) fn digest(&self) -> u64 {

@@ -83,6 +83,21 @@ pub struct Growth {
     pub changes_access: bool,
 }
 
+/// What a write would add, and what its token holds already.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Claim {
+    /// What the write would add.
+    pub growth: Growth,
+    /// Its token; 0 for none.
+    pub token: u64,
+    /// How many leases that token has.
+    pub leases: u64,
+    /// That token's part of `all_overwrites`.
+    pub overwrites: u64,
+    /// The bytes that small overwrites have added since the store last took new data.
+    pub all_overwrites: u64,
+}
+
 /// Formats a size for people to read, rounded down.
 #[must_use]
 pub fn in_words(bytes: u64) -> String {

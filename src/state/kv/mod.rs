@@ -83,6 +83,7 @@ mod digest;
 mod history;
 mod item;
 mod keyed;
+mod overwrites;
 mod pacemaker;
 mod quotas;
 mod read;
@@ -96,12 +97,13 @@ pub mod users;
 mod value;
 
 pub use access::{Access, StoredToken};
-pub use account::{Account, Growth, SMALL_GROWTH_BYTES, in_words, reserve_bytes};
+pub use account::{Account, Claim, Growth, SMALL_GROWTH_BYTES, in_words, reserve_bytes};
 pub use changes::Changes;
 pub use command::write::{
     COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction, WriteOp,
 };
 pub use command::{Command, CommandError, Retention, drawn};
+pub use data::leases::LEASE_BYTES;
 pub use data::ranges::Page;
 pub use history::retention::Reach;
 pub use history::times::{RevisionAt, Stamp, due_time};

@@ -39,6 +39,7 @@ use quorate_protocol::wire::client::{
 };
 
 use crate::kv::{History, KeyChange};
+use crate::shares::{self, ANYBODY, Shares};
 use index::{Index, Keys};
 use notices::LargeEvents;
 use progress::{Demand, LEAST_PROGRESS};
@@ -156,6 +157,7 @@ enum Delivery {
 /// A connection's watch count, and the events queued for it.
 #[derive(Debug, Default)]
 struct Connection {
+    token: u64,
     watches: usize,
     queue: Queue,
     /// The ids of its paused ([`Delivery::Full`]) watches.
@@ -172,8 +174,9 @@ pub struct Watches {
     bounds: Bounds,
     watches: BTreeMap<WatchId, Watch>,
     connections: BTreeMap<u64, Connection>,
-    /// How many watches the open connections have.
+    /// How many watches the open connections have, in all and for each token.
     count: usize,
+    shares: Shares,
     /// The estimated memory of all queues.
     queued_memory: usize,
     large_events: LargeEvents,
@@ -213,6 +216,7 @@ impl Watches {
             watches: BTreeMap::new(),
             connections: BTreeMap::new(),
             count: 0,
+            shares: Shares::default(),
             queued_memory: 0,
             large_events: LargeEvents::default(),
             ending: BTreeSet::new(),
@@ -292,6 +296,7 @@ impl Watches {
         let connection = self.connections.entry(name.0).or_default();
         connection.watches += 1;
         self.count += 1;
+        self.shares.add(connection.token, 1);
         connection.full.insert(name.1);
         self.resume(name);
         Ok(Success::Watch { watch: name.1, revision: self.applied })
@@ -322,6 +327,11 @@ impl Watches {
                 format!("this node has reached its limit of {watches} watches (limits.watches)");
             return Some(Failure::new(ErrorCode::Overloaded, text));
         }
+        let token = self.connections.get(&name.0).map_or(ANYBODY, |connection| connection.token);
+        if !self.shares.allows(token, watches as u64) {
+            let text = shares::refusal(self.shares.of(token), "watches here", "limits.watches");
+            return Some(Failure::new(ErrorCode::Overloaded, text));
+        }
         (next < history.oldest()).then(|| compacted(next, history.oldest()))
     }
 
@@ -329,6 +339,7 @@ impl Watches {
     pub fn end(&mut self, connection: u64) {
         let Some(closed) = self.connections.remove(&connection) else { return };
         self.count -= closed.watches;
+        self.shares.remove(closed.token, closed.watches as u64);
         self.queued_memory -= closed.queue.memory();
         self.demands.remove(&connection);
         self.ending.insert(connection);
@@ -358,6 +369,7 @@ impl Watches {
             connection.watches -= 1;
             connection.full.remove(&name.1);
             self.count -= 1;
+            self.shares.remove(connection.token, 1);
         }
         Some(watch)
     }

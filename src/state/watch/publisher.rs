@@ -7,6 +7,7 @@ use super::index::Keys;
 use super::quiet::Quiet;
 use super::{Bounds, Notices, StreamOp, Watches};
 use crate::kv::{LargeValues, Loan, StateMachine};
+use crate::shares::Shares;
 
 /// The history is closed after this many calls of [`Publisher::rest`] without a watch.
 const IDLE: u32 = 600;
@@ -36,6 +37,17 @@ impl Publisher {
     #[must_use]
     pub fn count(&self) -> usize {
         self.watches.len()
+    }
+
+    /// How many watches each token has.
+    #[must_use]
+    pub fn shares(&self) -> &Shares {
+        &self.watches.shares
+    }
+
+    /// Charges a connection's watches to a token. Call this before its first request.
+    pub fn connect(&mut self, connection: u64, token: u64) {
+        self.watches.connections.entry(connection).or_default().token = token;
     }
 
     /// Prepares the history of a state that replaces the previous one. Call

@@ -158,7 +158,7 @@ async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("no answer within {} ms", timeout.as_millis())),
     };
-    let is_full = status.as_ref().is_err_and(|why| why.contains("(limits.connections)"));
+    let is_full = status.as_ref().is_err_and(|why| why.contains("(limits.connections"));
     if !is_full {
         let took = started.elapsed();
         let runs = match &status {

@@ -1,10 +1,13 @@
 //! Turns command-line arguments into endpoints, clients, keys and values.
 
 use std::io::{self, Read};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_client::{Builder, Client, Security};
+use quorate_protocol::wire::client::REPAIR_PROGRAM;
+use ureq::config::AutoHeaderValue;
 use ureq::typestate::WithoutBody;
 use ureq::{Agent, RequestBuilder};
 
@@ -26,6 +29,14 @@ const DEFAULT_NAME: &str = "demo";
 const DEFAULT_ENDPOINTS: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];
 /// The most that `limits.value_bytes` can be set to.
 const LONGEST_VALUE_BYTES: u64 = 64 << 20;
+
+/// This program's name, if its command frees a resource.
+static REPAIR_NAME: OnceLock<String> = OnceLock::new();
+
+/// Lets this process use the connections and sessions that nodes keep for repairs.
+pub(crate) fn use_spare_places() {
+    REPAIR_NAME.get_or_init(|| format!("{REPAIR_PROGRAM}{}", env!("CARGO_PKG_VERSION")));
+}
 
 /// The addresses to try: `--endpoints` (or its variable), else those in the configuration,
 /// else the default.
@@ -152,6 +163,7 @@ pub fn client() -> Builder {
 /// The same as [`endpoints`].
 pub fn builder(common: &Common) -> Result<Builder, Failed> {
     let name = concat!("quorate-cli/", env!("CARGO_PKG_VERSION"));
+    let name = REPAIR_NAME.get().map_or(name, String::as_str);
     let (endpoints, cluster) = target(common)?;
     let deadline = Duration::from_millis(common.timeout_ms);
     let builder = client().endpoints(endpoints).name(name).deadline(deadline);
@@ -174,6 +186,7 @@ pub fn http_agent() -> Agent {
 /// Like `http_agent`, with other certificates.
 pub(crate) fn agent_with(tls: ureq::tls::TlsConfig, only_tls: bool) -> Agent {
     Agent::config_builder()
+        .user_agent(REPAIR_NAME.get().map_or(AutoHeaderValue::Default, Into::into))
         .https_only(only_tls)
         .proxy(None)
         .http_status_as_error(false)

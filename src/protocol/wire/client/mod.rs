@@ -41,9 +41,9 @@ pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success,
 pub use status::{
     ALARMS, ARCHIVE_LAGS, ArchiveStatus, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS,
     CLOCKS_DIFFER, Conflict, CopyStatus, DAMAGE_FOUND, DIRECTORY_LOST, DISK_HANGS,
-    DUPLICATE_MEMBER, LACKS_STATE, LOW_MEMORY, LOW_SPACE, MemberInfo, MemberLevel, NOT_MEMBERS,
-    PeerStatus, QUOTA_REACHED, RoundTrip, SLOW_DISK, STATE_REPLACED, STATE_WRONG, STATES_DIFFER,
-    StateHash, Status, Successor, THREAD_STUCK, UPKEEP_STUCK, VALUES_DAMAGED,
+    DUPLICATE_MEMBER, GREEDY_CLIENT, LACKS_STATE, LOW_MEMORY, LOW_SPACE, MemberInfo, MemberLevel,
+    NOT_MEMBERS, PeerStatus, QUOTA_REACHED, RoundTrip, SLOW_DISK, STATE_REPLACED, STATE_WRONG,
+    STATES_DIFFER, StateHash, Status, Successor, THREAD_STUCK, UPKEEP_STUCK, VALUES_DAMAGED,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};
@@ -53,6 +53,10 @@ pub const NO_RESUMING: u64 = 1;
 
 /// The websocket path for sessions, on a node's client address.
 pub const SESSION_PATH: &str = "/v1/session";
+
+/// How the name of a program begins that frees a resource, such as `quorate del`. A node keeps a few
+/// connections and sessions beyond its limits for it.
+pub const REPAIR_PROGRAM: &str = "quorate-repair/";
 
 /// Values nested deeper than this are refused.
 pub const MAX_DEPTH: usize = 32;

@@ -82,8 +82,11 @@ pub const STATES_DIFFER: &str = "states_differ";
 /// Alarm: the node has found damage in its memory or its checkpoint, and still serves.
 pub const DAMAGE_FOUND: &str = "damage_found";
 
+/// Alarm: one token holds most of a resource that all clients share.
+pub const GREEDY_CLIENT: &str = "greedy_client";
+
 /// Every alarm.
-pub const ALARMS: [&str; 21] = [
+pub const ALARMS: [&str; 22] = [
     LOW_SPACE,
     QUOTA_REACHED,
     LOW_MEMORY,
@@ -105,6 +108,7 @@ pub const ALARMS: [&str; 21] = [
     STATE_REPLACED,
     STATES_DIFFER,
     DAMAGE_FOUND,
+    GREEDY_CLIENT,
 ];
 
 /// A node's status, as returned by `status` and `GET /v1/status`. The field names are used on the

@@ -61,7 +61,9 @@ pub(crate) async fn serve(
     let data: Extensions = socket.data.take();
     // Otherwise close before the HTTP/2 handshake. The client then sends no call here, and waits
     // before it tries again.
-    if !api.gateway.view.departure.is_leaving() && !data.get().is_some_and(Counted::is_reserved) {
+    let has_no_place = data.get().is_some_and(Counted::is_reserved)
+        || api.gateway.census.meter(from).is_some_and(|meter| meter.exceeds_address_share());
+    if !api.gateway.view.departure.is_leaving() && !has_no_place {
         open(Rc::clone(&api), Web { server, from, data }, socket).await;
     }
 }

@@ -2,9 +2,9 @@
 //! the transport. A stream works only while it is polled, and frees everything when it is dropped.
 
 use std::future::ready;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{Stream, StreamExt, stream};
+use quorate_actors::budget::{Kind, Place};
 use quorate_etcd::{Code, Error};
 
 use super::call::Call;
@@ -23,29 +23,24 @@ pub(super) use watch::watch;
 /// A call that counts among the node's streams instead of its waiting requests.
 pub(super) struct OpenStream {
     pub(super) call: Call,
-    is_stranger: bool,
+    _place: Place,
     /// Whether the stream needs this node's state to advance, and not only a leader.
     follows_state: bool,
     conditions: tokio::sync::watch::Receiver<Conditions>,
 }
 
 impl OpenStream {
-    /// Refuses the call if the node has too many streams.
+    /// Refuses the call if the node or its token has too many streams.
     pub(super) fn new(call: Call) -> Result<Self, Error> {
-        let most = call.api.settings.queues.watches.watches;
-        let one_more = |open| (open < most).then_some(open + 1);
-        let is_stranger = call.client.caller().is_err();
-        let open = count(&call, is_stranger);
-        if open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
-            let text =
-                format!("this node has reached its limit of {most} streams (limits.watches)");
-            return Err(Error::new(Code::ResourceExhausted, text));
-        }
+        let kind = if call.client.caller().is_ok() { Kind::Stream } else { Kind::RefusedStream };
+        let place = call.gateway().places.take(kind, call.client.owner().token);
+        let place =
+            place.map_err(|failure| Error::new(Code::ResourceExhausted, failure.message))?;
         call.client.release_slot();
         Ok(Self {
             conditions: conditions::subscribe(&call.api),
             call,
-            is_stranger,
+            _place: place,
             follows_state: true,
         })
     }
@@ -88,17 +83,6 @@ impl OpenStream {
             self.call.authenticate()?;
         }
     }
-}
-
-impl Drop for OpenStream {
-    fn drop(&mut self) {
-        count(&self.call, self.is_stranger).fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-fn count(call: &Call, is_stranger: bool) -> &AtomicUsize {
-    let shared = &call.api.shared;
-    if is_stranger { &shared.strangers_streams } else { &shared.open_streams }
 }
 
 /// Opens a stream, whose responses come from `serve`.

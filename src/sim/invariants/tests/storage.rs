@@ -2,7 +2,7 @@
 
 use quorate_core::capacity::{Capacity, Policy};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Watch, Watched};
-use quorate_state::kv::{Account, Growth, Retention};
+use quorate_state::kv::{Account, Claim, Growth, Retention};
 
 use super::*;
 
@@ -36,9 +36,16 @@ impl Feed {
     fn look_up(&mut self, command: &Command, size: u64, growth: Growth, is_disk_full: bool) {
         let status = &leader(1, 1, 1, 1);
         let account = Account { keys: size, ..Account::default() };
-        let looked_up = &[(command.encode(), growth)];
-        self.tell(&Fact::Admits { status, account, is_disk_full, has_followed: false, looked_up })
-            .unwrap();
+        let looked_up = &[(command.encode(), Claim { growth, ..Claim::default() })];
+        self.tell(&Fact::Admits {
+            status,
+            account,
+            is_disk_full,
+            has_followed: false,
+            is_current: true,
+            looked_up,
+        })
+        .unwrap();
     }
 
     fn decide(&mut self, command: &Command, is_refused: bool) -> Result<(), String> {

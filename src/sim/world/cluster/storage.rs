@@ -10,7 +10,7 @@ use quorate_core::replica;
 use quorate_protocol::types::{Index, NodeId};
 use quorate_protocol::wire::client::Failure;
 use quorate_raft::{Fetch, Input, Install, LogStore};
-use quorate_state::kv::{Changes, Command, Growth, StateMachine};
+use quorate_state::kv::{Changes, Claim, Command, StateMachine};
 use quorate_state::levels::V0_4;
 
 use super::Cluster;
@@ -314,7 +314,7 @@ impl Cluster {
     }
 
     /// Reports what a leader knows when it gets commands, or has looked them up.
-    pub(super) fn tell_admission(&mut self, node: NodeId, looked_up: &[(Bytes, Growth)]) {
+    pub(super) fn tell_admission(&mut self, node: NodeId, looked_up: &[(Bytes, Claim)]) {
         let process = self.machines.get_mut(&node).and_then(|it| it.process.as_mut());
         if let Some(process) = process.filter(|it| it.has_quota && it.replica.node().leads()) {
             let fact = Fact::Admits {
@@ -322,6 +322,7 @@ impl Cluster {
                 account: process.state.summary().account,
                 is_disk_full: process.replica.host().is_disk_full,
                 has_followed: std::mem::take(&mut process.has_followed),
+                is_current: process.replica.node().has_applied_earlier_terms(),
                 looked_up,
             };
             self.observer.tell(self.now, &fact);

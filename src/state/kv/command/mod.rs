@@ -324,6 +324,32 @@ impl Command {
         matches!(command, Command::Write { op, .. } if op.changes_access())
     }
 
+    /// The token that the command was sent with; 0 for none.
+    #[must_use]
+    pub fn token(&self) -> u64 {
+        if let Command::By { token, .. } = self { *token } else { 0 }
+    }
+
+    /// Whether the command may grant a lease.
+    #[must_use]
+    pub fn grants_lease(&self) -> bool {
+        self.has_write(|op| matches!(op, WriteOp::GrantLease { .. }))
+    }
+
+    /// Whether the command may append to a value.
+    pub(super) fn appends(&self) -> bool {
+        self.has_write(|op| matches!(op, WriteOp::Append { .. }))
+    }
+
+    fn has_write(&self, is_it: fn(&WriteOp) -> bool) -> bool {
+        fn has(op: &WriteOp, is_it: fn(&WriteOp) -> bool) -> bool {
+            let WriteOp::Transaction(transaction) = op else { return is_it(op) };
+            transaction.writes().any(|op| has(op, is_it))
+        }
+        let command = if let Command::By { command, .. } = self { command } else { self };
+        matches!(command, Command::Write { op, .. } if has(op, is_it))
+    }
+
     /// The session that the command uses, if any.
     pub(super) fn session(&self) -> Option<u64> {
         match self {

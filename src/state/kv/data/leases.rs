@@ -25,9 +25,10 @@ use crate::kv::changes::Changes;
 use crate::kv::digest::{self, Tally};
 use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::kv::record::{self, LeaseRecord, Record};
+use crate::shares::Shares;
 
 /// The estimated memory of a lease, including its share of the maps.
-pub(in crate::kv) const LEASE_BYTES: u64 = 192;
+pub const LEASE_BYTES: u64 = 192;
 
 /// The most keys that one lease may have, unless a transaction lifts the limit. They are deleted at
 /// one revision, while nothing else is applied. Replicas must agree on this constant and the next, so they must never change.
@@ -63,6 +64,8 @@ pub(in crate::kv) struct Leases {
     grants: u64,
     /// The token of the current write, which owns the leases that it grants; 0 for none.
     pub(in crate::kv) caller: u64,
+    /// How many leases each token has.
+    pub(in crate::kv) shares: Shares,
 }
 
 #[derive(Clone, Debug)]
@@ -75,8 +78,8 @@ struct LeaseState {
     keys: u64,
     /// See [`Leases::end_when_empty`]. It is not hashed, so that 0.3.0 can verify a backup.
     ends_when_empty: bool,
-    /// The token that granted it; 0 for none. Older versions drop it, so it decides nothing and is
-    /// not hashed.
+    /// The token that granted it; 0 for none. Older versions drop it, so no entry's outcome
+    /// depends on it, and it is not hashed.
     owner: u64,
     /// The period of the lease's last change; see [`Changes`].
     period: u64,
@@ -147,6 +150,7 @@ impl Leases {
             serial: 0,
         };
         self.tally.add(lease.tally(number));
+        self.shares.add(owner, 1);
         if deadline_ms == DEADLINE_PENDING {
             self.renewed.push(number);
         } else {
@@ -169,6 +173,7 @@ impl Leases {
         }
         let period = changes.lease(number, 0);
         self.grants += 1;
+        self.shares.add(self.caller, 1);
         let lease = LeaseState {
             serial: self.grants,
             ttl_ms,
@@ -279,6 +284,7 @@ impl Leases {
     ) -> Option<Vec<SmallBytes>> {
         let lease = self.map.remove(&number)?;
         self.tally.remove(lease.tally(number));
+        self.shares.remove(lease.owner, 1);
         self.queue.remove(&(lease.queued_ms, number));
         changes.lease(number, lease.period);
         Some(self.keys_of(number).cloned().collect())

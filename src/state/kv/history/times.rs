@@ -4,6 +4,7 @@
 //! ([`Command::Time`](crate::kv::Command::Time)). Each change gets the latest time and the name of
 //! its token. Leaders' clocks may differ, so times can go back.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,9 @@ const TICK_MS: u64 = 100;
 
 /// The most marks in a [`Timeline`]. Replicas must agree on it, so it must never change.
 const MARKS: usize = 96;
+
+/// About how many chunks are read to find the main author.
+const SAMPLED_CHUNKS: usize = 32;
 
 /// The time to put in the log at `unix_ms`, or `None` if it equals the `last` proposed time.
 #[must_use]
@@ -129,6 +133,23 @@ impl History {
         let chunks = self.chunks.range(self.evicted..);
         let all = chunks.flat_map(|chunk| chunk.changes.iter().map(|it| (it, chunk.stamp_of(it))));
         all.filter(|(change, _)| change.revision >= self.oldest())
+    }
+
+    /// The author of most of the history, with its percentage. It is estimated from a sample.
+    #[must_use]
+    pub fn main_author(&self) -> Option<(&str, u64)> {
+        let chunks = self.chunks.range(self.evicted..);
+        let step = chunks.len().div_ceil(SAMPLED_CHUNKS).max(1);
+        let mut bytes = BTreeMap::<&str, u64>::new();
+        for chunk in chunks.step_by(step) {
+            for change in &chunk.changes {
+                let author = chunk.stamp_of(change).map_or("", |stamp| &stamp.by);
+                *bytes.entry(author).or_default() += change.bytes();
+            }
+        }
+        let total = bytes.values().sum();
+        let (author, most) = bytes.into_iter().max_by_key(|(_, bytes)| *bytes)?;
+        Some((author, (most * 100).checked_div(total)?))
     }
 
     /// The stamp of a retained revision.

@@ -161,6 +161,22 @@ pub(super) struct Header {
     /// Fields that version 0.1.0 cannot read. They are omitted if all have their default.
     #[serde(default, skip_serializing_if = "HeaderExtension::is_nothing")]
     pub(super) later: HeaderExtension,
+    /// The [overwrites](super::overwrites) of each token.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) overwrites: Vec<(u64, u64)>,
+}
+
+impl Header {
+    /// Encodes the header, as a map if it has `overwrites`; see [`LeaseRecord::encode`].
+    pub(super) fn encode(&self) -> Bytes {
+        /// Serde writes a flattened struct as a map. The structs inside it stay arrays.
+        #[derive(Serialize)]
+        struct AsMap<'a> {
+            #[serde(flatten)]
+            header: &'a Header,
+        }
+        if self.overwrites.is_empty() { encode(self) } else { encode(&AsMap { header: self }) }
+    }
 }
 
 /// Header fields added after version 0.1.0. Add new fields at the end.

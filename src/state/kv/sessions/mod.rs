@@ -14,6 +14,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure, OpResult, Resolved, Suc
 use super::changes::Changes;
 use super::digest::Tally;
 use super::record::{self, Record, RecordError, SessionRecord};
+use crate::shares::Shares;
 use replies::Reply;
 use request_hash::RequestHash;
 use session::{BARRED, Request, Session, reply_tally};
@@ -30,6 +31,8 @@ pub(super) struct Sessions {
     /// The most bytes of replies in all sessions together; 0 for no limit.
     reply_limit: u64,
     tally: Tally,
+    /// How many sessions each token has.
+    pub(super) shares: Shares,
 }
 
 impl Sessions {
@@ -161,6 +164,7 @@ impl Sessions {
         self.tally.add(session.tally());
         self.deadlines.insert((deadline_ms, id));
         self.map.insert(id, session);
+        self.shares.add(token, 1);
     }
 
     /// Loads a cached reply. Its session must already be loaded.
@@ -206,6 +210,7 @@ impl Sessions {
 
     /// Makes `token` the owner of a newly opened session. A token of 0 means no owner.
     pub(super) fn set_owner(&mut self, session: u64, token: u64) {
+        self.shares.add(token, 1);
         let Some(session) = self.map.get_mut(&session).filter(|_| token != 0) else { return };
         self.tally.remove(session.tally());
         session.token = token;
@@ -235,6 +240,7 @@ impl Sessions {
     fn gone(&mut self, session: &Session, changes: &mut Changes) {
         self.tally.remove(session.tally());
         self.replies -= session.replies.len();
+        self.shares.remove(session.token, 1);
         changes.session(session.id, session.period);
         for reply in session.replies.iter() {
             changes.reply_gone(session.id, reply.id, reply.period);

@@ -11,6 +11,7 @@ use crate::kv::data::Data;
 use crate::kv::history::History;
 use crate::kv::item::Item;
 use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::overwrites::Overwrites;
 use crate::kv::quotas::Quotas;
 use crate::kv::record::{
     self, FORMAT, Header, HeaderExtension, LeaseRecord, Name, RecordError, SessionRecord,
@@ -208,6 +209,7 @@ impl Builder {
         let changes = Changes::with_history(data.revision(), self.history);
         let sessions_here = self.sessions;
         let state = StateMachine {
+            overwrites: Overwrites(header.overwrites.into_iter().collect()),
             used_level: 0,
             expired_keys: 0,
             members_hash: std::sync::OnceLock::new(),

@@ -213,8 +213,9 @@ impl StateMachine {
                 copy,
                 limits,
             },
+            overwrites: self.overwrites.stored(),
         };
-        Record { name: record::header_name(), value: record::encode(&header) }
+        Record { name: record::header_name(), value: header.encode() }
     }
 
     /// Encodes about `max_bytes` of the records after the name `after`. A larger record gets a

@@ -15,6 +15,7 @@ use quorate_protocol::wire::client::{ErrorCode, Failure};
 
 use crate::kv::changes::Changes;
 use crate::kv::command::Command;
+use crate::kv::overwrites::Overwrites;
 use crate::kv::sessions::Sessions;
 use crate::kv::state::StateMachine;
 
@@ -69,6 +70,7 @@ impl StateMachine {
         data.leases.restart_all();
         let changes = Changes::since(data.revision());
         Self {
+            overwrites: Overwrites::default(),
             used_level: 0,
             expired_keys: 0,
             members_hash: std::sync::OnceLock::new(),

@@ -14,6 +14,7 @@ use super::copy::CopyState;
 use super::data::Data;
 use super::digest::{self, Tally};
 use super::keyed::PREFETCH_MIN_KEYS_FOR_WRITES;
+use super::overwrites::Overwrites;
 use super::sessions::Sessions;
 use super::sessions::request_hash::RequestHash;
 use super::sessions::session::Request;
@@ -21,6 +22,7 @@ use super::value::spill::Replaced;
 use crate::levels::{V0_2, V0_3, V0_4, V0_5, of_command};
 
 pub(super) mod authorize;
+mod holders;
 mod recall;
 
 /// How many entries are decoded and prefetched together. It is small enough that their keys stay in
@@ -48,6 +50,7 @@ pub struct StateMachine {
     pub(super) data: Data,
     pub(super) sessions: Sessions,
     pub(super) access: Arc<Access>,
+    pub(super) overwrites: Overwrites,
     /// What changed since the last checkpoint.
     pub(super) changes: Changes,
     /// See [`StateMachine::used_level`].
@@ -94,6 +97,7 @@ impl StateMachine {
             data: Data::default(),
             sessions: Sessions::default(),
             access: Arc::default(),
+            overwrites: Overwrites::default(),
             changes: Changes::since(Data::default().revision()),
             used_level: 0,
             expired_keys: 0,
@@ -113,6 +117,7 @@ impl StateMachine {
             data: self.data.clone(),
             sessions: self.sessions.clone(),
             access: Arc::clone(&self.access),
+            overwrites: self.overwrites.clone(),
             changes: self.changes.of_copy(self.data.revision()),
             used_level: self.used_level,
             expired_keys: self.expired_keys,
@@ -242,7 +247,9 @@ impl StateMachine {
         match command? {
             Ok(command) => {
                 self.used_level = self.used_level.max(of_command(&command));
+                let (token, appends, before) = (command.token(), command.appends(), self.extent());
                 let result = self.execute(index, command);
+                self.overwrites.note(token, appends, before, self.extent());
                 self.settle_history();
                 Some(result)
             }

@@ -218,3 +218,44 @@ fn a_late_retry_does_not_recreate_a_token() {
     replica.apply(&create).expect("it gets the first answer");
     assert_eq!(replica.state.access().tokens().count(), 0);
 }
+
+#[test]
+fn only_the_sessions_of_a_revoked_token_are_abandoned_also_after_a_restart() {
+    let mut replica = Replica::default();
+    let [gone, kept] = ["gone", "kept"].map(|name| replica.create(name, Role::Writer, name));
+    let [closed, left, _] = [gone, gone, kept].map(|token| replica.open_by(token));
+    replica.open(1_000, 1);
+    replica.apply(&Command::CloseSession { session: closed }).unwrap();
+    assert_eq!(replica.state.abandoned_sessions().count(), 0);
+    replica.access(revoke("gone")).unwrap();
+    for state in [replica.reloaded().state, replica.state] {
+        let held: Vec<_> = state.session_shares().holders().collect();
+        assert_eq!(held, [(0, 1), (gone, 1), (kept, 1)]);
+        assert_eq!(state.abandoned_sessions().collect::<Vec<_>>(), [left]);
+    }
+}
+
+#[test]
+fn small_overwrites_count_for_their_token_until_the_store_takes_new_data() {
+    let mut replica = Replica::default();
+    let [a, b] = ["a", "b"].map(|name| replica.create(name, Role::Writer, name));
+    let sized = |key, length| put(key, &"x".repeat(length));
+    let steps = [
+        (a, sized("a", 0), [0, 0]),
+        (b, sized("b", 100), [0, 0]),
+        (a, sized("a", 4_096), [4_096, 0]),
+        (a, sized("a", 5_000), [5_000, 0]),
+        (b, sized("b", 160), [5_000, 60]),
+        (b, sized("b", 150), [5_000, 50]),
+        (b, sized("b", 0), [4_900, 0]),
+        (b, append("b", "x"), [0, 0]),
+        (b, sized("b", 4_097), [0, 4_096]),
+        (a, sized("a", 9_097), [0, 0]),
+    ];
+    for (token, op, expected) in steps {
+        replica.by(token, write(0, 0, op)).unwrap();
+        for state in [&replica.state, &replica.reloaded().state] {
+            assert_eq!([a, b].map(|it| state.overwrite_shares().of(it)), expected);
+        }
+    }
+}

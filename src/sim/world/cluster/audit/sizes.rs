@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_core::replica::Lookup;
 use quorate_protocol::types::NodeId;
-use quorate_state::kv::Growth;
+use quorate_state::kv::Claim;
 
 use crate::oracle::Sizes;
 use crate::world::cluster::Cluster;
@@ -27,7 +27,11 @@ impl Cluster {
             prefixes: state.quotas().map(|(_, it)| (it.size_bytes, it.quota_bytes)).collect(),
             nearly_full: summary.prefixes_near_quota,
         };
-        if found != *expected {
+        let held = [state.session_shares().total(), state.lease_shares().total()];
+        if held != [summary.sessions, summary.leases] {
+            let what = format!("the tokens on node {node} have {held:?} sessions and leases");
+            self.observer.violated("I52", what);
+        } else if found != *expected {
             let what = format!("node {node} has {found:?} instead of {expected:?}");
             self.observer.violated("I52", what);
         }
@@ -39,16 +43,16 @@ impl Cluster {
         node: NodeId,
         commands: &[Bytes],
         found: &[Lookup],
-    ) -> Vec<(Bytes, Growth)> {
+    ) -> Vec<(Bytes, Claim)> {
         let new = commands.iter().zip(found).filter_map(|(command, found)| match found {
-            Lookup::New(growth) => Some((command.clone(), *growth)),
+            Lookup::New(claim) => Some((command.clone(), *claim)),
             Lookup::Retry(_) => None,
         });
         let new: Vec<_> = new.collect();
         if let Some(process) = self.machine(node).process.as_ref().filter(|_| self.checks_sizes()) {
             let then = self.observer.known().oracle.keys_at(process.state.revision());
             if let Err(what) =
-                new.iter().try_for_each(|(it, growth)| then.check_growth(it, *growth))
+                new.iter().try_for_each(|(it, claim)| then.check_growth(it, claim.growth))
             {
                 self.observer.violated("I52", format!("node {node} {what}"));
             }

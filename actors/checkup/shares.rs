@@ -1,0 +1,49 @@
+//! Raises the alarm for a token that holds most of a resource, and frees what revoked tokens hold.
+
+use quorate_core::health::Greed;
+use quorate_core::wire::forward::Request;
+use quorate_state::kv::Command;
+
+use crate::gateway::Gateway;
+use crate::messages::reply::Reply;
+use crate::runtime::clock::unix_ms;
+
+/// The most sessions that are closed in one round, so that other writes wait little.
+const CLOSED_AT_ONCE: usize = 2_048;
+
+pub(super) fn examine(gateway: &Gateway) {
+    let cause = greed(gateway);
+    if gateway.view.findings.get().greed != cause {
+        gateway.view.findings.update(|found| found.greed.clone_from(&cause));
+    }
+    gateway.census.close_abandoned();
+    if gateway.view.leads() {
+        close_abandoned_sessions(gateway);
+    }
+}
+
+fn greed(Gateway { view, settings, places, .. }: &Gateway) -> Option<String> {
+    let (access, _) = view.access.get()?;
+    let mut greed = Greed::among(&access);
+    for (kind, shares) in places.crowded() {
+        let (what, setting) = kind.words();
+        greed.count(&shares, places.limit(kind), &format!("{what} ({setting})"));
+    }
+    let watches = settings.queues.watches.watches as u64;
+    greed.count(&view.watches.get(), watches, "watches (limits.watches)");
+    // The rest is the same on all nodes, so the leader reports it.
+    if view.leads() {
+        let state = view.state.read();
+        greed.sessions(state.session_shares(), settings.queues.sessions);
+        greed.space(&state, view.shared.quota_bytes(), view.shared.full());
+        greed.history(state.history(), settings.room.policy.recent_ms, unix_ms());
+    }
+    greed.cause()
+}
+
+/// Uses the command of a client's `bye`, which every version reads. A repeated one does nothing.
+fn close_abandoned_sessions(gateway: &Gateway) {
+    let sessions = gateway.view.state.read().abandoned_sessions();
+    let close = |session| Request::Propose(Command::CloseSession { session }.encode());
+    gateway.local.execute(sessions.take(CLOSED_AT_ONCE).map(|it| (close(it), Reply::nobody())));
+}

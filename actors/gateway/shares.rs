@@ -1,0 +1,71 @@
+//! Keeps a client within [its token's share](quorate_state::shares) of the connections and sessions.
+
+use quorate_core::gateway::Way;
+use quorate_protocol::wire::client::{Admin, ErrorCode, Failure, Op};
+use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, session_lifetime_ms};
+use quorate_state::shares::{self, ANYBODY};
+
+use super::Client;
+use crate::board::levels::session_number;
+use crate::budget::{Kind, Place, SPARE};
+
+/// One in this many of `limits.sessions` is kept from HTTP and gRPC clients without a token. Their
+/// sessions are not tied to a connection, so they leak most easily.
+const KEPT_FOR_WEBSOCKETS: u64 = 10;
+
+impl Client {
+    /// Charges the connection to the caller's token, as of its last check.
+    ///
+    /// # Errors
+    /// If that token has its whole share. The connection is then closed.
+    pub fn charge_connection(&self) -> Result<(), Failure> {
+        let meter = self.meter().filter(|_| self.token() != ANYBODY && !self.is_repairing());
+        meter.map_or(Ok(()), |meter| meter.charge_to(self.token()))
+    }
+
+    /// Also charges a websocket to the token's share of its address.
+    pub(crate) fn charge_websocket(&self) -> Result<Option<Place>, Failure> {
+        if self.token() == ANYBODY || self.is_repairing() {
+            return Ok(None);
+        }
+        let place = self.gateway.places.take(Kind::Websocket(self.from), self.token())?;
+        self.charge_connection()?;
+        Ok(Some(place))
+    }
+
+    /// Returns the command that opens a session, and the session's number. While a member is too
+    /// old for random numbers, the number is 0 and the session is named by its log index.
+    pub(crate) fn new_session(&self) -> Result<(Command, u64), Failure> {
+        let max_sessions = self.most_sessions()?;
+        let limits = &self.gateway.limits;
+        let number = session_number(&self.gateway.view);
+        let ttl_ms = session_lifetime_ms(limits.session_ttl_ms, DEFAULT_CLOCK_INTERVAL);
+        Ok((Command::OpenSession { ttl_ms, window: limits.window, max_sessions, number }, number))
+    }
+
+    /// The number of sessions in the cluster at which this client gets no more. It is checked again
+    /// when the command is applied, so neither a burst nor a node that lags exceeds the share.
+    fn most_sessions(&self) -> Result<u64, Failure> {
+        let (limit, token) = (self.gateway.settings.queues.sessions, self.token());
+        if self.is_repairing() {
+            // The nodes' own sessions may have taken the first spare ones.
+            return Ok(limit + 2 * SPARE as u64);
+        }
+        if token == ANYBODY {
+            let is_websocket = matches!(self.way(), Way::Native | Way::Tunnel);
+            return Ok(if is_websocket { limit } else { limit - limit / KEPT_FOR_WEBSOCKETS });
+        }
+        let shares = self.gateway.view.state.read().session_shares().clone();
+        if shares.total() < limit && !shares.allows(token, limit) {
+            let text = shares::refusal(shares.of(token), "sessions", "limits.sessions");
+            return Err(Failure::new(ErrorCode::Overloaded, text));
+        }
+        Ok(shares.limit_for(token, limit))
+    }
+
+    /// Whether an operator runs a command that frees a resource.
+    fn is_repairing(&self) -> bool {
+        self.meter().is_some_and(|meter| meter.is_repair())
+            && self.known_caller().may(&Op::Admin(Admin::Snapshot)).is_ok()
+    }
+}
