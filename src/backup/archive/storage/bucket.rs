@@ -67,18 +67,24 @@ impl Storage for Bucket {
         &self.place
     }
 
-    fn list(&self, prefix: &str) -> io::Result<Vec<(String, u64)>> {
+    fn list_after(&self, prefix: &str, after: &str) -> io::Result<Vec<(String, u64)>> {
         let prefix = self.key(prefix);
+        let start = if after.is_empty() { String::new() } else { self.key(after) };
         let mut files = Vec::new();
         let mut token = String::new();
         loop {
-            let query = [("continuation-token", &*token), ("list-type", "2"), ("prefix", &prefix)];
-            let query = if token.is_empty() { &query[1..] } else { &query };
-            let answer = self.server.call(Call::new(Method::Get, "", query))?;
+            let mut query = vec![
+                ("continuation-token", &*token),
+                ("list-type", "2"),
+                ("prefix", &prefix),
+                ("start-after", if token.is_empty() { &start } else { "" }),
+            ];
+            query.retain(|(_, value)| !value.is_empty());
+            let answer = self.server.call(Call::new(Method::Get, "", &query))?;
             let next = xml(answer.body(), "ListBucketResult", |page| {
                 files.extend(children(page, "Contents").filter_map(|object| {
                     let name = text_of(object, "Key").strip_prefix(&self.path)?.to_owned();
-                    Some((name, text_of(object, "Size").parse().ok()?))
+                    Some((name, text_of(object, "Size").parse().ok()?)).filter(|it| *it.0 > *after)
                 }));
                 (text_of(page, "IsTruncated") == "true")
                     .then(|| text_of(page, "NextContinuationToken"))

@@ -62,7 +62,7 @@ impl Storage for Directory {
         &self.place
     }
 
-    fn list(&self, prefix: &str) -> io::Result<Vec<(String, u64)>> {
+    fn list_after(&self, prefix: &str, after: &str) -> io::Result<Vec<(String, u64)>> {
         let first = prefix.split('/').next().unwrap_or_default();
         let mut names = Vec::new();
         for outer in names_in(&self.root)?.into_iter().filter(|name| name.starts_with(first)) {
@@ -71,7 +71,7 @@ impl Storage for Directory {
             names.push(outer);
         }
         let mut files = Vec::new();
-        for name in names.into_iter().filter(|name| name.starts_with(prefix)) {
+        for name in names.into_iter().filter(|name| name.starts_with(prefix) && **name > *after) {
             let found = unless_missing(fs::metadata(self.root.join(&name)))?;
             files.extend(found.filter(fs::Metadata::is_file).map(|found| (name, found.len())));
         }

@@ -19,7 +19,12 @@ pub(super) trait Storage: Send + Sync {
     fn place(&self) -> &str;
 
     /// The name and size of each file whose name begins with `prefix`.
-    fn list(&self, prefix: &str) -> io::Result<Vec<(String, u64)>>;
+    fn list(&self, prefix: &str) -> io::Result<Vec<(String, u64)>> {
+        self.list_after(prefix, "")
+    }
+
+    /// Like `list`, but only the files whose whole name sorts after `after`.
+    fn list_after(&self, prefix: &str, after: &str) -> io::Result<Vec<(String, u64)>>;
 
     /// Opens a file of this size.
     fn read(&self, name: &str, bytes: u64) -> io::Result<Box<dyn Read + '_>>;
