@@ -11,7 +11,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_protocol::types::{Entry, Index, Moment, Payload, Term};
 use quorate_protocol::wire::client::{KeyRange, Watch, Watched};
-use quorate_state::kv::{Builder, Command, MemoryFiles, Retention, Spill, StateMachine, WriteOp};
+use quorate_state::kv::{
+    Builder, Command, MemoryFiles, Repack, Retention, Spill, StateMachine, WriteOp,
+};
 use quorate_state::watch::{Bounds, Notice, Notices, Publisher, StreamNotice, StreamOp};
 
 use crate::chance::Chance;
@@ -72,6 +74,7 @@ struct Node<'a> {
     sound: Option<StateMachine>,
     files: Arc<MemoryFiles>,
     spill: Spill,
+    repack: Repack,
     publisher: Publisher,
     model: Model,
     /// The connection and the size of each event that was not reported as sent.
@@ -100,6 +103,7 @@ impl<'a> Node<'a> {
         Self {
             publisher: Publisher::of(&mut state, bounds, 1),
             spill: Spill::new(files.clone(), 1_000),
+            repack: Repack::default(),
             chance,
             coverage,
             state,
@@ -212,7 +216,16 @@ impl<'a> Node<'a> {
         let notices = catch_up(&mut self.publisher, &self.state, || true);
         self.state.trim_history();
         self.spill.add(self.state.take_replaced()).expect("files in memory do not fail");
+        self.repack_some();
         self.receive(notices, 0)
+    }
+
+    /// The model knows nothing of this, so it must change no event.
+    fn repack_some(&mut self) {
+        (0..7).for_each(|_| self.repack.step(&mut self.state));
+        if self.repack.is_done() {
+            self.repack = Repack::default();
+        }
     }
 
     /// Passes notices to the model. `asked` is the id of the watch that any answer among them is

@@ -50,13 +50,13 @@ const NOT_QUEUED: u64 = 0;
 /// All leases.
 #[derive(Clone, Debug, Default)]
 pub(in crate::kv) struct Leases {
-    map: OrdMap<u64, LeaseState>,
+    pub(super) map: OrdMap<u64, LeaseState>,
     /// The expiry queue, as (time to check, lease number). The time may be before the deadline.
-    queue: OrdSet<(u64, u64)>,
+    pub(super) queue: OrdSet<(u64, u64)>,
     /// The leases that get their deadline at the next clock advance.
     renewed: Vec<u64>,
     /// All attached keys, as (lease number, key). Long keys are shared with the map of keys.
-    keys: OrdSet<(u64, SmallBytes)>,
+    pub(super) keys: OrdSet<(u64, SmallBytes)>,
     /// The leases that end when they are empty, and have lost their last key in the current write.
     emptied: Vec<u64>,
     tally: Tally,
@@ -69,7 +69,7 @@ pub(in crate::kv) struct Leases {
 }
 
 #[derive(Clone, Debug)]
-struct LeaseState {
+pub(super) struct LeaseState {
     ttl_ms: u64,
     /// The expiry time on the cluster clock, or [`DEADLINE_PENDING`].
     deadline_ms: u64,

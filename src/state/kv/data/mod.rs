@@ -24,6 +24,7 @@ mod conditions;
 mod copying;
 mod effort;
 mod growth;
+mod lease_trees;
 pub(super) mod leases;
 pub(super) mod ranges;
 pub(super) mod reply_size;

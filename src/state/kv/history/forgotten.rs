@@ -12,6 +12,8 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::History;
+use crate::kv::repack::mover::Mover;
+use crate::kv::repack::trees;
 
 /// The most ranges in a summary. The ranges are stored in each checkpoint's header.
 const MOST_RANGES: usize = 2_048;
@@ -98,6 +100,17 @@ impl Forgotten {
 }
 
 impl History {
+    /// See [`trees`].
+    pub(in crate::kv) fn rebuild_forgotten(
+        &mut self,
+        end: &mut Option<Bytes>,
+        mover: &mut Mover,
+    ) -> bool {
+        trees::rebuild_map(&mut self.forgotten.ranges, end, mover, |first, (last, revision)| {
+            (Bytes::copy_from_slice(first), (Bytes::copy_from_slice(last), *revision))
+        })
+    }
+
     /// Returns a revision after which no key of `[start, end)` was removed, looking only up to `to`.
     pub(in crate::kv) fn newest_removal(&self, start: &[u8], end: Option<&[u8]>, to: u64) -> u64 {
         // The oldest retained chunk may begin within a revision that is no longer complete.

@@ -18,6 +18,8 @@ use super::{Chunk, History, KeyChange};
 use crate::kv::allowance::Allowance;
 use crate::kv::item::Item;
 use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::repack::mover::Mover;
+use crate::kv::repack::trees;
 
 /// One in this many overwrites is indexed, on average.
 const SAMPLE: u64 = 16;
@@ -140,6 +142,39 @@ impl History {
         let end = end.map_or(Bound::Unbounded, |end| Bound::Excluded(first_of(end.max(start))));
         let found = self.index.removals.range((Bound::Included(first_of(start)), end));
         found.map(|((key, revision), _)| (&key[..], *revision))
+    }
+
+    /// See [`trees`].
+    pub(in crate::kv) fn rebuild_removals(
+        &mut self,
+        end: &mut Option<(SmallBytes, u64)>,
+        mover: &mut Mover,
+    ) -> bool {
+        self.rebuild(|index| &mut index.removals, end, mover)
+    }
+
+    /// See [`trees`].
+    pub(in crate::kv) fn rebuild_samples(
+        &mut self,
+        end: &mut Option<(SmallBytes, u64)>,
+        mover: &mut Mover,
+    ) -> bool {
+        self.rebuild(|index| &mut index.samples, end, mover)
+    }
+
+    /// The keys share their blocks with the changes again, where those have moved.
+    fn rebuild(
+        &mut self,
+        tree: fn(&mut ChangeIndex) -> &mut Places,
+        end: &mut Option<(SmallBytes, u64)>,
+        mover: &mut Mover,
+    ) -> bool {
+        let mut places = std::mem::take(tree(&mut self.index));
+        let goes_on = trees::rebuild_map(&mut places, end, mover, |(_, revision), place| {
+            ((self.at(*place).key.clone(), *revision), *place)
+        });
+        *tree(&mut self.index) = places;
+        goes_on
     }
 
     fn at(&self, place: Place) -> &KeyChange {

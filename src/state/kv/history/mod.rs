@@ -49,6 +49,7 @@ pub(super) mod forgotten;
 mod index;
 mod losses;
 mod opening;
+mod repack;
 pub(super) mod retention;
 mod runs;
 pub(super) mod stored;

@@ -82,6 +82,8 @@ pub struct Reach {
     pub seconds: u64,
     /// See [`History::bytes`].
     pub bytes: u64,
+    /// See [`History::memory_bytes`].
+    pub memory_bytes: u64,
     /// Whether a limit has evicted a change that no client has compacted.
     pub is_cut: bool,
     /// See [`History::shared_bound`].
@@ -113,6 +115,7 @@ impl History {
             compacted: self.compacted.unwrap_or(0),
             seconds: first.map_or(0, |change| self.second.saturating_sub(change.second).into()),
             bytes: self.bytes(),
+            memory_bytes: self.memory_bytes(),
             is_cut: self.oldest() > self.compacted.unwrap_or(0).max(self.begun_after + 1),
             bound: self.shared_bound(),
             retention: self.retention(),

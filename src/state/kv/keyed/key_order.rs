@@ -17,6 +17,8 @@ use imbl::OrdMap;
 
 use super::slots::Slot;
 use super::small_bytes::SmallBytes;
+use crate::kv::repack::mover::Mover;
+use crate::kv::repack::trees;
 
 /// A block is split when it reaches this many keys.
 const MOST: usize = 64;
@@ -151,6 +153,20 @@ impl KeyOrder {
             let last = last.filter(|(last, _)| Arc::ptr_eq(block, last));
             let to = last.map_or(block.len, |(_, to)| to);
             block.slots().get(from..to).unwrap_or_default().iter().copied()
+        })
+    }
+
+    /// Gives a key another slot. It is still in the old one.
+    pub(super) fn renumber(&mut self, from: Slot, to: Slot, keys: &impl Keys) {
+        let (_, block) = self.block_to_change(keys.key(from));
+        let found = block.slots.iter_mut().take(block.len).find(|slot| **slot == from);
+        *found.expect("the key exists") = to;
+    }
+
+    /// See [`trees`].
+    pub(super) fn rebuild(&mut self, end: &mut Option<SmallBytes>, mover: &mut Mover) -> bool {
+        trees::rebuild_map(&mut self.blocks, end, mover, |bound, block| {
+            (SmallBytes::copied(bound), Arc::new(Block::clone(block)))
         })
     }
 

@@ -13,7 +13,9 @@
 //! The index uses a random hash seed, so clients cannot choose colliding keys. Results stay
 //! deterministic, because iteration always uses the order.
 
+mod free_slots;
 mod key_order;
+mod repack;
 mod slots;
 pub(super) mod small_bytes;
 
@@ -23,6 +25,7 @@ use std::ops::{Bound, Range};
 
 use hashbrown::HashTable;
 
+use free_slots::FreeSlots;
 use key_order::{KeyOrder, Keys};
 pub(super) use slots::Slot;
 use slots::Slots;
@@ -56,7 +59,7 @@ pub(super) struct Keyed<V: Clone> {
 struct HashIndex {
     hasher: RandomState,
     shards: Vec<HashTable<Slot>>,
-    free: Vec<Slot>,
+    free: FreeSlots,
 }
 
 impl<V: Clone> Clone for Keyed<V> {
@@ -250,7 +253,7 @@ fn slot_at(place: usize) -> Slot {
 impl HashIndex {
     fn of<V: Clone>(slots: &Slots<(SmallBytes, V)>) -> Self {
         let shards = (0..SHARDS).map(|_| HashTable::new()).collect();
-        let mut index = Self { hasher: RandomState::new(), shards, free: Vec::new() };
+        let mut index = Self { hasher: RandomState::new(), shards, free: FreeSlots::default() };
         index.reserve(slots.iter().flatten().count());
         for (slot, there) in (0..).zip(slots.iter()) {
             match there {

@@ -3,6 +3,7 @@
 //! Slots are stored in pages, and pages in groups. A page that is shared with a clone is copied
 //! when it is first modified, and an empty page is freed.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The number of slots in a page. It is small, because a write to a shared page copies all of it.
@@ -47,6 +48,25 @@ impl<T> Slots<T> {
         let group = self.groups.get(place / PAGE / GROUP)?;
         let page = group.get(place / PAGE % GROUP)?.as_deref()?;
         page.get(place % PAGE)?.as_ref()
+    }
+
+    /// The slots before `end` that are in the same page as the last of them.
+    pub(super) fn page_before(&self, end: usize) -> Range<usize> {
+        let end = end.min(self.len);
+        end.saturating_sub(1) / PAGE * PAGE..end
+    }
+
+    /// The page of a slot, unless it is empty or a clone shares it.
+    pub(super) fn own_page(&mut self, place: usize) -> Option<&mut Arc<Page<T>>> {
+        let group = Arc::get_mut(self.groups.get_mut(place / PAGE / GROUP)?)?;
+        group.get_mut(place / PAGE % GROUP)?.as_mut().filter(|page| Arc::strong_count(page) == 1)
+    }
+
+    /// Removes the last slot, which must be empty.
+    pub(super) fn remove_last(&mut self) {
+        self.len -= 1;
+        assert!(self.get(self.len).is_none(), "a slot is removed with its key");
+        self.groups.truncate(self.len.div_ceil(PAGE * GROUP));
     }
 
     /// Iterates over all slots in order.

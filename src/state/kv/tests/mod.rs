@@ -20,6 +20,7 @@ mod pacemaker;
 mod past;
 mod quotas;
 mod read;
+mod repack;
 mod requests;
 mod resolve;
 mod restored;

@@ -26,6 +26,7 @@ use super::keyed::small_bytes::Inline;
 pub(super) mod files;
 pub(super) mod loan;
 pub(super) mod memory;
+mod repack;
 pub(super) mod spill;
 pub(super) mod stored;
 
@@ -61,7 +62,7 @@ pub(super) struct Large {
 }
 
 /// Where a large value is: in memory, in a file, or both. A value loaded as lost is in neither.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Copies {
     bytes: Option<Arc<[u8]>>,
     place: Option<Place>,

@@ -48,6 +48,9 @@ pub struct Spill {
 }
 
 impl Spill {
+    /// How many calls of [`shed`](Self::shed) empty a full list.
+    pub(in crate::kv) const PARTS: usize = 16;
+
     /// At most `most_bytes` of replaced values stay in memory.
     #[must_use]
     pub fn new(store: Arc<dyn ValueStore>, most_bytes: usize) -> Self {
@@ -78,8 +81,26 @@ impl Spill {
         if *bytes <= self.most_bytes {
             return Ok(0);
         }
+        self.shorten(self.most_bytes / 4 * 3)
+    }
+
+    pub(in crate::kv) fn is_empty(&self) -> bool {
+        self.recent.values.is_empty()
+    }
+
+    /// Moves a few of the oldest values to a file early. Returns the bytes written.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn shed(&mut self) -> Result<usize, StoreError> {
+        self.recent.values.shrink_to(2 * self.recent.values.len());
+        self.shorten(self.recent.bytes.saturating_sub(self.most_bytes / Self::PARTS))
+    }
+
+    fn shorten(&mut self, kept_bytes: usize) -> Result<usize, StoreError> {
+        let Replaced { values, bytes } = &mut self.recent;
         let mut oldest = LargeValues::default();
-        while *bytes > self.most_bytes / 4 * 3
+        while *bytes > kept_bytes
             && let Some((value, length)) = values.pop_front()
         {
             *bytes -= length;
