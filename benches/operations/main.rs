@@ -28,18 +28,21 @@
 //! $ cargo bench --features jemalloc --bench operations -- overwrites 2000 10 # MB, minutes
 //! $ cargo bench --features jemalloc --bench operations -- footprint 2000 10  # MB, rounds of overwrites
 //! $ cargo bench --features jemalloc --bench operations -- greedy 256 1000000 # MiB of memory, longest value
+//! $ cargo bench --features jemalloc --bench operations -- drift 256 6 0 3 # as root; MiB, seeds, first seed, nodes
 //! $ cargo bench --features jemalloc --bench operations -- costs        # instructions; `costs record` keeps them
 //! ```
 //!
-//! Only `costs` has thresholds, because timings depend on the machine.
+//! Only `costs` and `drift` have thresholds, because timings depend on the machine.
 
 #![expect(clippy::print_stdout, reason = "it prints what it measures")]
 
 mod bench;
 mod catch_up;
+mod cgroup;
 mod checkpoints;
 mod costs;
 mod crowds;
+mod drift;
 mod failover;
 mod growth;
 mod hindered;
@@ -94,9 +97,14 @@ async fn main() {
         Some("overwrites") => stalls::overwrites(number(2_000), word(2).unwrap_or(10)).await,
         Some("footprint") => memory::footprint(number(2_000), word(2).unwrap_or(10)).await,
         Some("greedy") => memory::greedy(number(256), word(2).unwrap_or(1_000_000)).await,
+        Some("drift") => {
+            let first = word(3).unwrap_or(0);
+            drift::run(number(256), first..first + word(2).unwrap_or(6), word(4).unwrap_or(3))
+                .await;
+        }
         _ => println!(
             "kills|stops|growth|pause|checkpoints|catchup|absences|replacements|newcomers|newcomer|boot|keys|values|nodes|sessions|\
-             slow|picture|saturated|stalls|crowds|overwrites|footprint|greedy|costs [NUMBER [OUTSTANDING]]"
+             slow|picture|saturated|stalls|crowds|overwrites|footprint|greedy|drift|costs [NUMBER [OUTSTANDING]]"
         ),
     }
 }

@@ -12,7 +12,7 @@ use crate::quorate;
 
 const PATIENCE: Duration = Duration::from_secs(300);
 
-async fn await_ready(cluster: &Cluster, id: u64) {
+pub(crate) async fn await_ready(cluster: &Cluster, id: u64) {
     let is_ready = async || cluster.status(id).await.filter(|status| status.not_ready.is_none());
     wait_for("a ready node", PATIENCE, is_ready).await;
 }

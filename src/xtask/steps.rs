@@ -138,7 +138,7 @@ const PACKAGING: &[Need] = &[
 ];
 
 /// A release runs the first of these, then all of [`CI`], then the others.
-pub(crate) static RELEASE: [Step; 5] = [
+pub(crate) static RELEASE: [Step; 6] = [
     Step {
         name: "versions",
         summary: "everything is committed, and the packages, the changelog and the tag agree",
@@ -150,6 +150,15 @@ pub(crate) static RELEASE: [Step; 5] = [
         summary: "a put, a get and an event take no more instructions than are recorded",
         needs: &[needs::C, needs::VALGRIND],
         work: Work::Last("cargo bench --features jemalloc --bench operations -- costs"),
+    },
+    Step {
+        name: "memory",
+        summary: "under a cgroup's limit, resident memory follows the data with both allocators",
+        needs: &[needs::C, needs::ROOT],
+        work: Work::Last(
+            "cargo bench --features jemalloc --bench operations -- drift; \
+             cargo bench --bench operations -- drift",
+        ),
     },
     Step {
         name: "coverage",
