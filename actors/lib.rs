@@ -32,6 +32,7 @@
 //! | `directory` | writes the members' disks and levels for Raft's thread |
 //! | [`checkup`] | the node's checks of its own files |
 //! | [`scrub`] | the slow check of the state's bytes, and the files of a quarantine |
+//! | `repack` | moves data out of nearly empty pages of memory |
 //! | [`access`] | tokens, users and the audit log |
 //! | [`budget`] | each client's share of what can run out |
 //! | [`census`] | who uses the node, and for what |
@@ -58,6 +59,7 @@ pub mod metrics;
 mod observer;
 pub mod peer;
 pub mod raft;
+mod repack;
 pub mod runtime;
 pub mod scrub;
 pub mod settings;

@@ -30,6 +30,7 @@ use crate::observer::ObserverActor;
 use crate::peer;
 use crate::peer::dial::Dialler;
 use crate::raft::{Below, PeerFactory, Peers, RaftActor};
+use crate::repack;
 use crate::runtime::clock::Clock;
 use crate::runtime::pace::Pace;
 use crate::runtime::tasks::{self, OwnThread};
@@ -111,6 +112,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let gateway = start_gateway(&upkeep, local, dialler.clone(), metrics);
     let checkup = start.inspector.map(|it| checkup::start(it, Arc::clone(&gateway)));
     scrub::start(start.state_files, Arc::clone(&gateway));
+    repack::start(Arc::clone(&gateway));
     start_announcing(&upkeep, Arc::clone(&gateway));
     tasks::spawn(peer::recheck::keep_checking(dialler.clone()));
     // It holds the directory's lock, so it must end after the other threads that write there.

@@ -1,5 +1,6 @@
 //! Messages about checkpoints, trimming and snapshots.
 
+use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
 use actix::{Message, Recipient};
@@ -9,7 +10,7 @@ use quorate_core::wire::peer::SnapshotMessage;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, Membership, NodeId, Position};
 use quorate_raft as raft;
-use quorate_state::kv::{Changes, LargeValues, StateMachine, Timed};
+use quorate_state::kv::{Changes, LargeValues, Repack, StateMachine, Timed};
 use tokio::sync::oneshot;
 
 /// Discard the log's entries up to this index.
@@ -63,6 +64,16 @@ pub struct Discard {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Reload(pub LargeValues);
+
+/// Work on this pass for a slice of time.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct RepackSome {
+    /// The pass.
+    pub pass: Repack,
+    /// Gets the pass back, with the time that the work took.
+    pub back: SyncSender<(Repack, Duration)>,
+}
 
 /// Free the files of a snapshot that was given up.
 #[derive(Message)]

@@ -40,6 +40,7 @@
 //! | [`Save`] | state machine, snapshot → checkpoint |
 //! | [`Discard`] | state machine → checkpoint |
 //! | [`Reload`] | checkpoint, state machine → state machine |
+//! | [`RepackSome`] | repack → state machine |
 //! | [`Tidy`] | snapshot → checkpoint |
 //! | [`Captured`] | checkpoint → raft |
 //! | [`Serve`], [`Install`] | raft → snapshot |

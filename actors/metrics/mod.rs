@@ -55,6 +55,12 @@ pub struct Metrics {
     pub checkpoints: Counter,
     /// The durations of checkpoints.
     pub checkpoint_seconds: Histogram,
+    /// Passes that have repacked the memory.
+    pub repacks: Counter,
+    /// The bytes that they have moved.
+    pub repacked_bytes: Counter,
+    /// The time of each slice of a pass.
+    pub repack_seconds: Histogram,
     /// Entries applied.
     pub applied_entries: Counter,
     /// The time to apply a batch of entries.
@@ -109,6 +115,11 @@ impl Default for Metrics {
                 Histogram::doubling(0.001),
             ),
             apply_seconds: seconds("apply_duration", "How long applying a batch took", latencies()),
+            repack_seconds: seconds(
+                "repack_pause",
+                "How long a slice of repacking took",
+                latencies(),
+            ),
             confirm_seconds: seconds(
                 "read_confirmation_duration",
                 "How long a batch of reads waited for a quorum",
@@ -116,6 +127,8 @@ impl Default for Metrics {
             ),
             log_syncs: registered(&mut all, "log_syncs", "Syncs of the log"),
             checkpoints: registered(&mut all, "checkpoints", "Checkpoints saved"),
+            repacks: registered(&mut all, "repacks", "Passes that have repacked the memory"),
+            repacked_bytes: registered(&mut all, "repacked_bytes", "Bytes moved in memory"),
             applied_entries: registered(&mut all, "applied_entries", "Entries applied"),
             connections: registered(&mut all, "client_connections", "Connections of clients"),
             watches: registered(&mut all, "client_watches", "Watches of clients"),

@@ -37,6 +37,8 @@ pub(super) struct Pings<'a> {
     asked: (i64, usize),
     /// The applied index in the latest ping.
     reported: Index,
+    /// Whether the latest ping reported a lack of memory.
+    has_reported_lack: bool,
     samples: VecDeque<Duration>,
     offsets: Offsets,
     warned: Option<Instant>,
@@ -57,6 +59,7 @@ impl<'a> Pings<'a> {
             asked: (0, 0),
             reported: Index(0),
             samples: VecDeque::new(),
+            has_reported_lack: false,
             offsets: Offsets::default(),
             warned: None,
             traffic,
@@ -65,7 +68,13 @@ impl<'a> Pings<'a> {
 
     /// Waits until a ping is due, and returns its payload. Safe to cancel.
     pub(super) async fn due(&mut self) -> Bytes {
-        self.timer.tick().await;
+        // The leader must slow its writes at once. This runs again after each message to it.
+        if self.sent.is_none() && self.board.memory().is_lacking() != self.has_reported_lack {
+            self.timer.reset();
+        } else {
+            self.timer.tick().await;
+        }
+        self.has_reported_lack = self.board.memory().is_lacking();
         if self.sent.replace(Instant::now()).is_some() {
             self.samples.clear();
             self.board.peers.round_trips.set_silent(self.peer);

@@ -59,6 +59,7 @@ impl replica::Host for Host {
         let ids = round_trips.iter().map(|(peer, _)| *peer);
         Conditions {
             is_short_of_space: space.is_short(log_bytes),
+            is_memory_tight: self.board.is_memory_tight(),
             wants_checkpoint: space.wants_checkpoint.swap(false, Ordering::Relaxed),
             is_stopping: self.board.departure.is_stopping(),
             is_state_silent: supervisor::is_state_silent(),

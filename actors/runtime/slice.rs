@@ -10,8 +10,13 @@ impl Slice {
     /// Starts a slice. That is progress, even on a thread whose mailbox is never empty.
     #[must_use]
     pub fn start() -> Self {
+        Self::of(Duration::from_millis(2))
+    }
+
+    /// Starts a slice of another length.
+    pub(crate) fn of(length: Duration) -> Self {
         super::vitals::progress();
-        Self(Instant::now() + Duration::from_millis(2))
+        Self(Instant::now() + length)
     }
 
     /// Whether the work may go on.

@@ -68,7 +68,11 @@ impl StateMachineActor {
         if !self.view.space.has_room_for(0) {
             return spill.hold(replaced);
         }
-        match spill.add(replaced) {
+        self.count_spilled(spill.add(replaced));
+    }
+
+    pub(super) fn count_spilled(&self, written: Result<usize, StoreError>) {
+        match written {
             Ok(0) => {}
             Ok(written) => self.view.space.spend(written as u64),
             // The values stay in memory, so nothing is lost.

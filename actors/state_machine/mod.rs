@@ -28,6 +28,7 @@ mod floor;
 mod forwarded;
 mod incidents;
 pub(crate) mod reads;
+mod repacking;
 mod watchers;
 
 pub(crate) use floor::Gate;

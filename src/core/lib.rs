@@ -16,6 +16,7 @@
 //! * [`tunnel`]: how a follower serves a client's connection in the leader's place.
 //! * [`levels`]: which commands may enter the log while members run different versions.
 //! * [`log_feed`]: the committed entries that a node serves to `quorate backup follow`.
+//! * [`waste`]: when a node repacks its memory.
 //! * [`order`]: keeps a connection's writes in order when some are refused.
 //!
 //! It builds on [`quorate_protocol`], [`quorate_raft`] and [`quorate_state`]. Like them, it uses no
@@ -40,4 +41,5 @@ pub mod space;
 pub mod tunnel;
 pub mod verdict;
 pub mod wal;
+pub mod waste;
 pub mod wire;

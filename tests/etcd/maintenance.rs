@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use quorate_harness::bare::http;
 use quorate_harness::{Setup, wait_until};
 use serde_json::{Value, json};
 
@@ -180,4 +181,22 @@ fn any_token_may_look_and_only_an_operator_may_act() {
         assert_refused(&writer, path, request, "permission denied");
         assert_ne!(operator.post(path, request).0, 403, "{path}");
     }
+}
+
+#[test]
+fn defragment_repacks_the_memory_of_a_node_that_has_no_need() {
+    let cluster = start(1, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    let value = b64("v".repeat(1_000));
+    node.ok("/kv/put", &json!({"key": b64("a"), "value": value}));
+    let count = |name: &str| {
+        let (_, text) = http(cluster.endpoint(1), "GET /metrics", b"").unwrap();
+        text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok()).unwrap()
+    };
+    for passes in 1..=4 {
+        ask(&node, "defragment");
+        wait_until("a pass", || count("quorate_repacks_total") >= passes);
+    }
+    assert!(count("quorate_repacked_bytes_total") >= 1_000);
+    assert_eq!(node.ok("/kv/range", &json!({"key": b64("a")}))["kvs"][0]["value"], value);
 }

@@ -21,6 +21,7 @@ const UPKEEP: &[&str] = &[
     "space",
     "checkup",
     "scrub",
+    "repack",
     "observer",
     "upkeep",
     "directory",

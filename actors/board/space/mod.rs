@@ -263,7 +263,7 @@ impl Board {
                 if board.space.damaged_checkpoints() > 0 {
                     board.space.count_damaged();
                 }
-                if !tasks::pause(POLL_INTERVAL) {
+                if !board.follow_memory_for(POLL_INTERVAL) {
                     return;
                 }
             }

@@ -217,6 +217,14 @@ fn keep_order<H: Host>(
     Ok(())
 }
 
+/// Refuses a command for which the [brake](super::brake) has no room.
+pub(super) fn refuse_surplus<H: Host>(proposal: Proposal<H::Reply>, raft: &mut Consensus<H>) {
+    let text = "writes are slowed, because a member is near its memory limit: try again";
+    let failure = Failure::new(ErrorCode::Overloaded, text);
+    let checked = keep_order(&proposal, Err(failure), raft);
+    raft.refuse(proposal, checked.expect_err("the order lifts no refusal"));
+}
+
 fn barring(WriteId { token, session, id, .. }: WriteId) -> Command {
     let command = Command::Resolve { session, id };
     if token == 0 { command } else { Command::By { token, command: Box::new(command) } }

@@ -26,6 +26,8 @@ pub enum Yielding {
 pub struct Conditions {
     /// Whether the disk will soon be low on space.
     pub is_short_of_space: bool,
+    /// Whether this node or another member is near its memory limit.
+    pub is_memory_tight: bool,
     /// Whether a checkpoint would free the files of old values.
     pub wants_checkpoint: bool,
     /// Whether the process is about to stop.
@@ -52,8 +54,11 @@ pub(super) struct Reported {
 }
 
 impl Reported {
-    pub(super) fn follow_conditions<H: Host>(&mut self, raft: &mut Consensus<H>) {
-        let conditions = raft.host.conditions();
+    pub(super) fn follow_conditions<H: Host>(
+        &mut self,
+        conditions: Conditions,
+        raft: &mut Consensus<H>,
+    ) {
         let is_short = conditions.is_short_of_space;
         if std::mem::replace(&mut self.is_short_of_space, is_short) != is_short {
             raft.step(Input::ShortOfSpace(is_short));

@@ -10,6 +10,7 @@
 //! | `host.rs`, `effects.rs` | what goes in, and what comes out |
 //! | `consensus.rs`, `tickets.rs` | Raft with the requests that wait in it, and their order |
 //! | `admission.rs` | which commands a leader proposes, holds or refuses |
+//! | `brake.rs` | how a leader slows commands while memory is tight |
 //! | `entries.rs`, `advances.rs` | a leader's own entries: founding, limits and time; the clock |
 //! | `conditions.rs`, `replay.rs` | how a node reacts to its disk and its links; when a start would take too long |
 //! | `reads.rs`, `shared.rs`, `refusals.rs` | the state's side; what is published; error messages |
@@ -24,6 +25,7 @@ use quorate_state::kv::Claim;
 
 mod admission;
 mod advances;
+mod brake;
 mod conditions;
 mod consensus;
 mod effects;
@@ -39,6 +41,7 @@ mod tickets;
 
 use admission::Admission;
 use advances::Advances;
+use brake::{Brake, Released};
 use conditions::Reported;
 pub use conditions::{Conditions, Yielding};
 use consensus::Consensus;
@@ -74,6 +77,7 @@ pub struct Config {
 /// [`drain`](Self::drain), and carry out all effects.
 pub struct Replica<H: Host> {
     raft: Consensus<H>,
+    brake: Brake<H::Reply>,
     admission: Admission<H>,
     advances: Advances<H>,
     entries: OwnEntries,
@@ -93,6 +97,7 @@ impl<H: Host> Replica<H> {
         Self {
             entries: OwnEntries::new(config, node.status().last_index),
             raft: Consensus::new(node, shared, host, config.tickets_after),
+            brake: Brake::new(config.held_bytes),
             admission: Admission::new(config.held_bytes),
             advances: Advances::new(config.clock_interval),
             reported: Reported::default(),
@@ -115,12 +120,14 @@ impl<H: Host> Replica<H> {
 
     /// How many requests wait for Raft or for a look-up.
     pub fn waiting(&self) -> usize {
-        self.raft.tickets.len() + self.admission.doubts.len()
+        self.raft.tickets.len() + self.admission.doubts.len() + self.brake.len()
     }
 
     /// Until when the node needs no tick, unless an input comes first.
     pub fn rests_until(&self, now: Moment) -> Option<Moment> {
-        let is_idle = !self.advances.has_renewals() && self.admission.doubts.is_empty();
+        let is_idle = !self.advances.has_renewals()
+            && self.admission.doubts.is_empty()
+            && self.brake.is_empty();
         self.raft.node.rests_until(now).filter(|_| is_idle && !self.replay.is_pending())
     }
 
@@ -132,6 +139,10 @@ impl<H: Host> Replica<H> {
         self.raft.begin(now);
         match input {
             Input::Tick => self.tick(),
+            Input::Propose(proposals) if self.brake.is_on() => {
+                self.brake.hold(now, proposals);
+                self.release_braked();
+            }
             Input::Propose(proposals) => self.propose(proposals, &[]),
             Input::ProposeAgain(repeats) => {
                 // A repeat sets its session's deadline by the cluster's clock, so advance that
@@ -185,6 +196,7 @@ impl<H: Host> Replica<H> {
     /// In the same cases as [`Node::drain`].
     pub fn drain(&mut self, now: Moment) -> Effects<H> {
         self.raft.begin(now);
+        self.release_braked();
         if self.advances.has_renewals() || self.admission.doubts.needs_round() {
             self.advance_clock();
         }
@@ -208,7 +220,9 @@ impl<H: Host> Replica<H> {
         self.raft.follow_directory(&mut self.out);
         self.entries.found_store(&mut self.raft, &mut self.advances.pacemaker);
         self.advance_clock();
-        self.reported.follow_conditions(&mut self.raft);
+        let conditions = self.raft.host.conditions();
+        self.brake.set(conditions.is_memory_tight.then(|| self.raft.shared.quota_bytes()));
+        self.reported.follow_conditions(conditions, &mut self.raft);
         self.entries.propose_retention(&mut self.raft);
         self.entries.propose_reply_limit(&mut self.raft);
         self.admission.follow_role(&self.raft);
@@ -218,7 +232,10 @@ impl<H: Host> Replica<H> {
             self.raft.step(raft::Input::Checkpoint);
         }
         self.raft.step(raft::Input::Tick);
-        self.raft.tickets.forget_connections();
+        // The waiting commands of a connection that has ended must still keep their order.
+        if self.brake.is_empty() {
+            self.raft.tickets.forget_connections();
+        }
         self.raft.shared.follow_members();
     }
 
@@ -232,6 +249,18 @@ impl<H: Host> Replica<H> {
             self.out.answers.extend(done.map(|(_, reply)| (reply, Outcome::done())));
         }
         self.raft.step(input);
+    }
+
+    fn release_braked(&mut self) {
+        if self.is_stopping || !self.raft.node.leads() {
+            self.brake.set(None);
+        }
+        while let Some(released) = self.brake.release(self.raft.now) {
+            match released {
+                Released::Due(proposal) => self.propose(vec![proposal], &[]),
+                Released::Surplus(proposal) => admission::refuse_surplus(proposal, &mut self.raft),
+            }
+        }
     }
 
     /// Admits and proposes commands. `looked_up` has the claims of the first ones, which are known

@@ -110,12 +110,13 @@ fn hash_at(state: &StateMachine, revision: i64) -> Result<HashKvResponse, Error>
     })
 }
 
-/// There is nothing to do: checkpoints reuse the space of deleted data.
+/// Starts to repack the memory, and does not wait for that. Checkpoints reuse disk space by themselves.
 pub(super) async fn defragment(
     call: &Call,
     _: DefragmentRequest,
 ) -> Result<DefragmentResponse, Error> {
     call.client.may_operate("defragment").await?;
+    call.gateway().view.repack_now();
     Ok(DefragmentResponse::default())
 }
 

@@ -2,19 +2,27 @@
 
 use std::time::Duration;
 
-use mimalloc::sys::mi_option_purge_delay;
+use mimalloc::sys::{mi_option_page_max_reclaim, mi_option_purge_delay};
 
 /// A node with less memory than this cannot afford to keep freed memory for a few seconds.
 const ROOMY_BYTES: u64 = 1 << 30;
 /// mimalloc's default. Giving memory back at once makes writes up to a fifth more costly.
 const DELAY_MS: std::ffi::c_long = 1_000;
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+/// How many partly used pages of each size a thread takes back. Only that thread can release them,
+/// which an idle one never does. Any thread can release the others.
+const OWNED_PAGES: std::ffi::c_long = 4;
 
 const IS_USED: bool = !cfg!(all(unix, feature = "jemalloc"));
 
 /// Makes mimalloc return freed memory at once, until the node knows how much memory it has.
 pub(super) fn begin() {
+    // With huge pages, a node would keep 2 MiB for every few bytes that are still in use. This
+    // covers stacks too. If the kernel refuses, the allocator's own setting remains.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     if IS_USED {
+        mimalloc::option_set(mi_option_page_max_reclaim, OWNED_PAGES);
         mimalloc::option_set(mi_option_purge_delay, 0);
     }
 }

@@ -18,6 +18,9 @@ const NAME: &str = "quorate-lock-job";
 
 /// Builds a command that runs `program` as the leader of a new process group.
 pub(super) fn command(program: &str) -> io::Result<Command> {
+    // mimalloc has turned huge pages off for this process, and the job would inherit that.
+    #[cfg(all(target_os = "linux", not(feature = "jemalloc")))]
+    let _ = rustix::thread::disable_transparent_huge_pages(false);
     let mut command;
     if File::open("/dev/tty").is_ok() {
         // The link works even if an upgrade replaced the file while this process waited.
