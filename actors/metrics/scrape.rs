@@ -83,8 +83,11 @@ impl Scrape<'_> {
             help,
             self.view.transfers.backed_up.load(Ordering::Relaxed),
         );
-        let archives = self.status.archives.iter();
-        let lags = archives.map(|it| (format!("{:x}", it.id), it.lag_ms as f64 / 1_000.0));
+        // The copies of an archive have the same number, and two series must not have the same label.
+        let copies = self.status.archives.chunk_by(|one, other| one.id == other.id);
+        let label = |id, copy| if copy == 1 { format!("{id:x}") } else { format!("{id:x}-{copy}") };
+        let archives = copies.flat_map(|copies| copies.iter().zip(1..));
+        let lags = archives.map(|(it, copy)| (label(it.id, copy), it.lag_ms as f64 / 1_000.0));
         let help = "How long ago an archive last had every write";
         self.each("archive_lag_seconds", help, "archive", lags);
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();

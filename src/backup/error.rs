@@ -50,6 +50,10 @@ pub enum Cause {
     WrongCluster,
     /// The archive does not have the requested moment.
     NotCovered,
+    /// The requested moment could be in several lines of the archive.
+    SeveralLines,
+    /// The archive is encrypted, and the follower has no key.
+    WouldBeClear,
     /// The leaders' clocks disagree about the requested time.
     ClocksDiffer,
 }

@@ -22,6 +22,8 @@ pub struct Source<'a> {
     pub identities: Box<dyn Fn() -> Result<Identities, Error> + 'a>,
     /// The moment of an archive, and its description for messages.
     pub to: Option<(Goal, String)>,
+    /// The line of an archive: its number, or the name of its folder.
+    pub line: Option<&'a str>,
 }
 
 /// A single file.
@@ -43,9 +45,9 @@ pub(crate) fn open(source: &Source<'_>) -> Result<Opened, Error> {
         false => File::open(path),
     };
     let file = file.map_err(failed)?;
-    if source.to.is_some() {
+    if source.to.is_some() || source.line.is_some() {
         return Err(Error::usage(format!(
-            "{} is a single backup: you can choose a time or a revision only in an archive",
+            "{} is a single backup: you can choose a line, a time or a revision only in an archive",
             shown(path)
         )));
     }

@@ -156,12 +156,12 @@ async fn a_past_moment_has_its_keys_leases_and_quotas_and_undoes_a_mistake() {
     cluster.quorate(&["put", "app/held", "x", "--lease", lease.trim()]).success();
     let revision = cluster.client().await.put("app/a", "good").await.unwrap().revision;
     cluster.quorate(&split("quota set app/ 1000000")).success();
+    // A time may leave out the writes of the tenth of a second before it.
+    tokio::time::sleep(Duration::from_millis(110)).await;
     let time = jiff::Timestamp::now();
     let then = ["export", "get app/a --meta", "lease list", "quota list"];
     let show = |cluster: &Cluster| then.map(|line| cluster.quorate(&split(line)).success());
     let before = show(&cluster);
-    // Times are precise to a tenth of a second.
-    tokio::time::sleep(Duration::from_millis(200)).await;
     cluster.quorate(&split("del --prefix app/ --yes")).success();
     archive.await_put(&cluster, "after").await;
     for to in [revision.to_string(), time.to_string()] {
@@ -246,6 +246,8 @@ async fn a_missing_log_or_base_is_noticed_and_the_follower_writes_a_new_base() {
     assert!(old.success().contains("one"));
     let _follower = archive.follow(&cluster, "");
     archive.await_put(&cluster, "four").await;
+    wait_until("a recorded gap", || !archive.files("gap").is_empty());
+    assert!(run(archive.command(&cluster, "backup verify DEST")).success().contains("were lost"));
     archive.files("base").iter().for_each(|file| std::fs::remove_file(file).unwrap());
     archive.await_put(&cluster, "five").await;
     archive.assert_equal_keys(&cluster, "");
@@ -261,6 +263,7 @@ async fn another_cluster_or_an_emptied_one_cannot_take_an_archive_over() {
     cluster.leader().await;
     wait_until("a refusal", || archive.said().contains("--new-line"));
     assert!(follower.try_wait().unwrap().is_none());
+    await_status(&cluster, "nothing was written to the archive", true);
     drop(follower);
     let other = Cluster::start(quorate(), 1, "");
     other.leader().await;
@@ -334,4 +337,60 @@ async fn old_files_are_removed_and_the_kept_time_stays_covered() {
     let kept_since = jiff::Timestamp::now().as_millisecond() - 2_000;
     assert!(span["from"]["time_ms"].as_i64().unwrap() <= kept_since, "{span}");
     run(archive.command(&cluster, "backup verify DEST")).success();
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn after_an_abandoned_restore_a_line_must_be_named_until_a_new_one_begins() {
+    let (mut cluster, archive, follower) = started(1, "").await;
+    cluster.kill(1);
+    let aside = cluster.move_aside(1);
+    run(archive.command(&cluster, "restore DEST")).success();
+    cluster.start_node(1);
+    archive.await_put(&cluster, "abandoned").await;
+    cluster.kill(1);
+    cluster.put_back(1, &aside);
+    cluster.start_node(1);
+    cluster.client().await.put("last", "production").await.unwrap();
+    let export = |more| run(archive.command(&cluster, &format!("export --from DEST {more}")));
+    wait_until("the write in line 1", || export("--line 1").out.contains("production"));
+    let refused = export("");
+    assert!(refused.code == Some(1) && refused.err.contains("--line: line 1"), "{}", refused.err);
+    assert!(export("--line 2").success().contains("abandoned"));
+    drop(follower);
+    let _follower = archive.follow(&cluster, "--new-line");
+    wait_until("a third line", || export("").out.contains("production"));
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_copy_has_its_own_alarm_and_an_unmounted_archive_is_not_begun_anew_unasked() {
+    let (cluster, archive, follower) = started(1, "").await;
+    await_status(&cluster, "has revision", true);
+    drop(follower);
+    let copy = Archive { place: format!("{}.copy", archive.place), ..Archive::beside(&cluster) };
+    std::fs::rename(&archive.place, &copy.place).unwrap();
+    let _second = copy.follow(&cluster, "");
+    await_status(&cluster, &copy.place, true);
+    await_status(&cluster, &format!("{} lags", archive.place), true);
+    let follower = archive.follow(&cluster, "");
+    await_status(&cluster, "mount its disk again", true);
+    assert!(!std::fs::exists(&archive.place).unwrap());
+    drop(follower);
+    let _follower = archive.follow(&cluster, "--new-line");
+    archive.await_put(&cluster, "anew").await;
+    await_status(&cluster, "lags", false);
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_running_follower_replaces_a_base_that_is_changed_in_place() {
+    let (cluster, archive, _follower) = started(1, "").await;
+    await_status(&cluster, "has revision 2", true);
+    let base = archive.files("base").remove(0);
+    let mut bytes = std::fs::read(&base).unwrap();
+    bytes.reverse();
+    std::fs::write(&base, bytes).unwrap();
+    wait_until("a new base", || archive.files("base").len() > 1);
+    archive.assert_equal_keys(&cluster, "");
 }

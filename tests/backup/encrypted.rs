@@ -52,11 +52,17 @@ async fn an_encrypted_backup_or_archive_shows_no_value_and_needs_its_key() {
         assert_filled(&new, 50).await;
     }
     drop(follower);
-    let _follower = archive.follow(&cluster, &format!("--encrypt-to {other}"));
+    let clear = run(archive.command(&cluster, "backup follow DEST"));
+    assert!(clear.code == Some(78) && clear.err.contains("--unencrypted"), "{}", clear.err);
+    let follower = archive.follow(&cluster, &format!("--encrypt-to {other}"));
     let by_new_key = format!("export --from DEST --identity {wrong}");
     wait_until("a base for the new key", || {
         run(archive.command(&cluster, &by_new_key)).code == Some(0)
     });
+    drop(follower);
+    let _follower = archive.follow(&cluster, "--unencrypted");
+    let without_key = || run(archive.command(&cluster, "export --from DEST")).code == Some(0);
+    wait_until("a base in clear text", without_key);
     let bytes = std::fs::read(format!("{}.quorate", archive.place)).unwrap();
     let verify = cluster.command(&["backup", "verify", "-", "--identity", &key]);
     assert_eq!(run_with_input(verify, &bytes[..bytes.len() - 1]).code, Some(76));

@@ -1,19 +1,22 @@
 //! Works out from an archive's file names which moments it covers, and which files each one needs.
+//!
+//! [`Catalog::spans`] is the one answer to what can be restored. Its callers first leave out the files
+//! that they cannot read.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use quorate_protocol::types::Index;
 
-use super::names::{File, Kind, LineId, Moment};
-
-/// Clocks may differ by this much without raising an alarm.
-const TOLERANCE_MS: u64 = quorate_core::health::TOLERANCE_MS.cast_unsigned();
+use super::names::{File, Kind, LOST, LineId, Moment};
 
 /// The files of an archive.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Catalog {
+    /// The bases, logs and gaps.
     pub(super) files: BTreeSet<File>,
+    /// The sums and rivals.
+    pub(super) notes: BTreeSet<File>,
     /// The files that were found unreadable.
     pub(super) damaged: Vec<File>,
 }
@@ -36,6 +39,8 @@ pub(super) struct Span {
 pub(super) enum Break {
     /// The follower has recorded a gap.
     Gap,
+    /// The follower has recorded that files were lost.
+    Lost,
     Damaged(String),
     /// No file has the entries after the file of this name, up to this index.
     Missing(String, Index),
@@ -47,6 +52,7 @@ impl fmt::Display for Break {
             Self::Gap => {
                 write!(f, "the cluster no longer had the entries that the follower missed")
             }
+            Self::Lost => write!(f, "its files were lost"),
             Self::Damaged(name) => write!(f, "{name} is damaged"),
             Self::Missing(before, Index(last)) => {
                 write!(f, "the files after {before} are missing, up to the one named {last:012}-*")
@@ -55,43 +61,7 @@ impl fmt::Display for Break {
     }
 }
 
-/// The moment to restore.
-#[derive(Clone, Copy, Debug)]
-pub enum Goal {
-    /// The archive's end.
-    Newest,
-    /// The last state with this revision.
-    Revision(u64),
-    /// A time in milliseconds since 1970.
-    Time(u64),
-}
-
-impl Goal {
-    fn compare(self, moment: Moment) -> std::cmp::Ordering {
-        match self {
-            Self::Newest => std::cmp::Ordering::Greater,
-            Self::Revision(revision) => revision.cmp(&moment.revision),
-            Self::Time(time_ms) => time_ms.cmp(&moment.time_ms),
-        }
-    }
-}
-
 impl Span {
-    /// The newest base that is not after the goal.
-    pub(super) fn base_for(&self, goal: Goal) -> Option<File> {
-        self.bases.iter().rfind(|base| goal.compare(base.moment).is_ge()).copied()
-    }
-
-    /// The lowest and highest revision that the store can have had at a time, judging by the files
-    /// before and after it. If a leader's clock was wrong, the first may exceed the second.
-    pub(super) fn revisions_around(&self, time_ms: u64) -> (u64, u64) {
-        let moments = self.bases.iter().chain(&self.logs).map(|file| file.moment);
-        let before = moments.clone().filter(|it| it.time_ms + 2 * TOLERANCE_MS < time_ms);
-        let after = moments.filter(|it| it.time_ms > time_ms.saturating_add(2 * TOLERANCE_MS));
-        let revision = |moment: Moment| moment.revision;
-        (before.map(revision).max().unwrap_or(0), after.map(revision).min().unwrap_or(u64::MAX))
-    }
-
     /// The logs that continue a base.
     pub(super) fn logs_after(&self, base: File) -> impl Iterator<Item = File> {
         self.logs.iter().filter(move |log| continues(log, &base)).copied()
@@ -99,8 +69,16 @@ impl Span {
 }
 
 /// Whether a file has entries or times after those of a base.
-fn continues(file: &File, base: &File) -> bool {
+pub(super) fn continues(file: &File, base: &File) -> bool {
     (file.last, file.moment.time_ms) > (base.last, base.moment.time_ms)
+}
+
+impl FromIterator<File> for Catalog {
+    fn from_iter<I: IntoIterator<Item = File>>(all: I) -> Self {
+        let (notes, files) =
+            all.into_iter().partition(|it| matches!(it.kind, Kind::Sum | Kind::Rival));
+        Self { files, notes, damaged: Vec::new() }
+    }
 }
 
 impl Catalog {
@@ -144,8 +122,8 @@ impl Catalog {
             let (begin, last) = (base.moment, base.last);
             let mut span = Span { bases: vec![*base], logs: vec![], begin, end: begin, last, line };
             while let Some(log) = logs.next_if(|log| log.after <= span.last) {
-                if log.last >= span.last {
-                    (span.last, span.end) = (log.last, span.end.max(log.moment));
+                if log.last >= base.last {
+                    (span.last, span.end) = (log.last.max(span.last), span.end.max(log.moment));
                     span.logs.push(*log);
                 }
             }
@@ -169,73 +147,18 @@ impl Catalog {
         let others = self.of(span.line, Kind::Log).chain(self.of(span.line, Kind::Gap));
         let next = others.filter(|file| file.last > span.last).min()?;
         let before = span.logs.last().or(span.bases.last())?;
-        Some(if has_next(&next) { Break::Gap } else { Break::Missing(before.name(), next.after) })
+        let gap = if next.fingerprint == LOST { Break::Lost } else { Break::Gap };
+        Some(if has_next(&next) { gap } else { Break::Missing(before.name(), next.after) })
     }
 
-    /// The span that contains the goal. The error says which moments are covered instead.
-    pub(super) fn span_for(&self, goal: Goal) -> Result<Span, String> {
-        let mut spans = self.all_spans();
-        let covers = |span: &Span| match goal {
-            Goal::Newest => self.ends_with(span),
-            Goal::Revision(_) | Goal::Time(_) => {
-                goal.compare(span.begin).is_ge() && goal.compare(span.end).is_le()
-            }
-        };
-        match spans.iter().rposition(covers) {
-            Some(place) => Ok(spans.swap_remove(place)),
-            None => Err(self.nearest(&spans, goal)),
-        }
-    }
-
-    /// Whether the archive ends with this span: no file has a later entry, or is of a later store.
-    fn ends_with(&self, span: &Span) -> bool {
+    /// Whether a line ends with this span: none of its files has a later entry.
+    pub(super) fn ends_with(&self, span: &Span) -> bool {
         let mut files = self.files.iter().chain(&self.damaged);
-        files.all(|file| (file.line, file.last) <= (span.line, span.last))
+        files.all(|file| file.line != span.line || file.last <= span.last)
     }
 
-    fn nearest(&self, spans: &[Span], goal: Goal) -> String {
-        let before = spans.iter().rfind(|span| goal.compare(span.end).is_gt());
-        let after = spans.iter().find(|span| goal.compare(span.begin).is_lt());
-        let moments = before.map(|span| span.end).into_iter().chain(after.map(|span| span.begin));
-        let moments: Vec<String> = moments.map(|moment| moment.to_string()).collect();
-        let why = match before.and_then(|span| self.break_after(span)) {
-            Some(why) => format!("{why}. "),
-            None if matches!(goal, Goal::Newest) => "its newest files have no base. ".to_owned(),
-            None => String::new(),
-        };
-        match &moments[..] {
-            [] => "it has no base, so nothing can be restored".to_owned(),
-            [one] => format!("{why}The nearest moment that --to can name is {one}"),
-            both => {
-                format!("{why}The nearest moments that --to can name are {}", both.join(" and "))
-            }
-        }
-    }
-
-    /// The files that are not needed to restore any moment from `horizon_ms` on, in a safe order
-    /// for removal. The files for the newest moment of the line `own` are always kept.
-    pub(super) fn obsolete(&self, own: LineId, horizon_ms: u64) -> Vec<File> {
-        let mut obsolete: Vec<File> = Vec::new();
-        let has_base = self.of(own, Kind::Base).next().is_some();
-        for line in self.lines() {
-            let files = self.files.iter().filter(|file| file.line == line);
-            if line != own && has_base && files.clone().all(|file| file.moment.time_ms < horizon_ms)
-            {
-                obsolete.extend(files);
-                continue;
-            }
-            let old = self.of(line, Kind::Base).take_while(|it| it.moment.time_ms <= horizon_ms);
-            let Some(kept) = old.last() else { continue };
-            // Keep the last log, because a follower resumes after it.
-            let last_log = self.of(line, Kind::Log).last();
-            obsolete.extend(
-                files.filter(|it| {
-                    !continues(it, kept) && ![Some(kept), last_log].contains(&Some(it))
-                }),
-            );
-        }
-        // Bases go first, so that an interrupted removal leaves no base without its log.
-        obsolete.sort_by_key(|file| (file.kind, *file));
-        obsolete
+    /// The checksums that are recorded for a base. Two followers may each have tried to write it.
+    pub(super) fn sums_of(&self, base: File) -> Vec<u32> {
+        self.notes.range(base.sum(0)..=base.sum(u32::MAX)).map(|sum| sum.fingerprint).collect()
     }
 }

@@ -1,12 +1,10 @@
-//! Describes and verifies a whole archive.
+//! Describes a whole archive.
 
-use quorate_core::log_feed::Mark;
-
-use super::catalog::{Break, Catalog, Goal, Span};
+use super::catalog::{Break, Catalog, Span};
 use super::label::Label;
 use super::names::{File, Kind, Moment};
-use super::reader::{Reader, Unread};
-use super::replay::Replay;
+use super::reader::Reader;
+use super::verify::verify;
 use crate::error::Error;
 use crate::input::Source;
 use crate::observer::Observer;
@@ -58,7 +56,13 @@ pub fn inspect(
 ) -> Result<Summary, Error> {
     let (reader, mut catalog) = Reader::open(source.path, (source.identities)()?)?;
     if verifies {
-        catalog = verify(&reader, catalog, |text| observer.warn(text))?;
+        let progress = observer.step("verifying", catalog.files.iter().map(File::weight).sum());
+        let damaged = verify(&reader, &mut catalog, |file| progress.add(file.weight()))?;
+        drop(progress);
+        damaged.iter().for_each(|text| observer.warn(text));
+    }
+    if let lines @ [_, _, ..] = &catalog.newest_lines()[..] {
+        observer.warn(&format!("for the newest moment, {}", catalog.question(lines)));
     }
     let spans = catalog.all_spans();
     let mut faults = faults(&catalog, &spans);
@@ -92,7 +96,8 @@ pub(super) fn faults(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
     let breaks = spans.iter().filter_map(|span| catalog.break_after(span));
     let missing = breaks.filter(|it| matches!(it, Break::Missing(..)));
     let mut faults: Vec<String> = damaged.chain(missing).map(|it| it.to_string()).collect();
-    if faults.is_empty() && catalog.span_for(Goal::Newest).is_err() {
+    let is_whole = |line| spans.iter().any(|span| span.line == line && catalog.ends_with(span));
+    if faults.is_empty() && !catalog.newest_lines().into_iter().all(is_whole) {
         faults.push(
             "its newest files have no base, unless a follower is still writing one".to_owned(),
         );
@@ -111,66 +116,4 @@ fn without_base(catalog: &Catalog, spans: &[Span]) -> Vec<String> {
         })
     };
     catalog.lines().into_iter().filter_map(of_line).collect()
-}
-
-/// Reads every file, replays every span, and returns the catalog without the damaged files.
-pub(super) fn verify(
-    reader: &Reader,
-    mut catalog: Catalog,
-    warn: impl Fn(&str),
-) -> Result<Catalog, Error> {
-    let (bases, mut unread) = read_each(reader, &catalog)?;
-    loop {
-        // A follower may have removed old files meanwhile.
-        if !unread.is_empty() {
-            let present = reader.catalog()?.files;
-            catalog.files.retain(|file| present.contains(file));
-        }
-        for (file, what) in unread {
-            if catalog.files.contains(&file) {
-                warn(&format!("{} is damaged: {what}", file.name()));
-                catalog.discard(file);
-            }
-        }
-        unread = match catalog.all_spans().iter().try_for_each(|it| replay(reader, it, &bases)) {
-            Ok(()) => return Ok(catalog),
-            Err(Unread::Failed(failed)) => return Err(failed),
-            Err(Unread::Damaged(file, what)) => vec![(file, what)],
-        };
-    }
-}
-
-type Each<T> = Vec<(File, T)>;
-
-/// Returns the state of each base, and what is wrong with each damaged file.
-fn read_each(reader: &Reader, catalog: &Catalog) -> Result<(Each<Mark>, Each<String>), Error> {
-    let of = |kind| catalog.files.iter().copied().filter(move |file| file.kind == kind);
-    let mut marks = Vec::new();
-    let bases = of(Kind::Base).map(|file| {
-        let (head, _) = reader.base(file)?;
-        marks.push((file, Mark { index: file.last, hash: head.hash, ..Mark::default() }));
-        Ok(())
-    });
-    let logs: Vec<File> = of(Kind::Log).collect();
-    let mut damaged = Vec::new();
-    for read in bases.chain(reader.logs(&logs).map(|(_, excerpt)| excerpt.map(drop))) {
-        match read {
-            Ok(()) => {}
-            Err(Unread::Damaged(file, what)) => damaged.push((file, what)),
-            Err(Unread::Failed(failed)) => return Err(failed),
-        }
-    }
-    Ok((marks, damaged))
-}
-
-/// Replays a span from its first base, and compares the state with each later base.
-fn replay(reader: &Reader, span: &Span, bases: &Each<Mark>) -> Result<(), Unread> {
-    let later = bases.iter().filter(|(file, _)| span.bases.contains(file));
-    let later: Vec<Mark> = later.map(|(_, mark)| *mark).collect();
-    let (head, state) = reader.base(span.bases[0])?;
-    let mut replay = Replay::new(state, &head);
-    reader.logs(&span.logs).try_for_each(|(file, excerpt)| {
-        let advanced = replay.advance(&excerpt?, Goal::Newest, &later);
-        advanced.map(drop).map_err(|what| Unread::Damaged(file, what))
-    })
 }

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 
 use serde::{Deserialize, Serialize};
 
-use super::storage::{Storage, read_whole, write_whole};
+use super::storage::{Listed, Storage, read_whole, write_whole};
 
 pub(super) const NAME: &str = "archive.json";
 /// The format that this version writes, and the only one that it reads.
@@ -21,7 +21,7 @@ pub(super) struct Label {
 impl Label {
     /// Fails with `InvalidData` if the label is damaged, and with `Unsupported` for another format.
     pub(super) fn read(storage: &dyn Storage) -> io::Result<Option<Self>> {
-        let Some((_, bytes)) = storage.list(NAME)?.into_iter().find(|(name, _)| name == NAME)
+        let Some(Listed { bytes, .. }) = storage.list(NAME)?.into_iter().find(|it| it.name == NAME)
         else {
             return Ok(None);
         };
@@ -38,14 +38,15 @@ impl Label {
         serde_json::from_value(label).map(Some).map_err(damaged)
     }
 
-    /// Returns the archive's label. Of two followers that create one at once, the first wins.
-    pub(super) fn read_or_create(storage: &dyn Storage, cluster: &str) -> io::Result<Self> {
-        if let Some(label) = Self::read(storage)? {
-            return Ok(label);
-        }
+    /// Creates the label, with a known number or a new one. Of two followers, the first wins.
+    pub(super) fn create(
+        storage: &dyn Storage,
+        cluster: &str,
+        known: Option<u64>,
+    ) -> io::Result<Self> {
         // Keep 53 bits, so that JavaScript holds the number exactly.
         let id = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))? >> 11;
-        let label = Self { format: FORMAT, cluster: cluster.to_owned(), id };
+        let label = Self { format: FORMAT, cluster: cluster.to_owned(), id: known.unwrap_or(id) };
         write_whole(storage, NAME, &serde_json::to_vec(&label)?)?;
         Self::read(storage)?.ok_or_else(gone)
     }
@@ -54,6 +55,6 @@ impl Label {
 /// The error of a follower whose label has disappeared.
 pub(super) fn gone() -> io::Error {
     io::Error::other(format!(
-        "{NAME} is gone: mount its disk again, or restart the follower to begin a new archive"
+        "{NAME} is gone: mount its disk again, or restart the follower with --new-line"
     ))
 }

@@ -21,19 +21,24 @@
 //! | the ending `.age` | [`crate::encryption`] |
 
 mod catalog;
+mod choice;
+mod clocks;
 pub mod follow;
 pub mod inspect;
 mod label;
 mod names;
+mod pruning;
 mod reader;
 pub(crate) mod replay;
 mod storage;
+mod summed;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::path::Path;
 
-pub use catalog::Goal;
+pub use choice::Goal;
 pub use names::Moment;
 
 /// Whether a command's argument names an archive, and not a single file.

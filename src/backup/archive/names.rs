@@ -67,11 +67,24 @@ pub(super) enum Kind {
     /// The entries in `(after, last]`. A log without entries shows that nothing happened for a
     /// time.
     Log,
-    /// An empty file: the cluster no longer had the entries in `(after, last]`.
+    /// An empty file: the archive lacks the entries in `(after, last]`.
     Gap,
+    /// An empty file with the checksum of the encrypted base of that name.
+    Sum,
+    /// An empty file: this line was still written when a higher one existed.
+    Rival,
 }
 
-const KINDS: [(Kind, &str); 3] = [(Kind::Base, "base"), (Kind::Log, "log"), (Kind::Gap, "gap")];
+const KINDS: [(Kind, &str); 5] = [
+    (Kind::Base, "base"),
+    (Kind::Log, "log"),
+    (Kind::Gap, "gap"),
+    (Kind::Sum, "sum"),
+    (Kind::Rival, "rival"),
+];
+
+/// The fingerprint of a gap whose files were lost. In any other gap, the cluster lacked the entries.
+pub(super) const LOST: u32 = 1;
 
 /// A file of an archive. Files are ordered by line, and then by their position in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,14 +96,45 @@ pub(super) struct File {
     pub(super) moment: Moment,
     pub(super) kind: Kind,
     /// For a log, the fingerprint of the entry at `last`; for a base, the fingerprint of the public
-    /// keys that it is encrypted to. 0 for none.
+    /// keys that it is encrypted to; for a sum, the checksum; for a rival, the higher line's number.
+    /// 0 for none.
     pub(super) fingerprint: u32,
     pub(super) is_encrypted: bool,
     /// Its size, which is not part of the name.
     pub(super) bytes: u64,
+    /// See [`Listed::stamp`](super::storage::Listed::stamp). It is not part of the name either.
+    pub(super) stamp: u64,
 }
 
 impl File {
+    /// An empty file that is not encrypted, and has no fingerprint.
+    pub(super) fn new(line: LineId, kind: Kind, after: Index, last: Index, moment: Moment) -> Self {
+        Self {
+            line,
+            after,
+            last,
+            moment,
+            kind,
+            fingerprint: 0,
+            is_encrypted: false,
+            bytes: 0,
+            stamp: 0,
+        }
+    }
+
+    /// The file that records this base's checksum.
+    pub(super) fn sum(&self, checksum: u32) -> Self {
+        Self {
+            fingerprint: checksum,
+            ..Self::new(self.line, Kind::Sum, self.after, self.last, self.moment)
+        }
+    }
+
+    /// The cost of reading the file, in bytes. Fetching it takes about as long as 16 KiB more.
+    pub(super) fn weight(&self) -> u64 {
+        self.bytes + (16 << 10)
+    }
+
     pub(super) fn name(&self) -> String {
         let Self { line, after, last, fingerprint, moment: Moment { revision, time_ms }, .. } =
             self;
@@ -130,6 +174,7 @@ impl File {
             fingerprint: u32::from_str_radix(fingerprint, 16).ok()?,
             is_encrypted: plain.is_some(),
             bytes,
+            stamp: 0,
         };
         (file.after <= file.last && file.name() == name).then_some(file)
     }

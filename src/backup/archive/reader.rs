@@ -12,19 +12,24 @@ use quorate_state::kv::backup::{self, Head};
 
 use super::catalog::Catalog;
 use super::label::{self, Label};
-use super::names::File;
+use super::names::{File, Kind};
 use super::storage::{self, Storage};
+use super::summed::Summed;
 use crate::encryption::{Identities, Locked};
 use crate::error::{Cause, Error};
 
-/// How many logs are downloaded at once.
-const AT_ONCE: usize = 8;
+/// How many files are downloaded at once.
+const AT_ONCE: usize = 32;
+/// The most files, and about the most bytes, that are read ahead.
+const AHEAD: (usize, u64) = (512, 32 << 20);
 
 /// Why a file was not read.
 #[derive(Debug)]
 pub(super) enum Unread {
     /// This file is damaged, but other files may be usable.
     Damaged(File, String),
+    /// No key decrypts this file, but other files may be usable.
+    Locked(File, Error),
     Failed(Error),
 }
 
@@ -71,11 +76,12 @@ impl Reader {
         storage::catalog(&*self.storage).map_err(|error| failed(&*self.storage, &error))
     }
 
-    /// Passes a file's decrypted bytes to `decode`. A failure of the storage does not count as
-    /// damage to the file.
+    /// Passes a file's bytes to `decode`. A failure of the storage does not count as damage to the
+    /// file.
     fn read<T>(
         &self,
         file: File,
+        decrypts: bool,
         decode: impl FnOnce(&mut dyn Read) -> Result<T, String>,
     ) -> Result<T, Unread> {
         let name = file.name();
@@ -91,19 +97,19 @@ impl Reader {
             from: self.storage.read(&name, file.bytes).map_err(not_read)?,
             failure: &failure,
         };
-        let decoded = match file.is_encrypted {
+        let decoded = match decrypts {
             false => decode(&mut from),
             true => match self.identities.decrypt(from, &name) {
                 Ok(mut from) => decode(&mut from),
                 Err(Locked::Damaged(what)) => Err(what),
-                Err(Locked::NoKey(failed)) => return Err(Unread::Failed(failed)),
+                Err(Locked::NoKey(failed)) => return Err(Unread::Locked(file, failed)),
             },
         };
         decoded.map_err(|what| failure.take().map_or(Unread::Damaged(file, what), not_read))
     }
 
     pub(super) fn base(&self, file: File) -> Result<(Head, StateMachine), Unread> {
-        self.read(file, |from| {
+        self.read(file, file.is_encrypted, |from| {
             let reader = backup::Reader::new(exact_reader(from))?;
             let (head, state) = (reader.head.clone(), reader.state(|_| {})?);
             let found = (state.store(), state.applied(), state.revision());
@@ -112,8 +118,8 @@ impl Reader {
         })
     }
 
-    fn log(&self, file: File) -> Result<Excerpt, Unread> {
-        self.read(file, |from| {
+    pub(super) fn log(&self, file: File) -> Result<Excerpt, Unread> {
+        self.read(file, file.is_encrypted, |from| {
             let mut bytes = Vec::new();
             from.read_to_end(&mut bytes).map_err(|error| error.to_string())?;
             let excerpt = Excerpt::decode(&bytes.into())?;
@@ -123,22 +129,56 @@ impl Reader {
         })
     }
 
-    /// Reads logs in order, several at once.
-    pub(super) fn logs(
-        &self,
-        files: &[File],
-    ) -> impl Iterator<Item = (File, Result<Excerpt, Unread>)> {
-        files.chunks(AT_ONCE).flat_map(move |files| {
-            std::thread::scope(|scope| {
-                let reading: Vec<_> =
-                    files.iter().map(|it| scope.spawn(|| (*it, self.log(*it)))).collect();
-                reading
-                    .into_iter()
-                    .map(|it| it.join().expect("a panic ends the process"))
-                    .collect::<Vec<_>>()
-            })
+    /// Checks a base or a log without a key, and in little memory. An encrypted one must have one of
+    /// the checksums `sums`.
+    pub(super) fn check(&self, file: File, sums: &[u32]) -> Result<(), Unread> {
+        if file.kind == Kind::Log && !file.is_encrypted {
+            return self.log(file).map(drop);
+        }
+        self.read(file, false, |from| {
+            if file.is_encrypted {
+                let mut summed = Summed::new(io::sink());
+                io::copy(from, &mut summed).map_err(|error| error.to_string())?;
+                return sums
+                    .contains(&summed.sum())
+                    .then_some(())
+                    .ok_or("its checksum is wrong".into());
+            }
+            let reader = backup::Reader::new(exact_reader(from))?;
+            if (reader.head.position.index, reader.head.revision)
+                != (file.last, file.moment.revision)
+            {
+                return Err(misnamed());
+            }
+            reader.keys().try_for_each(|keys| keys.map(drop))
         })
     }
+}
+
+/// Calls `read` for several files at once, and returns the results in order.
+pub(super) fn in_parallel<T: Send>(
+    mut files: &[File],
+    read: impl Fn(File) -> T + Sync,
+) -> impl Iterator<Item = (File, T)> {
+    let batches = std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let has_room = |file: &&File| {
+            bytes += file.bytes;
+            bytes - file.bytes < AHEAD.1
+        };
+        let count = files.iter().take(AHEAD.0).take_while(has_room).count();
+        files.split_off(..count).filter(|batch| !batch.is_empty())
+    });
+    batches.flat_map(move |batch| {
+        let read_all = |files: &[File]| files.iter().map(|it| (*it, read(*it))).collect::<Vec<_>>();
+        std::thread::scope(|scope| {
+            let parts = batch.chunks(batch.len().div_ceil(AT_ONCE));
+            let threads: Vec<_> = parts.map(|part| scope.spawn(|| read_all(part))).collect();
+            let results =
+                threads.into_iter().map(|it| it.join().expect("a panic ends the process"));
+            results.flatten().collect::<Vec<_>>()
+        })
+    })
 }
 
 fn misnamed() -> String {

@@ -3,11 +3,13 @@
 use quorate_core::log_feed::{Excerpt, Mark};
 use quorate_protocol::types::{Entry, Index, Payload};
 use quorate_state::kv::backup::Head;
-use quorate_state::kv::{Command, StateMachine};
+use quorate_state::kv::{Command, StateMachine, TICK_MS};
 
-use super::catalog::{Catalog, Goal, Span};
+use super::catalog::{Catalog, Span};
+use super::choice::{Choice, Goal};
+use super::clocks::{Window, disagreement};
 use super::names::File;
-use super::reader::{Reader, Unread};
+use super::reader::{Reader, Unread, in_parallel};
 use crate::error::{Cause, Error};
 use crate::input::Source;
 use crate::observer::Observer;
@@ -19,17 +21,22 @@ pub(crate) fn read(
 ) -> Result<(Head, StateMachine), Error> {
     let (reader, catalog) = Reader::open(source.path, (source.identities)()?)?;
     let (goal, words) = source.to.clone().unwrap_or((Goal::Newest, "its newest moment".to_owned()));
-    let (base, state, span) = state_at(&reader, catalog, goal, |text| observer.warn(text))
-        .map_err(|failed| match failed.cause {
-            Cause::NotCovered | Cause::Damaged => {
-                let place = reader.storage.place();
-                Error {
-                    message: format!("the archive {place} cannot give {words}: {}", failed.message),
-                    ..failed
+    let (base, state, span) =
+        state_at(&reader, catalog, (goal, source.line), |text| observer.warn(text)).map_err(
+            |failed| match failed.cause {
+                Cause::NotCovered | Cause::Damaged | Cause::SeveralLines => {
+                    let place = reader.storage.place();
+                    Error {
+                        message: format!(
+                            "the archive {place} cannot give {words}: {}",
+                            failed.message
+                        ),
+                        ..failed
+                    }
                 }
-            }
-            _ => failed,
-        })?;
+                _ => failed,
+            },
+        )?;
     let (revision, line) = (state.revision(), span.line.number);
     observer
         .note(&format!("taking revision {revision} from line {line}, which reaches {}", span.end));
@@ -37,75 +44,81 @@ pub(crate) fn read(
     Ok((Head::of(&state, &base.cluster, base.cluster_id, &base.version), state))
 }
 
-/// Skips damaged files where it can, and warns of each.
+/// Skips the files that are damaged or need another key, where it can.
 pub(super) fn state_at(
     reader: &Reader,
     mut catalog: Catalog,
-    goal: Goal,
+    (goal, line): (Goal, Option<&str>),
     warn: impl Fn(&str),
 ) -> Result<(Head, StateMachine, Span), Error> {
+    let line = catalog.line_for(goal, line)?;
+    let mut locked = None;
     loop {
-        let span = catalog.span_for(goal).map_err(|text| match catalog.damaged[..] {
-            [] => Error::new(Cause::NotCovered, text),
-            _ => Error::new(Cause::Damaged, text),
-        })?;
-        match replay(reader, &span, goal) {
-            Ok((head, state)) => {
-                doubts(&catalog, &span, goal, &state).iter().for_each(|text| warn(text));
-                return Ok((head, state, span));
-            }
-            Err(Unread::Failed(failed)) => return Err(failed),
-            Err(Unread::Damaged(file, what)) => {
-                warn(&format!("{} is damaged: {what}", file.name()));
-                catalog.discard(file);
-            }
+        let choice =
+            catalog.choose(line, goal).map_err(|failed| locked.take().unwrap_or(failed))?;
+        let skip = |unread| {
+            let file = match unread {
+                Unread::Failed(failed) => return Err(failed),
+                Unread::Locked(file, failed) => {
+                    locked.get_or_insert(failed);
+                    file
+                }
+                Unread::Damaged(file, what) => {
+                    warn(&format!("{} is damaged: {what}", file.name()));
+                    file
+                }
+            };
+            catalog.discard(file);
+            Ok(())
+        };
+        let Some((head, replay)) = replay(reader, &choice, goal, skip)? else { continue };
+        let state = checked(replay, goal, &choice.span)?;
+        if matches!(goal, Goal::Time(_)) && state.history().time_ms().is_none() {
+            warn(
+                "this store records no times (storage.start_times), so this is the last state that \
+                 the follower saw before that time",
+            );
         }
+        return Ok((head, state, choice.span));
     }
 }
 
-fn doubts(catalog: &Catalog, span: &Span, goal: Goal, state: &StateMachine) -> Vec<String> {
-    let mut doubts = Vec::new();
-    let mut others = catalog.lines().into_iter().filter(|line| *line != span.line);
-    let began = catalog.earliest(span.line);
-    if let Some(line) = others.find(|line| catalog.latest(*line).time_ms > began.time_ms)
-        && matches!(goal, Goal::Newest)
-    {
-        doubts.push(format!(
-            "line {} belongs to an earlier store, but was written until {}, after the newest store \
-             began. If the newest store is only a test, pass that revision to --to",
-            line.number,
-            catalog.latest(line)
-        ));
-    }
-    if matches!(goal, Goal::Time(_)) && state.history().time_ms().is_none() {
-        let text = "this store records no times (storage.start_times), so this is the last state \
-                    that the follower saw before that time";
-        doubts.push(text.to_owned());
-    }
-    doubts
-}
-
-fn replay(reader: &Reader, span: &Span, goal: Goal) -> Result<(Head, StateMachine), Unread> {
-    let base = span.base_for(goal).expect("a span that covers a moment has a base before it");
-    let (head, state) = reader.base(base)?;
-    let mut replay = Replay::new(state, &head);
-    let logs: Vec<File> = span.logs_after(base).collect();
-    for (file, excerpt) in reader.logs(&logs) {
-        if !replay.advance(&excerpt?, goal, &[]).map_err(|what| Unread::Damaged(file, what))? {
+/// Returns `None` if it needs a file that it has had to `skip`.
+fn replay(
+    reader: &Reader,
+    Choice { span, base, window }: &Choice,
+    goal: Goal,
+    mut skip: impl FnMut(Unread) -> Result<(), Error>,
+) -> Result<Option<(Head, Replay)>, Error> {
+    let (head, state) = match reader.base(*base) {
+        Ok(read) => read,
+        Err(unread) => return skip(unread).map(|()| None),
+    };
+    let mut replay = Replay { window: *window, ..Replay::new(state) };
+    let logs: Vec<File> = span.logs_after(*base).collect();
+    for (file, excerpt) in in_parallel(&logs, |file| reader.log(file)) {
+        if file.after > replay.applied() {
             break;
         }
+        match excerpt.map(|excerpt| replay.advance(&excerpt, goal, &[])) {
+            Ok(Ok(true)) => {}
+            Ok(Ok(false)) => return Ok(Some((head, replay))),
+            Ok(Err(what)) => return skip(Unread::Damaged(file, what)).map(|()| None),
+            // A second follower may have written the same entries.
+            Err(unread) => skip(unread)?,
+        }
     }
+    Ok((replay.applied() >= span.last).then_some((head, replay)))
+}
+
+/// The state at which a replay has stopped, if that is the goal.
+fn checked(replay: Replay, goal: Goal, span: &Span) -> Result<StateMachine, Error> {
     let state = replay.state;
-    if let Goal::Time(time_ms) = goal
-        && let (least, most) = span.revisions_around(time_ms)
-        && !(least..=most).contains(&state.revision())
+    if let Some(window) = replay.window
+        && (replay.has_wrong_time || state.revision() > window.last_revision())
     {
-        let [first, last] = [most.min(state.revision()), least.max(state.revision())];
-        let text = format!(
-            "the leaders' clocks disagree about that time: it could mean any revision from {first} \
-             to {last}, so name a revision"
-        );
-        return Err(Unread::Failed(Error::new(Cause::ClocksDiffer, text)));
+        let last = window.last_revision().min(span.end.revision);
+        return Err(disagreement(window.before.revision, last));
     }
     if let Goal::Revision(revision) = goal
         && state.revision() != revision
@@ -116,20 +129,32 @@ fn replay(reader: &Reader, span: &Span, goal: Goal) -> Result<(Head, StateMachin
             replay.revision_before,
             state.revision()
         );
-        return Err(Unread::Failed(Error::new(Cause::NotCovered, text)));
+        return Err(Error::new(Cause::NotCovered, text));
     }
-    Ok((head, state))
+    Ok(state)
 }
 
 /// A state to which the archive's log is being applied.
 pub(super) struct Replay {
     state: StateMachine,
     revision_before: u64,
+    window: Option<Window>,
+    /// Whether a change in the window has a time that does not fit there.
+    has_wrong_time: bool,
 }
 
 impl Replay {
-    pub(super) fn new(state: StateMachine, head: &Head) -> Self {
-        Self { state, revision_before: head.revision }
+    pub(super) fn new(state: StateMachine) -> Self {
+        Self { revision_before: state.revision(), state, window: None, has_wrong_time: false }
+    }
+
+    pub(super) fn applied(&self) -> Index {
+        self.state.applied()
+    }
+
+    /// The goal's window, once the state has reached it. Earlier times do not matter.
+    fn reached_window(&self) -> Option<Window> {
+        self.window.filter(|window| self.state.revision() >= window.before.revision)
     }
 
     /// Applies an excerpt's new entries, and compares the state with its marks and with `more`.
@@ -156,7 +181,10 @@ impl Replay {
                 }
             }
             let lacks_times = self.state.history().time_ms().is_none();
-            if lacks_times && end.is_some_and(|end| self.state.applied() >= end) {
+            if lacks_times
+                && self.reached_window().is_some()
+                && end.is_some_and(|end| self.state.applied() >= end)
+            {
                 return Ok(false);
             }
             let Some(entry) = entries.next() else { break };
@@ -181,20 +209,28 @@ impl Replay {
             })?),
             Payload::Noop | Payload::Membership(_) => None,
         };
-        // Tokens and leases may change within a revision, so the goal is the last state before the
-        // next revision. Save the state, in case this entry goes past the goal.
-        let before = match (goal, command) {
-            (Goal::Time(time_ms), Some(Command::Time { unix_ms })) if unix_ms >= time_ms => {
-                return Ok(false);
-            }
-            (Goal::Revision(revision), _) if revision == self.state.revision() => {
-                Some(self.state.point_in_time())
-            }
-            _ => None,
+        let time_ms = match command {
+            Some(Command::Time { unix_ms }) => Some(unix_ms),
+            _ => self.state.history().time_ms(),
         };
         self.revision_before = self.state.revision();
+        let timed = self.reached_window().zip(time_ms);
+        let is_wrong = timed.is_some_and(|(window, time_ms)| {
+            self.revision_before < window.last_revision()
+                && !window.plausible_ms().contains(&time_ms)
+        });
+        // Times are rounded down, so a change may be up to a tick later than its time.
+        if !is_wrong && timed.is_some_and(|(window, time_ms)| time_ms + TICK_MS > window.time_ms) {
+            return Ok(false);
+        }
+        // Tokens and leases may change within a revision, so the goal is the last state before the
+        // next revision. Save the state, in case this entry goes past the goal.
+        let is_at_goal =
+            matches!(goal, Goal::Revision(revision) if revision == self.revision_before);
+        let before = is_at_goal.then(|| self.state.point_in_time());
         self.state.apply(entry);
         self.state.trim_history();
+        self.has_wrong_time |= is_wrong && self.state.revision() > self.revision_before;
         if !matches!(goal, Goal::Revision(revision) if self.state.revision() > revision) {
             return Ok(true);
         }

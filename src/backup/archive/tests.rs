@@ -1,6 +1,7 @@
 //! Archives of random histories, written by two followers, damaged and pruned.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::log_feed::{Excerpt, FORMAT, Head, Mark};
@@ -10,13 +11,16 @@ use quorate_state::kv::backup::Writer;
 use quorate_state::kv::{Command, StateMachine, WriteOp};
 use tempfile::TempDir;
 
-use super::catalog::{Catalog, Goal};
-use super::inspect::{faults, verify};
+use super::catalog::Catalog;
+use super::choice::Goal;
+use super::inspect::faults;
 use super::label::Label;
 use super::names::{File, Kind, LineId, Moment};
+use super::pruning::Ages;
 use super::reader::Reader;
 use super::replay::state_at;
 use super::storage::{self, write_whole};
+use super::verify::verify;
 use crate::encryption::Identities;
 
 const STORE: StoreId = StoreId(7);
@@ -37,7 +41,7 @@ impl Sample {
     fn new(seed: u64, followers: u64) -> Self {
         let dir = TempDir::new().unwrap();
         let storage = storage::open(dir.path()).unwrap();
-        Label::read_or_create(&*storage, "test").unwrap();
+        Label::create(&*storage, "test", None).unwrap();
         let reader = Reader { storage, identities: Identities::default() };
         let states = vec![(StateMachine::new(), 0)];
         let mut sample = Self { dir, reader, chance: Random::new(seed), entries: vec![], states };
@@ -90,8 +94,7 @@ impl Sample {
     fn write(&self, kind: Kind, after: u64, last: u64, bytes: &[u8]) {
         let (line, moment) = (LineId::new(1, STORE), Moment::from(self.mark(last)));
         let (after, last) = (Index(after), Index(last));
-        let file =
-            File { line, after, last, moment, kind, fingerprint: 0, is_encrypted: false, bytes: 0 };
+        let file = File::new(line, kind, after, last, moment);
         write_whole(&*self.reader.storage, &file.name(), bytes).unwrap();
     }
 
@@ -134,7 +137,7 @@ impl Sample {
 
     /// Restores `goal`, and panics if the state is wrong. The error is the message of a refusal.
     fn restore(&self, goal: Goal, wanted: Mark) -> Result<(), String> {
-        let found = state_at(&self.reader, self.catalog(), goal, |_| {});
+        let found = state_at(&self.reader, self.catalog(), (goal, None), |_| {});
         let (_, state, _) = found.map_err(|failed| failed.message)?;
         assert_eq!(state.hash(), self.mark(state.applied().0).hash, "{goal:?}");
         assert_eq!(state.revision(), wanted.revision, "{goal:?}");
@@ -143,7 +146,8 @@ impl Sample {
     }
 
     fn faults(&self) -> Vec<String> {
-        let catalog = verify(&self.reader, self.catalog(), |_| {}).unwrap();
+        let mut catalog = self.catalog();
+        verify(&self.reader, &mut catalog, |_| {}).unwrap();
         faults(&catalog, &catalog.all_spans())
     }
 
@@ -233,22 +237,26 @@ fn a_log_that_leads_to_another_state_than_the_clusters_is_damaged() {
 fn pruning_keeps_every_moment_from_the_horizon_on_wherever_it_is_interrupted() {
     for seed in 0..SEEDS {
         let mut sample = Sample::new(seed, 1 + seed % 2);
-        let index = 30 + sample.chance.below(30);
-        let horizon = sample.mark(index);
-        let obsolete = sample.catalog().obsolete(LineId::new(1, STORE), horizon.time_ms);
+        let (catalog, line) = (sample.catalog(), LineId::new(1, STORE));
+        let keep_ms = sample.chance.below(6_000);
+        let ages = Ages { of_last: Duration::ZERO, longest_step: Duration::from_secs(70) };
+        let horizon = catalog.horizon(line, ages, Duration::from_millis(keep_ms)).unwrap();
+        let kept = catalog.of(line, Kind::Base).filter(|it| horizon.has_passed(it)).last().unwrap();
+        let obsolete = catalog.obsolete(*kept, horizon);
+        let horizon_ms = sample.mark(ENTRIES).time_ms - keep_ms;
         assert_eq!(obsolete[0].last, Index(3), "the first base goes first");
         for file in obsolete {
             sample.reader.storage.remove(&file.name()).unwrap();
             assert_eq!(sample.faults(), [""; 0], "seed {seed}");
         }
-        for (goal, wanted) in sample.goals().into_iter().filter(|it| it.1.index >= horizon.index) {
+        for (goal, wanted) in sample.goals().into_iter().filter(|it| it.1.time_ms >= horizon_ms) {
             assert_eq!(sample.restore(goal, wanted), Ok(()), "seed {seed}, {goal:?}");
         }
     }
 }
 
 #[test]
-fn a_time_that_a_wrong_clock_has_put_in_the_log_early_is_refused() {
+fn a_wrong_time_in_the_log_harms_only_the_times_near_it() {
     let mut sample = Sample::new(1, 0);
     let commands = [90_000, 0, 30_000, 0].map(|unix_ms| match unix_ms {
         0 => {
@@ -267,5 +275,6 @@ fn a_time_that_a_wrong_clock_has_put_in_the_log_early_is_refused() {
     for (after, last) in [(2, ENTRIES + 4), (ENTRIES + 4, ENTRIES + 5)] {
         sample.write(Kind::Log, after, last, &sample.excerpt(after, last).encode());
     }
-    assert!(sample.restore(Goal::Time(50_000), Mark::default()).unwrap_err().contains("clocks"));
+    assert!(sample.restore(Goal::Time(25_000), Mark::default()).unwrap_err().contains("clocks"));
+    assert_eq!(sample.restore(Goal::Time(50_000), sample.mark(ENTRIES + 4)), Ok(()));
 }

@@ -62,9 +62,12 @@ pub struct FollowArgs {
     /// How soon each write should reach the archive. A lag six times as long raises an alarm
     #[arg(long, value_name = "TIME", value_parser = within, default_value = "10s")]
     pub within: u64,
-    /// Let this cluster take over the archive, even if it was not restored with a higher revision
+    /// Let this cluster take over the archive from another store, or begin it anew if it is gone
     #[arg(long)]
     pub new_line: bool,
+    /// Go on in clear text, although the archive is encrypted
+    #[arg(long, conflicts_with = "encrypt_to")]
+    pub unencrypted: bool,
     /// The public keys
     #[command(flatten)]
     pub encrypt: Encrypt,
@@ -121,6 +124,9 @@ pub struct RestoreArgs {
     /// The archive's revision or time to restore: 14:02, -10m or a full date [default: the newest]
     #[arg(long, value_name = "WHEN", value_parser = then, allow_hyphen_values = true)]
     pub to: Option<Then>,
+    /// The archive's line to read, if several could be meant; `backup show` lists them
+    #[arg(long, value_name = "LINE")]
+    pub line: Option<String>,
     /// The private key
     #[command(flatten)]
     pub identity: Identity,

@@ -82,6 +82,9 @@ pub struct ExportArgs {
     #[arg(long, value_name = "WHEN", value_parser = super::rollback::then, allow_hyphen_values = true)]
     #[arg(requires = "from", conflicts_with_all = ["revision", "at"])]
     pub to: Option<super::Then>,
+    /// The archive's line to read, if several could be meant; `backup show` lists them
+    #[arg(long, value_name = "LINE", requires = "from")]
+    pub line: Option<String>,
     /// The private key of an encrypted backup
     #[command(flatten)]
     pub identity: super::Identity,

@@ -43,6 +43,9 @@ pub struct RollbackArgs {
     /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,
+    /// The archive's line to read, if several could be meant; `backup show` lists them
+    #[arg(long, value_name = "LINE", requires = "from")]
+    pub line: Option<String>,
     /// The private key of an encrypted backup
     #[command(flatten)]
     pub identity: Identity,

@@ -144,6 +144,8 @@ impl From<quorate_backup::Error> for Failed {
             Cause::UnusableArchive => (exit::CONFIG, "archive"),
             Cause::S3Settings => (exit::CONFIG, "s3"),
             Cause::WrongCluster => (exit::CONFIG, "wrong_cluster"),
+            Cause::WouldBeClear => (exit::CONFIG, "encrypted"),
+            Cause::SeveralLines => (exit::NO, "several_lines"),
             Cause::NotCovered => (exit::NO, "not_covered"),
             Cause::ClocksDiffer => (exit::NO, "clocks_differ"),
         };

@@ -9,6 +9,9 @@ use quorate_protocol::wire::client::ArchiveStatus;
 /// The most archives that a node knows. Beyond that, it drops the least recently reported one.
 const MOST: usize = 8;
 
+const SILENT: &str = "its follower is silent: start quorate backup follow, or end this alarm with \
+                      quorate backup forget";
+
 /// A follower's report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveReport {
@@ -52,9 +55,11 @@ impl Archives {
         Self { started_ms: now_ms, ..self }
     }
 
-    /// Notes a report. Of two followers of one archive, the one that is ahead counts.
+    /// Notes a report. Of two followers of one archive, the one that is ahead counts. A copy of an
+    /// archive has the same number, so the destination must match too.
     pub fn hear(&mut self, mut report: ArchiveReport, now_ms: u64) {
-        let earlier = self.known.extract_if(.., |it| it.report.id == report.id).next();
+        let is_same = |it: &mut Known| it.report.id == report.id && it.report.name == report.name;
+        let earlier = self.known.extract_if(.., is_same).next();
         let reported_ms = report.lag_ms.map(|lag| now_ms.saturating_sub(lag));
         let earlier_ms = earlier.as_ref().map(|it| it.complete_ms).filter(|ms| *ms <= now_ms);
         if let Some(earlier) = earlier.filter(|_| earlier_ms > reported_ms) {
@@ -93,21 +98,22 @@ impl Archives {
             lag_ms: now_ms.saturating_sub(*complete_ms),
         };
         let mut rows: Vec<_> = self.known.iter().map(row).collect();
-        rows.sort_by_key(|row| row.id);
+        rows.sort_by_key(|row| (row.id, row.name.clone()));
         rows
     }
 
     /// Why an archive lags too far, in words that follow a node's name.
-    pub(super) fn cause(&self, now_ms: u64) -> Option<String> {
+    #[must_use]
+    pub fn cause(&self, now_ms: u64) -> Option<String> {
         let is_late = |it: &Known, since: u64| {
             now_ms.saturating_sub(since.max(self.started_ms)) > it.report.patience_ms
         };
         let late = self.known.iter().find(|it| is_late(it, it.complete_ms))?;
         let why = match &late.report.trouble {
-            _ if is_late(late, late.heard_ms) => {
-                "its follower is silent: start quorate backup follow, or end this alarm with \
-                 quorate backup forget"
+            Some(trouble) if is_late(late, late.heard_ms) => {
+                &format!("{SILENT}. It last reported: {trouble}")
             }
+            None if is_late(late, late.heard_ms) => SILENT,
             Some(trouble) => trouble,
             None => "its follower is catching up, or writing a base",
         };
@@ -142,6 +148,14 @@ mod tests {
         assert_eq!(archives.cause(1_002), None);
         assert_eq!(archives.may_trim(Index(100), Index(0)), Index(89));
         assert_eq!(archives.may_trim(Index(100), Index(91)), Index(100));
+    }
+
+    #[test]
+    fn a_copy_of_an_archive_has_its_own_alarm() {
+        let mut archives = Archives::default();
+        archives.hear(ArchiveReport { name: "copy".to_owned(), ..report(5, Some(0)) }, 1_000);
+        archives.hear(report(9, Some(0)), 1_061);
+        assert!(archives.cause(1_061).unwrap().contains("copy lags"));
     }
 
     #[test]

@@ -107,7 +107,7 @@ pub use command::{Command, CommandError, Retention, drawn};
 pub use data::leases::LEASE_BYTES;
 pub use data::ranges::Page;
 pub use history::retention::Reach;
-pub use history::times::{RevisionAt, Stamp, due_time};
+pub use history::times::{RevisionAt, Stamp, TICK_MS, due_time};
 pub use history::{History, KeyChange};
 pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
 pub use quotas::Quota;

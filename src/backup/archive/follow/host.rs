@@ -1,8 +1,8 @@
 //! What a follower needs from the program that runs it: requests to nodes, and its messages.
 
+use std::io::Read;
 use std::time::Duration;
 
-use quorate_client::download::Download;
 use quorate_core::log_feed::{Excerpt, Mark};
 use quorate_protocol::types::{Index, StoreId};
 
@@ -10,6 +10,9 @@ use quorate_protocol::types::{Index, StoreId};
 pub trait Host: Send + Sync {
     /// A client of the nodes, with connections of its own.
     fn connect(&self) -> Box<dyn Nodes>;
+
+    /// A clock that never jumps.
+    fn now(&self) -> Duration;
 
     /// Reports a step.
     fn note(&self, text: &str);
@@ -25,7 +28,7 @@ pub trait Host: Send + Sync {
 }
 
 /// Warns of a lasting failure without repeating itself at each attempt.
-pub trait Complaints {
+pub trait Complaints: Send {
     /// Records a failure.
     fn complain(&mut self, text: &str);
 
@@ -51,7 +54,12 @@ pub trait Nodes: Sync {
     ///
     /// # Errors
     /// If the node refuses, or does not answer in time.
-    fn base(&self, address: &str, store: StoreId, patience: Duration) -> Result<Download, String>;
+    fn base(
+        &self,
+        address: &str,
+        store: StoreId,
+        patience: Duration,
+    ) -> Result<Box<dyn Read>, String>;
 
     /// Sends a report, and returns the members' addresses from the answer.
     fn report(&self, address: &str, report: &Report<'_>) -> Option<Vec<String>>;
@@ -70,6 +78,8 @@ pub struct Contact {
     pub address: String,
     /// All nodes, in the order in which to ask them.
     pub addresses: Vec<String>,
+    /// The archives that the cluster knows: the number and the location of each.
+    pub archives: Vec<(u64, String)>,
 }
 
 /// How far an archive is.

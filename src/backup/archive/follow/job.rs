@@ -1,20 +1,23 @@
-//! The state that a follower's threads share while it writes one line of the archive.
+//! The state that a follower's tasks share while it writes one line of the archive.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_protocol::types::Index;
 use quorate_sync::{Mutex, MutexGuard};
 
 use super::super::names::{File, Kind, LineId, Moment};
+use super::super::pruning::Ages;
+use super::super::reader::failed;
 use super::super::storage::Storage;
 use super::line::Start;
+use super::proofs::Proofs;
+use super::review::Finding;
 use super::{Follower, Host};
 use crate::encryption::Recipients;
-
-/// In a restore, fetching one more file takes about as long as reading this many bytes.
-const FILE_WEIGHT: u64 = 16 << 10;
+use crate::error::Error;
 
 pub(super) struct Job {
     pub(super) storage: Arc<dyn Storage>,
@@ -25,73 +28,72 @@ pub(super) struct Job {
     pub(super) within: Duration,
     pub(super) keep: Duration,
     pub(super) host: Arc<dyn Host>,
+    pub(super) proofs: Proofs,
     has_ended: AtomicBool,
     progress: Mutex<Progress>,
 }
 
-/// How far the line has got.
-#[derive(Clone, Debug)]
+/// How far the line has got. Times are by [`Host::now`].
+#[derive(Clone, Debug, Default)]
 pub(super) struct Progress {
     /// The archive's log reaches this index.
     pub(super) index: Index,
-    /// The [`weight`] of all logs that this process has written.
-    pub(super) weight: u64,
+    /// When the last log was written, or else when the job began.
+    pub(super) written: Duration,
+    /// The highest index that any file of the line names.
+    pub(super) highest: Index,
     /// How many gaps this process has recorded.
     pub(super) gaps: u64,
-    /// The value of `gaps` when the keeper last found a base whose log is unbroken up to the newest
-    /// entry.
-    pub(super) based: Option<u64>,
-    /// The newest moment that can be restored.
-    pub(super) restorable: Option<Moment>,
-    /// The leader's time as last reported, and when that report arrived.
-    pub(super) clock: (u64, Instant),
-    /// Whether a node's log has been compared with this line, and does not contradict it.
-    pub(super) is_compared: bool,
+    /// How many bases it has written or read back.
+    pub(super) bases: u64,
+    /// What the last review has found, unless it failed.
+    pub(super) finding: Option<Finding>,
+    /// The newest revision that can be restored, and when the cluster had no later one.
+    pub(super) restorable: Option<(u64, Duration)>,
+    /// When a node was last asked whose log does not contradict this line.
+    pub(super) compared: Option<Duration>,
     /// The nodes to ask: those known at the start, with the leader last, and then any new members.
     pub(super) addresses: Vec<String>,
     /// The node that answered last.
     pub(super) address: String,
-    /// Why logs cannot be written now. The next field says the same for bases.
+    /// Why logs cannot be written now, why bases cannot, and why the review fails.
     pub(super) log_trouble: Option<String>,
     pub(super) base_trouble: Option<String>,
-}
-
-/// The cost of replaying a log in a restore, in bytes.
-pub(super) fn weight(log: &File) -> u64 {
-    log.bytes + FILE_WEIGHT
+    pub(super) review_trouble: Option<String>,
 }
 
 impl Progress {
-    /// The leader's clock, in milliseconds since 1970.
-    pub(super) fn now_ms(&self) -> u64 {
-        let (time_ms, at) = self.clock;
-        time_ms.saturating_add(at.elapsed().as_millis().try_into().unwrap_or(u64::MAX))
+    /// Whether a recent review has found that the newest moment can be restored.
+    pub(super) fn is_covered(&self, now: Duration) -> bool {
+        self.finding.is_some_and(|it| it.base.is_some() && it.gaps == self.gaps && now < it.expires)
+    }
+
+    /// The last finding, unless a gap or a base has outdated it.
+    pub(super) fn current_finding(&self) -> Option<Finding> {
+        self.finding.filter(|it| (it.gaps, it.bases) == (self.gaps, self.bases))
     }
 }
 
 impl Job {
     pub(super) fn new(follower: &Follower, start: &Start) -> Self {
+        let Follower { storage, settings, host } = follower;
         let progress = Progress {
             index: start.index,
-            weight: 0,
-            gaps: 0,
-            based: None,
-            restorable: start.restorable,
-            clock: (start.mark.time_ms, Instant::now()),
-            is_compared: false,
-            addresses: start.addresses.clone(),
-            address: start.address.clone(),
-            log_trouble: None,
-            base_trouble: None,
+            written: host.now(),
+            highest: start.newest_base,
+            addresses: start.contact.addresses.clone(),
+            address: start.contact.address.clone(),
+            ..Progress::default()
         };
         Self {
-            storage: Arc::clone(&follower.storage),
-            recipients: follower.settings.recipients.clone(),
+            storage: Arc::clone(storage),
+            recipients: settings.recipients.clone(),
             line: start.line,
             id: start.id,
-            within: follower.settings.within,
-            keep: follower.settings.keep,
-            host: Arc::clone(&follower.host),
+            within: settings.within,
+            keep: settings.keep,
+            host: Arc::clone(host),
+            proofs: Proofs::new(follower),
             has_ended: AtomicBool::new(false),
             progress: Mutex::new(progress),
         }
@@ -109,14 +111,28 @@ impl Job {
         self.has_ended.load(Ordering::Relaxed)
     }
 
-    /// The pause between two requests to the cluster.
+    /// The pause between two steps of a task.
     pub(super) fn pause(&self) -> Duration {
         (self.within / 10).min(Duration::from_secs(1))
     }
 
+    pub(super) fn since(&self, then: Duration) -> Duration {
+        self.host.now().saturating_sub(then)
+    }
+
+    /// Version 0.5.0 wrote a log at six times `--within` while the cluster was idle.
+    pub(super) fn ages(&self, progress: &Progress) -> Ages {
+        let longest_step = (self.within * 7).max(Duration::from_secs(70));
+        Ages { of_last: self.since(progress.written), longest_step }
+    }
+
+    pub(super) fn failed(&self, error: &io::Error) -> Error {
+        failed(&*self.storage, error)
+    }
+
     /// A file of this line.
     pub(super) fn file(&self, kind: Kind, after: Index, last: Index, moment: Moment) -> File {
-        let is_encrypted = kind != Kind::Gap && !self.recipients.is_empty();
-        File { line: self.line, after, last, moment, kind, fingerprint: 0, is_encrypted, bytes: 0 }
+        let is_encrypted = matches!(kind, Kind::Base | Kind::Log) && !self.recipients.is_empty();
+        File { is_encrypted, ..File::new(self.line, kind, after, last, moment) }
     }
 }

@@ -1,14 +1,15 @@
 //! Decides whether a cluster may write to an archive, in which line, and from which entry on.
 
-use quorate_core::log_feed::Mark;
 use quorate_protocol::types::{Index, StoreId};
 
 use super::super::catalog::Catalog;
-use super::super::label::Label;
+use super::super::label::{self, Label};
 use super::super::names::{File, Kind, LineId, Moment};
 use super::super::reader::failed;
-use super::super::storage::{self, Storage};
-use super::host::{Contact, Host};
+use super::super::storage;
+use super::Follower;
+use super::host::{Contact, Report};
+use super::reports::SHORT_PATIENCE;
 use crate::error::{Cause, Error};
 
 /// A revision above this comes only from a restore, which sets the revision to the time in
@@ -35,37 +36,72 @@ pub(super) struct Start {
     pub(super) index: Index,
     pub(super) fingerprint: u32,
     pub(super) moment: Moment,
-    pub(super) restorable: Option<Moment>,
-    /// The cluster's state, and the node that has reported it.
-    pub(super) mark: Mark,
-    pub(super) address: String,
-    pub(super) addresses: Vec<String>,
+    pub(super) newest_base: Index,
+    /// The number of the highest line, if that is another one.
+    pub(super) higher: Option<u64>,
+    pub(super) contact: Contact,
+}
+
+impl Follower {
+    /// Finds where to begin. If the follower is refused, the nodes hear why.
+    pub(super) fn start(&self, contact: Contact, earlier: Option<Earlier>) -> Result<Start, Error> {
+        let storage = &*self.storage;
+        let failed = |error| failed(storage, &error);
+        let is_new_allowed = self.settings.new_line && earlier.is_none();
+        let (label, catalog) =
+            (Label::read(storage).map_err(failed)?, storage::catalog(storage).map_err(failed)?);
+        let known =
+            contact.archives.iter().find(|(_, name)| name == storage.place()).map(|it| it.0);
+        let label = match (label, known) {
+            (Some(label), _) => label,
+            // The disk may be unmounted, and a new archive would leave a hole in the real one.
+            (None, Some(id)) if catalog.files.is_empty() && !is_new_allowed => {
+                return Err(self.reported(&contact, id, failed(label::gone())));
+            }
+            (None, _) => Label::create(storage, &contact.cluster, known).map_err(failed)?,
+        };
+        let refusal = |cause, why: &str| {
+            let text = format!("nothing was written to the archive {}: {why}", storage.place());
+            let error = Error::new(cause, text);
+            // A mistyped destination is no reason for an alarm.
+            let is_meant = label.cluster == contact.cluster || earlier.is_some();
+            if is_meant { self.reported(&contact, label.id, error) } else { error }
+        };
+        let line = match label.cluster == contact.cluster {
+            true => choose(&catalog, contact.store, contact.mark.revision, earlier, is_new_allowed),
+            false => Err(format!("it belongs to the cluster {}", self.host.escape(&label.cluster))),
+        };
+        let line = line.map_err(|why| refusal(Cause::WrongCluster, &why))?;
+        let newest = catalog.files.iter().rfind(|file| file.kind != Kind::Gap);
+        let is_clear_unasked = self.settings.recipients.is_empty() && !self.settings.unencrypted;
+        if is_clear_unasked && newest.is_some_and(|file| file.is_encrypted) {
+            let why = "it is encrypted. Add --encrypt-to, or --unencrypted to go on in clear text";
+            return Err(refusal(Cause::WouldBeClear, why));
+        }
+        Ok(Start::in_line(line, label.id, &catalog, contact))
+    }
+
+    fn reported(&self, contact: &Contact, id: u64, error: Error) -> Error {
+        let report = Report {
+            store: contact.store,
+            id,
+            name: self.storage.place(),
+            // The nodes go on keeping the entries that they have kept for this archive.
+            index: Index(0),
+            revision: 0,
+            patience: self.settings.within * SHORT_PATIENCE,
+            lag_ms: None,
+            trouble: Some(error.message.clone()),
+        };
+        let nodes = self.host.connect();
+        contact.addresses.iter().for_each(|address| drop(nodes.report(address, &report)));
+        error
+    }
 }
 
 impl Start {
-    pub(super) fn find(
-        host: &dyn Host,
-        contact: Contact,
-        storage: &dyn Storage,
-        earlier: Option<Earlier>,
-        is_new_allowed: bool,
-    ) -> Result<Self, Error> {
-        let Contact { cluster, store, mark, address, addresses } = contact;
-        let failed = |error| failed(storage, &error);
-        let label = Label::read_or_create(storage, &cluster).map_err(failed)?;
-        let catalog = storage::catalog(storage).map_err(failed)?;
-        let line = match label.cluster == cluster {
-            true => choose(&catalog, store, mark.revision, earlier, is_new_allowed),
-            false => Err(format!("it belongs to the cluster {}", host.escape(&label.cluster))),
-        };
-        let line = line.map_err(|why| {
-            let text = format!("nothing was written to the archive {}: {why}", storage.place());
-            Error::new(Cause::WrongCluster, text)
-        })?;
-        if catalog.lines().last().is_some_and(|newest| *newest > line) {
-            let text = "the archive also holds a newer store, which `restore` uses by default";
-            host.warn(text);
-        }
+    fn in_line(line: LineId, id: u64, catalog: &Catalog, contact: Contact) -> Self {
+        let mark = contact.mark;
         // Resume after the last log even if a base is newer: the entries in between are still
         // needed.
         let logs = catalog.of(line, Kind::Log).chain(catalog.of(line, Kind::Gap));
@@ -76,22 +112,14 @@ impl Start {
         let (index, fingerprint, moment) = end.map_or((mark.index, 0, mark.into()), |file| {
             (file.last, file.fingerprint, file.moment)
         });
-        let restorable = catalog.spans(line).last().map(|span| span.end);
-        Ok(Self {
-            id: label.id,
-            line,
-            index,
-            fingerprint,
-            moment,
-            restorable,
-            mark,
-            address,
-            addresses,
-        })
+        let newest_base = catalog.of(line, Kind::Base).last().map_or(Index(0), |base| base.last);
+        let higher = catalog.files.last().map(|it| it.line.number).filter(|it| *it > line.number);
+        Self { id, line, index, fingerprint, moment, newest_base, higher, contact }
     }
 }
 
-/// Chooses the line to write. A known store continues its line. A new store gets a new line only if
+/// Chooses the line to write. A known store continues its line, unless it may begin a new one to end
+/// a doubt about which line is the newest. A new store gets a new line unasked only if
 /// it was restored from the newest store. Otherwise `restore` could choose a cluster that started
 /// empty after losing its data.
 fn choose(
@@ -110,6 +138,7 @@ fn choose(
     {
         return Ok(next(lines.last().max(Some(&ended))));
     }
+    let own = own.filter(|_| !is_new_allowed || catalog.newest_lines().iter().eq(own));
     let (None, Some(newest)) = (own, lines.last()) else {
         return Ok(own.copied().unwrap_or_else(|| next(None)));
     };
@@ -135,7 +164,7 @@ mod tests {
         let name =
             "line-0004-0000000000000001/000000000009-9-00000000-r7-20261229T120000.000Z.base";
         let file = File::parse(name, 0).unwrap();
-        let catalog = Catalog { files: [file].into(), damaged: vec![] };
+        let catalog = Catalog::from_iter([file]);
         let line = |store, revision, earlier, is_allowed| {
             choose(&catalog, StoreId(store), revision, earlier, is_allowed).ok().map(|it| it.number)
         };

@@ -1,10 +1,14 @@
-//! `backup follow`: keeps an archive up to date with a cluster. Three threads share a `Job`:
+//! `backup follow`: keeps an archive up to date with a cluster. Four tasks share a `Job`:
 //!
-//! | thread | work |
+//! | task | work |
 //! |---|---|
 //! | `tail` | asks the nodes for new entries, and writes them as logs |
-//! | `keeper` | writes a base when one is missing or due, and removes old files |
+//! | `review` | checks that the newest moment can be restored |
+//! | `keeper` | writes a base when one is missing or due, reads it back, and removes old files |
 //! | `reports` | tells each node how far the archive is |
+//!
+//! Each has a thread. They reach clocks, nodes and files only through traits, so `simulation` runs
+//! their steps by a seed.
 //!
 //! The follower keeps no state of its own. After a stop or a crash, it finds its position from the
 //! names of the archive's files.
@@ -13,7 +17,11 @@ mod host;
 mod job;
 mod keeper;
 mod line;
+mod proofs;
 mod reports;
+mod review;
+#[cfg(test)]
+mod simulation;
 mod tail;
 
 use std::fmt::Display;
@@ -23,7 +31,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use self::job::Job;
+use self::keeper::Keeper;
 use self::line::{Earlier, Start};
+use self::review::Review;
 use self::tail::{Ended, Tail};
 use super::storage::{self, Storage};
 use crate::encryption::Recipients;
@@ -44,6 +54,8 @@ pub struct Settings {
     pub keep: Duration,
     /// Whether a store that was not restored from the archive may take it over.
     pub new_line: bool,
+    /// Whether clear text may follow encrypted files.
+    pub unencrypted: bool,
 }
 
 /// Writes a cluster's bases and log to an archive.
@@ -76,11 +88,7 @@ impl Follower {
         let mut complaints = self.host.complaints();
         let mut ended = None;
         while !stops.load(Ordering::Relaxed) {
-            let is_new_allowed = self.settings.new_line && ended.is_none();
-            let find = |contact| {
-                Start::find(&*self.host, contact, &*self.storage, ended, is_new_allowed)
-                    .map_err(E::from)
-            };
+            let find = |contact| self.start(contact, ended).map_err(E::from);
             let start = match contact().and_then(find) {
                 Ok(start) => start,
                 Err(error) if ended.is_some() || is_temporary(&error) => {
@@ -104,12 +112,31 @@ impl Follower {
         let job = Arc::new(Job::new(self, start));
         let place = self.storage.place();
         self.host.note(&format!("following into {place}, line {}", start.line.number));
-        for work in [keeper::keep, reports::keep_reporting] {
-            let job = Arc::clone(&job);
-            std::thread::spawn(move || work(&job));
+        let shared = Arc::clone(&job);
+        std::thread::spawn(move || reports::keep_reporting(&shared));
+        repeat(&job, Review::new(&job, start), Review::step);
+        repeat(&job, Keeper::new(&job), Keeper::step);
+        let mut tail = Tail::new(&job, start);
+        loop {
+            match tail.step(stops.load(Ordering::Relaxed)) {
+                Ok(true) => {}
+                Ok(false) => std::thread::sleep(job.pause()),
+                Err(ended) => {
+                    job.end();
+                    return ended;
+                }
+            }
         }
-        let end = Tail::new(&job, start).run(stops);
-        job.end();
-        end
     }
+}
+
+/// Runs a task's steps on a thread of its own, until the job ends.
+fn repeat<T: Send + 'static>(job: &Arc<Job>, mut task: T, step: fn(&mut T)) {
+    let job = Arc::clone(job);
+    std::thread::spawn(move || {
+        while !job.has_ended() {
+            step(&mut task);
+            std::thread::sleep(job.pause());
+        }
+    });
 }

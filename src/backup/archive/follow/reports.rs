@@ -9,6 +9,8 @@ use super::job::Job;
 
 /// The lag that raises the alarm, as a multiple of `--within`.
 const PATIENCE: u32 = 6;
+/// The same after a review has failed, or a follower was refused. The harm may be a review older.
+pub(super) const SHORT_PATIENCE: u32 = 3;
 
 pub(super) fn keep_reporting(job: &Job) {
     let nodes = job.host.connect();
@@ -30,16 +32,18 @@ pub(super) fn keep_reporting(job: &Job) {
     }
 }
 
-fn report_of(job: &Job) -> Report<'_> {
+pub(super) fn report_of(job: &Job) -> Report<'_> {
     let progress = job.progress().clone();
+    let is_harmed = progress.restorable.is_some() && !progress.is_covered(job.host.now());
+    let lag = progress.restorable.map(|(_, at)| job.since(at));
     Report {
         store: job.line.store(),
         id: job.id,
         name: job.storage.place(),
         index: progress.index,
-        revision: progress.restorable.map_or(0, |moment| moment.revision),
-        patience: job.within * PATIENCE,
-        lag_ms: progress.restorable.map(|it| progress.now_ms().saturating_sub(it.time_ms)),
-        trouble: progress.log_trouble.or(progress.base_trouble),
+        revision: progress.restorable.map_or(0, |(revision, _)| revision),
+        patience: job.within * if is_harmed { SHORT_PATIENCE } else { PATIENCE },
+        lag_ms: lag.map(|lag| lag.as_millis().try_into().unwrap_or(u64::MAX)),
+        trouble: progress.log_trouble.or(progress.base_trouble).or(progress.review_trouble),
     }
 }

@@ -2,25 +2,23 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_core::log_feed::{Excerpt, FORMAT, Head, Mark, fingerprint};
 use quorate_protocol::types::{Entry, Index, Payload};
 use quorate_state::kv::Command;
 
 use super::super::names::{File, Kind, Moment};
-use super::super::reader::failed;
 use super::super::storage::write_whole;
+use super::super::summed::Summed;
 use super::host::{Complaints, Nodes};
-use super::job::{Job, weight};
+use super::job::Job;
 use super::line::Start;
 use crate::error::Error;
 
 /// Pending entries are written to a log file as soon as they reach this size.
 const FILE_BYTES: usize = 4 << 20;
-/// While the cluster has no writes, a log file is written at this multiple of `--within`.
-const IDLE: u32 = 6;
 /// The most marks that wait for their entries.
 const MOST_MARKS: usize = 1_024;
 /// How many rounds to wait for a silent node before recording a gap. That node may have entries
@@ -45,8 +43,8 @@ struct Misses {
     has_other_store: bool,
 }
 
-pub(super) struct Tail<'a> {
-    job: &'a Job,
+pub(super) struct Tail {
+    job: Arc<Job>,
     nodes: Box<dyn Nodes>,
     /// The entries that the archive lacks so far.
     pending: Excerpt,
@@ -56,17 +54,21 @@ pub(super) struct Tail<'a> {
     /// The fingerprint of the last entry, and the newest known moment up to that entry.
     fingerprint: u32,
     moment: Moment,
+    /// When the cluster had that moment, if this process has seen it.
+    seen: Option<Duration>,
     /// States that nodes have reported, which wait until all entries up to them have arrived.
-    marks: VecDeque<Mark>,
-    written: Instant,
+    marks: VecDeque<(Mark, Duration)>,
+    /// When the last log was begun. The first one is due at once.
+    written: Option<Duration>,
+    stopped: Option<Duration>,
     /// The node to ask.
     turn: usize,
     misses: Misses,
     complaints: Box<dyn Complaints>,
 }
 
-impl<'a> Tail<'a> {
-    pub(super) fn new(job: &'a Job, start: &Start) -> Self {
+impl Tail {
+    pub(super) fn new(job: &Arc<Job>, start: &Start) -> Self {
         let (store, after) = (job.line.store(), start.index);
         let head = Head {
             format: FORMAT,
@@ -76,7 +78,7 @@ impl<'a> Tail<'a> {
             marks: vec![],
         };
         Self {
-            job,
+            job: Arc::clone(job),
             nodes: job.host.connect(),
             pending: Excerpt { head, entries: Vec::new() },
             pending_bytes: 0,
@@ -84,35 +86,38 @@ impl<'a> Tail<'a> {
             fingerprint: start.fingerprint,
             moment: start.moment,
             marks: VecDeque::new(),
-            written: Instant::now(),
-            turn: start.addresses.iter().position(|it| *it == start.address).unwrap_or(0),
+            seen: None,
+            written: None,
+            stopped: None,
+            turn: start
+                .contact
+                .addresses
+                .iter()
+                .position(|it| *it == start.contact.address)
+                .unwrap_or(0),
             misses: Misses::default(),
             complaints: job.host.complaints(),
         }
     }
 
-    pub(super) fn run(mut self, stops: &AtomicBool) -> Ended {
-        let mut stopped = None;
-        loop {
-            if stops.load(Ordering::Relaxed) {
-                stopped.get_or_insert_with(Instant::now);
+    /// Asks a node, and writes a log if one is due. Returns whether to go on without a pause.
+    pub(super) fn step(&mut self, stops: bool) -> Result<bool, Ended> {
+        if stops {
+            self.stopped.get_or_insert(self.job.host.now());
+        }
+        let asked = if self.pending_bytes < FILE_BYTES { self.ask() } else { Ok(true) };
+        let is_behind = matches!(asked, Ok(true));
+        // After a stop signal, first archive the writes made so far, but only for a limited time.
+        let is_last =
+            self.stopped.is_some_and(|at| !is_behind || self.job.since(at) > self.job.within);
+        match self.write_if_due(is_last || asked.is_err()).map_err(|error| self.job.failed(&error))
+        {
+            written if is_last => Err(Ended::Stopped(written)),
+            Ok(()) => asked,
+            Err(failed) => {
+                self.note_trouble(failed.message);
+                Ok(false)
             }
-            let asked = if self.pending_bytes < FILE_BYTES { self.ask() } else { Ok(true) };
-            let is_behind = matches!(asked, Ok(true));
-            // After a stop signal, first archive the writes made so far, but only for a limited
-            // time.
-            let is_last = stopped.is_some_and(|at| !is_behind || at.elapsed() > self.job.within);
-            let written = self.write_if_due(is_last || asked.is_err());
-            match (asked, written) {
-                (_, written) if is_last => {
-                    return Ended::Stopped(written.map_err(|it| failed(&*self.job.storage, &it)));
-                }
-                (Err(ended), Ok(())) => return ended,
-                (_, Ok(())) if is_behind => continue,
-                (_, Ok(())) => {}
-                (_, Err(error)) => self.note_trouble(failed(&*self.job.storage, &error).message),
-            }
-            std::thread::sleep(self.job.pause());
         }
     }
 
@@ -122,25 +127,26 @@ impl<'a> Tail<'a> {
         let address = &addresses[self.turn % addresses.len()];
         let rounds = u32::try_from(self.misses.count / addresses.len()).unwrap_or(u32::MAX);
         let patience = LONGEST_PATIENCE.min(PATIENCE.saturating_mul(rounds.saturating_add(1)));
-        let last = self.pending.last();
+        let (last, asked) = (self.pending.last(), self.job.host.now());
+        let highest = last.max(self.job.progress().highest);
         let why = match self.nodes.log(address, (line.store(), last), patience) {
             Ok((excerpt, _)) if excerpt.head.store != line.store() => {
                 self.misses.has_other_store = true;
                 "it has another store".to_owned()
             }
-            Ok((excerpt, mark)) if mark.index < last || self.differs(&excerpt) => {
+            Ok((excerpt, mark)) if mark.index < highest || self.differs(&excerpt) => {
                 let text = "the cluster has gone back to an earlier state, so a new line begins in \
                     the archive";
                 self.job.host.warn(text);
                 return Err(Ended::WentBack);
             }
             Ok((excerpt, mark)) if excerpt.head.after == last => {
-                self.heard(address, mark);
-                self.add(excerpt.entries, mark);
+                self.heard(address, asked);
+                self.add(excerpt.entries, (mark, asked));
                 return Ok(self.pending.last() < mark.index);
             }
             Ok((_, mark)) => {
-                self.heard(address, mark);
+                self.heard(address, asked);
                 self.misses.trimmed.push(mark);
                 "it no longer has the next entry".to_owned()
             }
@@ -154,10 +160,9 @@ impl<'a> Tail<'a> {
         !both.contains(&0) && both[0] != both[1]
     }
 
-    fn heard(&self, address: &str, mark: Mark) {
+    fn heard(&self, address: &str, asked: Duration) {
         let mut progress = self.job.progress();
-        progress.is_compared = true;
-        progress.clock = (mark.time_ms, Instant::now());
+        progress.compared = Some(asked);
         address.clone_into(&mut progress.address);
     }
 
@@ -176,7 +181,7 @@ impl<'a> Tail<'a> {
         match (present, std::mem::take(&mut self.misses.has_other_store) && trimmed.is_empty()) {
             (Some(mark), _) => {
                 if let Err(error) = self.record_gap(mark) {
-                    self.note_trouble(failed(&*self.job.storage, &error).message);
+                    self.note_trouble(self.job.failed(&error).message);
                 }
             }
             (None, true) => return Err(Ended::OtherStore),
@@ -185,7 +190,7 @@ impl<'a> Tail<'a> {
         Ok(false)
     }
 
-    fn add(&mut self, entries: Vec<Entry>, mark: Mark) {
+    fn add(&mut self, entries: Vec<Entry>, mark: (Mark, Duration)) {
         self.misses = Misses::default();
         self.has_writes = self.has_writes || entries.iter().any(is_write);
         self.pending_bytes += entries.iter().map(Entry::weight).sum::<usize>();
@@ -194,20 +199,22 @@ impl<'a> Tail<'a> {
         self.marks.truncate(MOST_MARKS);
         self.marks.push_back(mark);
         let last = self.pending.last();
-        let reached = self.marks.iter().take_while(|mark| mark.index <= last).count();
-        for mark in self.marks.drain(..reached) {
+        let reached = self.marks.iter().take_while(|(mark, _)| mark.index <= last).count();
+        for (mark, seen) in self.marks.drain(..reached) {
             // A lease that ends removes keys without a write.
             self.has_writes |= mark.revision != self.moment.revision;
-            self.moment = mark.into();
+            (self.moment, self.seen) = (mark.into(), Some(seen));
             self.pending.head.marks.truncate(MOST_MARKS);
             self.pending.head.marks.push(mark);
         }
     }
 
     fn write_if_due(&mut self, is_forced: bool) -> io::Result<()> {
-        let rest = if self.has_writes { self.job.within / 2 } else { self.job.within * IDLE };
-        let is_due =
-            is_forced || self.pending_bytes >= FILE_BYTES || self.written.elapsed() >= rest;
+        // A log without writes lets `restore` name the times up to now.
+        let rest = if self.has_writes { self.job.within / 2 } else { self.job.within };
+        let is_due = is_forced
+            || self.pending_bytes >= FILE_BYTES
+            || self.written.is_none_or(|at| self.job.since(at) >= rest);
         if is_due {
             self.write()?;
         }
@@ -221,19 +228,28 @@ impl<'a> Tail<'a> {
         if self.pending.entries.is_empty() && self.pending.head.marks.is_empty() {
             return Ok(());
         }
-        let began = Instant::now();
+        let began = self.job.host.now();
         let bytes = self.pending.encode();
         let file =
             self.job.file(Kind::Log, self.pending.head.after, self.pending.last(), self.moment);
-        let file = File { fingerprint: self.fingerprint, bytes: bytes.len() as u64, ..file };
-        let mut out = self.job.recipients.encrypt(self.job.storage.begin(&file.name())?)?;
-        out.write_all(&bytes)?;
-        out.finish()?.finish()?;
+        let file = File { fingerprint: self.fingerprint, ..file };
+        self.store(file, &bytes)?;
         self.begin_after(file.last);
-        self.written = began;
+        self.written = Some(began);
         let mut progress = self.job.progress();
-        (progress.index, progress.weight) = (file.last, progress.weight + weight(&file));
+        (progress.index, progress.written) = (file.last, began);
         Ok(())
+    }
+
+    fn store(&self, file: File, bytes: &[u8]) -> io::Result<()> {
+        let Job { recipients, storage, proofs, .. } = &*self.job;
+        let mut out = recipients.encrypt(Summed::new(storage.begin(&file.name())?))?;
+        out.write_all(bytes)?;
+        let out = out.finish()?;
+        if file.is_encrypted {
+            proofs.note_written(file, out.sum());
+        }
+        out.to.finish()
     }
 
     fn begin_after(&mut self, index: Index) {
@@ -254,7 +270,7 @@ impl<'a> Tail<'a> {
             self.moment
         );
         self.job.host.warn(&text);
-        (self.fingerprint, self.moment) = (0, mark.into());
+        (self.fingerprint, self.moment, self.seen) = (0, mark.into(), None);
         self.marks.clear();
         self.begin_after(mark.index);
         let mut progress = self.job.progress();
@@ -264,10 +280,11 @@ impl<'a> Tail<'a> {
 
     /// The archive has every write up to `moment`.
     fn note_success(&mut self) {
+        let now = self.job.host.now();
         let mut progress = self.job.progress();
         progress.log_trouble = None;
-        if progress.based == Some(progress.gaps) {
-            progress.restorable = Some(self.moment);
+        if let Some(seen) = self.seen.filter(|_| progress.is_covered(now)) {
+            progress.restorable = Some((self.moment.revision, seen));
         }
         drop(progress);
         if self.complaints.end() {

@@ -5,10 +5,11 @@ use std::io::{self, Cursor, ErrorKind, Read, Write};
 
 use jiff::{SignedDuration, Timestamp};
 use rusty_s3::Method;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::names::File;
 use super::s3::{Call, Server, children, text_of, xml};
-use super::{Storage, Upload};
+use super::{Listed, Storage, Upload};
 use crate::error::{Cause, Error};
 
 /// The size of the first parts. It grows by this much after every thousand parts, which allows 440
@@ -67,7 +68,7 @@ impl Storage for Bucket {
         &self.place
     }
 
-    fn list_after(&self, prefix: &str, after: &str) -> io::Result<Vec<(String, u64)>> {
+    fn list_after(&self, prefix: &str, after: &str) -> io::Result<Vec<Listed>> {
         let prefix = self.key(prefix);
         let start = if after.is_empty() { String::new() } else { self.key(after) };
         let mut files = Vec::new();
@@ -84,7 +85,11 @@ impl Storage for Bucket {
             let next = xml(answer.body(), "ListBucketResult", |page| {
                 files.extend(children(page, "Contents").filter_map(|object| {
                     let name = text_of(object, "Key").strip_prefix(&self.path)?.to_owned();
-                    Some((name, text_of(object, "Size").parse().ok()?)).filter(|it| *it.0 > *after)
+                    let version =
+                        ["ETag", "LastModified", "StorageClass"].map(|it| text_of(object, it));
+                    let stamp = xxh3_64(version.concat().as_bytes());
+                    Some(Listed { name, bytes: text_of(object, "Size").parse().ok()?, stamp })
+                        .filter(|it| *it.name > *after)
                 }));
                 (text_of(page, "IsTruncated") == "true")
                     .then(|| text_of(page, "NextContinuationToken"))

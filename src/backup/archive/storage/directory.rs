@@ -2,14 +2,14 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufReader, ErrorKind, Read, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 use tempfile::{Builder, NamedTempFile};
 
 use super::super::label;
-use super::{Storage, Upload};
+use super::{Listed, Storage, Upload};
 use crate::error::Error;
 
 const PARTIAL: &str = ".quorate-archive-";
@@ -44,6 +44,12 @@ fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
+/// The stamp is the time of the last change, which no program can set back (inode(7)).
+fn listed(name: String, found: &fs::Metadata) -> Listed {
+    let stamp = ((found.ctime() << 30) + found.ctime_nsec()).cast_unsigned();
+    Listed { name, bytes: found.len(), stamp }
+}
+
 fn sync_name(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
 }
@@ -62,7 +68,7 @@ impl Storage for Directory {
         &self.place
     }
 
-    fn list_after(&self, prefix: &str, after: &str) -> io::Result<Vec<(String, u64)>> {
+    fn list_after(&self, prefix: &str, after: &str) -> io::Result<Vec<Listed>> {
         let first = prefix.split('/').next().unwrap_or_default();
         let mut names = Vec::new();
         for outer in names_in(&self.root)?.into_iter().filter(|name| name.starts_with(first)) {
@@ -73,7 +79,7 @@ impl Storage for Directory {
         let mut files = Vec::new();
         for name in names.into_iter().filter(|name| name.starts_with(prefix) && **name > *after) {
             let found = unless_missing(fs::metadata(self.root.join(&name)))?;
-            files.extend(found.filter(fs::Metadata::is_file).map(|found| (name, found.len())));
+            files.extend(found.filter(fs::Metadata::is_file).map(|found| listed(name, &found)));
         }
         Ok(files)
     }

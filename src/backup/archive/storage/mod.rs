@@ -9,22 +9,33 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+use quorate_protocol::types::Index;
+
 use super::catalog::Catalog;
-use super::names::File;
+use super::names::{File, LineId};
 use crate::error::Error;
+
+/// A file in a listing.
+#[derive(Debug)]
+pub(super) struct Listed {
+    pub(super) name: String,
+    pub(super) bytes: u64,
+    /// A number that changes when the file is rewritten.
+    pub(super) stamp: u64,
+}
 
 /// Named files that are written once. A name has one `/` at most.
 pub(super) trait Storage: Send + Sync {
     /// The destination, for messages.
     fn place(&self) -> &str;
 
-    /// The name and size of each file whose name begins with `prefix`.
-    fn list(&self, prefix: &str) -> io::Result<Vec<(String, u64)>> {
+    /// Each file whose name begins with `prefix`.
+    fn list(&self, prefix: &str) -> io::Result<Vec<Listed>> {
         self.list_after(prefix, "")
     }
 
     /// Like `list`, but only the files whose whole name sorts after `after`.
-    fn list_after(&self, prefix: &str, after: &str) -> io::Result<Vec<(String, u64)>>;
+    fn list_after(&self, prefix: &str, after: &str) -> io::Result<Vec<Listed>>;
 
     /// Opens a file of this size.
     fn read(&self, name: &str, bytes: u64) -> io::Result<Box<dyn Read + '_>>;
@@ -65,9 +76,21 @@ pub(super) fn open(path: &Path) -> Result<Arc<dyn Storage>, Error> {
 }
 
 pub(super) fn catalog(storage: &dyn Storage) -> io::Result<Catalog> {
-    let names = storage.list("line-")?;
-    let files = names.iter().filter_map(|(name, bytes)| File::parse(name, *bytes)).collect();
-    Ok(Catalog { files, damaged: Vec::new() })
+    Ok(storage.list("line-")?.iter().filter_map(parse).collect())
+}
+
+/// The files of a line that end at `from` or later, and those of higher lines.
+pub(super) fn catalog_from(
+    storage: &dyn Storage,
+    line: LineId,
+    from: Index,
+) -> io::Result<Catalog> {
+    let listed = storage.list_after("line-", &format!("{line}/{:012}", from.0))?;
+    Ok(listed.iter().filter_map(parse).collect())
+}
+
+fn parse(listed: &Listed) -> Option<File> {
+    Some(File { stamp: listed.stamp, ..File::parse(&listed.name, listed.bytes)? })
 }
 
 pub(super) fn read_whole(storage: &dyn Storage, name: &str, bytes: u64) -> io::Result<Vec<u8>> {

@@ -306,8 +306,8 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
 /// The lag of each archive, taken from the node that has the newest report of it.
 fn archives(survey: &Survey) -> Vec<String> {
     let mut all: Vec<_> = survey.reports().flat_map(|status| &status.archives).collect();
-    all.sort_by_key(|archive| (archive.id, archive.lag_ms));
-    all.dedup_by_key(|archive| archive.id);
+    all.sort_by_key(|archive| (archive.id, &archive.name, archive.lag_ms));
+    all.dedup_by_key(|archive| (archive.id, archive.name.clone()));
     let line = |it: &ArchiveStatus| match it.revision {
         0 => format!("archive  {} has no base yet", it.name),
         revision => {

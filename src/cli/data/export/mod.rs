@@ -21,7 +21,8 @@ pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
     private::restrict_or_warn(std::io::stdout(), "standard output", common.json());
     if let Some(file) = &args.from {
         let to = args.revision.map(Then::Revision).or(args.at.clone().map(Then::Time));
-        let source = backup::source(file, &args.identity, to.or(args.to.clone()));
+        let source =
+            backup::source(file, &args.identity, to.or(args.to.clone()), args.line.as_deref());
         return saved::each_entry(common, &source, &prefix, |it| print_entry(&it.key, &it.value))
             .map(drop);
     }

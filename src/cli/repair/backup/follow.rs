@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_backup::archive::follow::{Complaints, Contact, Follower, Host, Nodes, Settings};
 use quorate_core::log_feed::Mark;
@@ -27,8 +27,10 @@ pub(super) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {
         within: Duration::from_millis(args.within),
         keep: Duration::from_millis(args.keep),
         new_line: args.new_line,
+        unencrypted: args.unencrypted,
     };
-    let host = Arc::new(Process { json: common.json(), is_quiet: common.quiet });
+    let host =
+        Arc::new(Process { json: common.json(), is_quiet: common.quiet, started: Instant::now() });
     let follower = Follower::new(&args.destination, settings, host)?;
     let stops = stop_flag().map_err(|error| Failed::file("the signal handlers", &error))?;
     let is_temporary = |failed: &Failed| matches!(failed.exit, exit::UNREACHABLE | exit::DISK);
@@ -38,11 +40,16 @@ pub(super) fn follow(common: &Common, args: &FollowArgs) -> Result<(), Failed> {
 struct Process {
     json: bool,
     is_quiet: bool,
+    started: Instant,
 }
 
 impl Host for Process {
     fn connect(&self) -> Box<dyn Nodes> {
         Box::new(nodes::OverHttp(http_agent()))
+    }
+
+    fn now(&self) -> Duration {
+        self.started.elapsed()
     }
 
     fn note(&self, text: &str) {
@@ -71,7 +78,8 @@ fn contact(common: &Common) -> Result<Contact, Failed> {
     let addresses = addresses(common, &status)?;
     let store = StoreId(status.store);
     let (address, mark) = first_mark(common, &addresses, store)?;
-    Ok(Contact { cluster: status.cluster, store, mark, address, addresses })
+    let archives = status.archives.into_iter().map(|it| (it.id, it.name)).collect();
+    Ok(Contact { cluster: status.cluster, store, mark, address, addresses, archives })
 }
 
 /// The leader is asked last, because it has the most to do.

@@ -57,16 +57,21 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
         }
         BackupCommand::Forget => archive::forget(common),
         BackupCommand::Verify { file, identity } => {
-            inspect(common, &source(file, identity, None), true)
+            inspect(common, &source(file, identity, None, None), true)
         }
         BackupCommand::Show { file, identity } => {
-            inspect(common, &source(file, identity, None), false)
+            inspect(common, &source(file, identity, None, None), false)
         }
     }
 }
 
 /// Converts the arguments that name a backup.
-pub(crate) fn source<'a>(path: &'a Path, identity: &'a Identity, to: Option<Then>) -> Source<'a> {
+pub(crate) fn source<'a>(
+    path: &'a Path,
+    identity: &'a Identity,
+    to: Option<Then>,
+    line: Option<&'a str>,
+) -> Source<'a> {
     let goal = |then: &Then| match then {
         Then::Revision(revision) => Goal::Revision(*revision),
         Then::Time(time) => {
@@ -74,7 +79,7 @@ pub(crate) fn source<'a>(path: &'a Path, identity: &'a Identity, to: Option<Then
         }
     };
     let identities = Box::new(|| keys::identities(identity.identity.as_deref()));
-    Source { path, identities, to: to.map(|then| (goal(&then), then.to_string())) }
+    Source { path, identities, to: to.map(|then| (goal(&then), then.to_string())), line }
 }
 
 fn inspect(common: &Common, source: &Source<'_>, verifies: bool) -> Result<(), Failed> {

@@ -1,10 +1,11 @@
 //! A follower's requests to one node.
 
+use std::io::Read;
 use std::time::Duration;
 
 use quorate_backup::archive::follow::{Nodes, Report};
 use quorate_client::Consistency;
-use quorate_client::download::{Download, Request};
+use quorate_client::download::Request;
 use quorate_core::log_feed::{Excerpt, Mark};
 use quorate_protocol::types::{Index, StoreId};
 use ureq::{Agent, RequestBuilder};
@@ -33,7 +34,12 @@ impl Nodes for OverHttp {
         log(&self.0, address, after, patience).map_err(|error| plain(&error))
     }
 
-    fn base(&self, address: &str, store: StoreId, patience: Duration) -> Result<Download, String> {
+    fn base(
+        &self,
+        address: &str,
+        store: StoreId,
+        patience: Duration,
+    ) -> Result<Box<dyn Read>, String> {
         let request = Request {
             security: access::security(),
             token: access::token().map(str::to_owned),
@@ -41,7 +47,7 @@ impl Nodes for OverHttp {
             consistency: Consistency::Linearizable,
         };
         let sent = request.send_query(address, &format!("?base_of={}", store.0));
-        sent.map_err(|error| plain(&not_sent(error)))
+        Ok(Box::new(sent.map_err(|error| plain(&not_sent(error)))?))
     }
 
     fn report(&self, address: &str, report: &Report<'_>) -> Option<Vec<String>> {

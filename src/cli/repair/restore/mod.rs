@@ -46,7 +46,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let first_dir = nodes.first().map_or(Path::new("."), |node| &node.data_dir);
     let asked = if args.planned_move { Some(0) } else { args.revision_jump };
     let history_bytes = if asked == Some(0) { config.storage.history_bytes } else { 0 };
-    let source = backup::source(&args.file, &args.identity, args.to.clone());
+    let source = backup::source(&args.file, &args.identity, args.to.clone(), args.line.as_deref());
     let (backup, state) = Verified::read(common, &source, first_dir, history_bytes)?;
     check_members(common, args, &config, &backup, &state)?;
     let jump = jump(asked, state.summary().revision)?;

@@ -164,7 +164,8 @@ impl Rollback<'_> {
             let add_selected = |it: KeyValue| {
                 if head.wanted.has(&it.key) { add(it) } else { Ok(()) }
             };
-            let source = backup::source(backup, &args.identity, args.to.clone());
+            let source =
+                backup::source(backup, &args.identity, args.to.clone(), args.line.as_deref());
             let saved = saved::each_entry(common, &source, b"", add_selected)?;
             self.warn_of_another_cluster(&saved);
         } else {

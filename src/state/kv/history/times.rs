@@ -13,7 +13,7 @@ use super::{Chunk, History, KeyChange};
 use crate::kv::item::FIRST_REVISION;
 
 /// The precision of times.
-const TICK_MS: u64 = 100;
+pub const TICK_MS: u64 = 100;
 
 /// The most marks in a [`Timeline`]. Replicas must agree on it, so it must never change.
 const MARKS: usize = 96;

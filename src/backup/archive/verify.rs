@@ -1,0 +1,95 @@
+//! Reads each file of an archive once, replays the logs, and compares the state with each base.
+
+use std::collections::BTreeSet;
+
+use quorate_core::log_feed::{Excerpt, Mark};
+
+use super::catalog::Catalog;
+use super::choice::Goal;
+use super::names::{File, Kind, LineId};
+use super::reader::{Reader, Unread, in_parallel};
+use super::replay::Replay;
+use crate::error::Error;
+
+/// Discards the damaged files, and returns a sentence for each. Calls `done` for each file.
+pub(super) fn verify(
+    reader: &Reader,
+    catalog: &mut Catalog,
+    done: impl Fn(File),
+) -> Result<Vec<String>, Error> {
+    let mut pass = Pass { reader, done: &done, replay: None, damaged: Vec::new() };
+    catalog.lines().into_iter().try_for_each(|line| pass.line(catalog, line))?;
+    // A follower may have removed old files meanwhile.
+    if !pass.damaged.is_empty() {
+        let present: BTreeSet<_> = reader.catalog()?.files.iter().map(File::name).collect();
+        catalog.files.retain(|file| present.contains(&file.name()));
+        pass.damaged.retain(|(file, _)| catalog.files.contains(file));
+    }
+    pass.damaged.iter().for_each(|(file, _)| catalog.discard(*file));
+    Ok(pass
+        .damaged
+        .iter()
+        .map(|(file, what)| format!("{} is damaged: {what}", file.name()))
+        .collect())
+}
+
+struct Pass<'a> {
+    reader: &'a Reader,
+    done: &'a dyn Fn(File),
+    replay: Option<Replay>,
+    damaged: Vec<(File, String)>,
+}
+
+impl Pass<'_> {
+    fn line(&mut self, catalog: &Catalog, line: LineId) -> Result<(), Error> {
+        let reader = self.reader;
+        let logs: Vec<File> = catalog.of(line, Kind::Log).copied().collect();
+        let mut bases = catalog.of(line, Kind::Base).copied().peekable();
+        for (log, read) in in_parallel(&logs, |file| reader.log(file)) {
+            if let Some(excerpt) = self.sound(log, read)? {
+                self.log(
+                    log,
+                    &excerpt,
+                    std::iter::from_fn(|| bases.next_if(|it| it.last <= log.last)),
+                )?;
+            }
+        }
+        self.replay = None;
+        bases.try_for_each(|base| self.sound(base, reader.base(base)).map(drop))
+    }
+
+    /// Replays a log. `bases` are the unread ones up to its end. After a gap, one of them is the start.
+    fn log(
+        &mut self,
+        log: File,
+        excerpt: &Excerpt,
+        bases: impl Iterator<Item = File>,
+    ) -> Result<(), Error> {
+        self.replay.take_if(|replay| replay.applied() < log.after);
+        let (mut marks, mut spare) = (Vec::new(), None);
+        for base in bases {
+            let Some((head, state)) = self.sound(base, self.reader.base(base))? else { continue };
+            marks.push(Mark { index: base.last, hash: head.hash, ..Mark::default() });
+            spare = Some(Replay::new(state)).filter(|_| base.last >= log.after);
+            self.replay = self.replay.take().or_else(|| spare.take());
+        }
+        if let Some(Err(what)) =
+            self.replay.as_mut().map(|it| it.advance(excerpt, Goal::Newest, &marks))
+        {
+            self.damaged.push((log, what));
+            self.replay = spare;
+        }
+        Ok(())
+    }
+
+    /// What was read, unless the file is damaged.
+    fn sound<T>(&mut self, file: File, read: Result<T, Unread>) -> Result<Option<T>, Error> {
+        (self.done)(file);
+        match read {
+            Ok(contents) => return Ok(Some(contents)),
+            Err(Unread::Damaged(_, what)) => self.damaged.push((file, what)),
+            Err(Unread::Locked(_, failed) | Unread::Failed(failed)) => return Err(failed),
+        }
+        Ok(None)
+    }
+}
