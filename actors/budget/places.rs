@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_state::shares::{self, Shares};
@@ -40,6 +41,8 @@ impl Kind {
 pub struct Places {
     queues: Queues,
     held: Mutex<BTreeMap<Kind, Shares>>,
+    /// Until this moment, the next gRPC connection is taken for one that was just displaced.
+    pub(crate) redial_until: AtomicU64,
 }
 
 /// One place, which is held until this value is dropped.
@@ -52,7 +55,7 @@ pub struct Place {
 
 impl Places {
     pub(crate) fn new(queues: &Queues) -> Arc<Self> {
-        Arc::new(Self { queues: *queues, held: Mutex::default() })
+        Arc::new(Self { queues: *queues, held: Mutex::default(), redial_until: AtomicU64::new(0) })
     }
 
     pub(crate) fn limit(&self, kind: Kind) -> u64 {

@@ -32,6 +32,8 @@ pub struct Meter {
     pub(super) register: Arc<Register>,
     /// The address or token whose share has this connection.
     pub(super) holder: AtomicU64,
+    /// No other connection displaces this one before that moment.
+    pub(super) safe_until: AtomicU64,
     pub(super) opened: Moment,
     /// The counts of the current period.
     requests: AtomicU64,
@@ -45,12 +47,12 @@ pub struct Meter {
     /// These four fields are copies of values in the tally, so that the tally is locked only when
     /// one of them changes.
     slowest_us: AtomicU64,
-    way: AtomicU8,
+    pub(super) way: AtomicU8,
     token: AtomicU64,
     has_program: AtomicBool,
     pub(super) is_repair: AtomicBool,
-    is_closed: AtomicBool,
-    socket_task: AtomicWaker,
+    pub(super) is_closed: AtomicBool,
+    pub(super) socket_task: AtomicWaker,
     tally: Mutex<Tally>,
 }
 
@@ -65,6 +67,7 @@ impl Meter {
         Self {
             from,
             holder: AtomicU64::new(holder),
+            safe_until: AtomicU64::new((opened + holder::FIRST_CALL).0),
             register,
             opened,
             requests: AtomicU64::new(0),
@@ -196,11 +199,6 @@ impl Meter {
     pub(super) fn close(&self) {
         log::info!("client: closing the connection of {} for an operator", self.describe());
         self.cut();
-    }
-
-    pub(super) fn cut(&self) {
-        self.is_closed.store(true, SeqCst);
-        self.socket_task.wake();
     }
 
     /// The client's program, address and user, in a few words.

@@ -11,6 +11,10 @@ use crate::runtime::clock::unix_ms;
 /// The most sessions that are closed in one round, so that other writes wait little.
 const CLOSED_AT_ONCE: usize = 2_048;
 
+/// Up to one in this many of `limits.sessions` are left to expire. The writes that a revocation has
+/// interrupted can be resolved only while their sessions last.
+const FEW_SESSIONS: u64 = 32;
+
 pub(super) fn examine(gateway: &Gateway) {
     let cause = greed(gateway);
     if gateway.view.findings.get().greed != cause {
@@ -43,7 +47,8 @@ fn greed(Gateway { view, settings, places, .. }: &Gateway) -> Option<String> {
 
 /// Uses the command of a client's `bye`, which every version reads. A repeated one does nothing.
 fn close_abandoned_sessions(gateway: &Gateway) {
-    let sessions = gateway.view.state.read().abandoned_sessions();
+    let least = gateway.settings.queues.sessions / FEW_SESSIONS;
+    let sessions = gateway.view.state.read().abandoned_sessions(least);
     let close = |session| Request::Propose(Command::CloseSession { session }.encode());
     gateway.local.execute(sessions.take(CLOSED_AT_ONCE).map(|it| (close(it), Reply::nobody())));
 }

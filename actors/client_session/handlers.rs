@@ -86,12 +86,9 @@ impl Handler<PartArrived> for ClientSessionActor {
 impl Handler<Noticed> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Noticed(notices): Noticed, ctx: &mut Self::Context) {
-        if self.token_refusal().is_some() {
-            self.output.notices.clear();
-            return self.take_requests(ctx);
-        }
         self.output.notices.extend(notices);
-        if self.drops_events {
+        // Answers stay, because the connection closes only when all its requests are answered.
+        if self.token_refusal().is_some() || self.drops_events {
             self.output.notices.retain(|(_, notice)| !matches!(notice, Notice::Event(_)));
             self.take_requests(ctx);
         }

@@ -6,6 +6,7 @@ use quorate_state::kv::{Command, DEFAULT_CLOCK_INTERVAL, session_lifetime_ms};
 use quorate_state::shares::{self, ANYBODY};
 
 use super::Client;
+use crate::access::caller::Caller;
 use crate::board::levels::session_number;
 use crate::budget::{Kind, Place, SPARE};
 
@@ -21,6 +22,26 @@ impl Client {
     pub fn charge_connection(&self) -> Result<(), Failure> {
         let meter = self.meter().filter(|_| self.token() != ANYBODY && !self.is_repairing());
         meter.map_or(Ok(()), |meter| meter.charge_to(self.token()))
+    }
+
+    /// Keeps the connection open while a password is checked.
+    pub fn begin_login(&self) {
+        self.meter().inspect(|meter| meter.begins_login());
+    }
+
+    /// Charges the connection to the user that has just got this login token.
+    ///
+    /// # Errors
+    /// See [`Self::charge_connection`].
+    pub fn charge_login(&self, token: &str) -> Result<(), Failure> {
+        let user = Self::new(&self.gateway, self.way(), Caller::with_login(token), self.from);
+        let number = user.caller().map_or(ANYBODY, |caller| caller.token());
+        self.meter().filter(|_| number != ANYBODY).map_or(Ok(()), |meter| meter.charge_to(number))
+    }
+
+    /// Whether the caller was an operator at its last check.
+    pub fn is_operator(&self) -> bool {
+        self.known_caller().may(&Op::Admin(Admin::Snapshot)).is_ok()
     }
 
     /// Also charges a websocket to the token's share of its address.
@@ -65,7 +86,6 @@ impl Client {
 
     /// Whether an operator runs a command that frees a resource.
     fn is_repairing(&self) -> bool {
-        self.meter().is_some_and(|meter| meter.is_repair())
-            && self.known_caller().may(&Op::Admin(Admin::Snapshot)).is_ok()
+        self.meter().is_some_and(|meter| meter.is_repair()) && self.is_operator()
     }
 }

@@ -1,6 +1,7 @@
 //! A tenant that leaks a resource stops neither another tenant nor the operator.
 
 use futures_util::future::join_all;
+use quorate_client::Security;
 use quorate_harness::grpc::Grpc;
 use quorate_protocol::wire::client::{Failure, Hello, WatchOp};
 
@@ -135,7 +136,7 @@ async fn leaked_websockets_leave_room_at_their_address() {
 
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
-async fn leaked_connections_leave_room_and_end_with_their_token() {
+async fn leaked_connections_leave_room_also_if_they_show_no_token() {
     let tenants = Tenants::start(1, "[limits]\nconnections = 160").await;
     let connect = async || {
         let node = tenants.grpc(&tenants.leaky).await;
@@ -144,6 +145,30 @@ async fn leaked_connections_leave_room_and_end_with_their_token() {
     let (_kept, _) = leak(160, connect).await;
     tenants.calm_writes().await;
     tenants.await_alarm("of 160 connections").await;
+    // Leaked clients dial again after they were closed, and make no call.
+    let mut silent = Vec::new();
+    let dial = async || Grpc::try_connect(tenants.address(), &Security::Clear).await.ok();
+    for _ in 0..30 {
+        silent.push(dial().await);
+    }
+    let put = async || dial().await?.with("token", &tenants.calm).put("calm", 0).await.ok();
+    wait_for("a write by a new connection", PATIENCE, put).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn leaked_connections_to_the_status_page_end_with_their_token() {
+    let tenants = Tenants::start(1, "[limits]\nconnections = 160").await;
+    let head = "GET /v1/status HTTP/1.1\r\nhost: localhost\r\nauthorization: bearer";
+    let poll = async || {
+        let mut socket = TcpStream::connect(tenants.address()).await.unwrap();
+        socket.write_all(format!("{head} {}\r\n\r\n", tenants.leaky).as_bytes()).await.unwrap();
+        let mut start = [0; 12];
+        let is_answered = socket.read_exact(&mut start).await.is_ok();
+        (is_answered && start.ends_with(b"200")).then_some(socket).ok_or(())
+    };
+    let _kept = leak(160, poll).await;
+    tenants.calm_writes().await;
     tenants.repair().await;
     let is_free = async || {
         let root = std::fs::read_to_string(&tenants.guarded.root).unwrap();
@@ -187,9 +212,12 @@ async fn leaked_leases_do_not_fill_the_store() {
     tenants.guarded.client(&tenants.calm).await.call(grant(), None).await.unwrap();
     tenants.calm_writes().await;
     tenants.await_alarm("quorate lease revoke --owner").await;
-    tenants.guarded.as_root(&["lease", "revoke", "--owner", "leaky", "--yes"]).success();
-    leaky.call(grant(), None).await.unwrap();
-    tenants.repair().await;
+    tenants.guarded.as_root(&["token", "revoke", "leaky"]).success();
+    let by_number = async || tenants.alarm().await.filter(|it| it.contains("the revoked"));
+    let alarm = wait_for("the token's number", PATIENCE, by_number).await;
+    let number = alarm.split('"').nth(1).unwrap();
+    tenants.guarded.as_root(&["lease", "revoke", "--owner", number, "--yes"]).success();
+    assert_eq!(tenants.guarded.cluster.status(1).await.unwrap().leases, 1);
 }
 
 #[tokio::test]
@@ -233,4 +261,19 @@ async fn an_alarm_names_the_tenant_that_shortens_the_history() {
         leaky.put("leaky", vec![0; 4_000]).await.unwrap();
     }
     tenants.await_alarm("100 % of the history").await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn the_alarm_names_a_leak_beside_a_larger_tenant() {
+    let tenants = Tenants::start(1, "[limits]\nsessions = 80").await;
+    for (secret, count) in [(&tenants.calm, 40), (&tenants.leaky, 32)] {
+        for _ in 0..count {
+            wait_for("a session", PATIENCE, async || {
+                hello(tenants.address(), secret, None).await.ok()
+            })
+            .await;
+        }
+    }
+    tenants.await_alarm("\"calm\" has 40").await;
 }

@@ -1,5 +1,7 @@
 //! Names the tokens that hold most of a resource, for the alarm `greedy_client`.
 
+use std::collections::BTreeSet;
+
 use quorate_state::kv::{Access, History, LEASE_BYTES, StateMachine, in_words, reserve_bytes};
 use quorate_state::shares::{ANYBODY, Shares, is_greedy};
 
@@ -13,6 +15,8 @@ const SHORT_HISTORY: u64 = 8;
 pub struct Greed<'a> {
     access: &'a Access,
     found: Vec<String>,
+    /// The commands that lock the named holders out.
+    remedies: BTreeSet<&'static str>,
     has_leases: bool,
 }
 
@@ -20,13 +24,13 @@ impl<'a> Greed<'a> {
     /// Begins a look. `access` has the names of the holders.
     #[must_use]
     pub fn among(access: &'a Access) -> Self {
-        Self { access, found: Vec::new(), has_leases: false }
+        Self { access, found: Vec::new(), remedies: BTreeSet::new(), has_leases: false }
     }
 
     /// Looks at a resource that is counted. `what` names it, in the plural.
     pub fn count(&mut self, shares: &Shares, limit: u64, what: &str) {
-        if let Some((name, held)) = self.culprit(shares, limit.saturating_sub(shares.total())) {
-            self.found.push(format!("{name:?} has {held} of {limit} {what}"));
+        for (holder, held) in greedy(shares, limit.saturating_sub(shares.total())) {
+            self.blame(holder, &format!("{held} of {limit} {what}"));
         }
     }
 
@@ -45,17 +49,21 @@ impl<'a> Greed<'a> {
         // If keys fill the store, a few leases are not to blame.
         let free = free_leases(state.summary().account, quota_bytes);
         let free = free.max(quota_bytes / LEASE_BYTES / 64);
-        if let Some((name, held)) = self.culprit(state.lease_shares(), free) {
-            let size = in_words(held * LEASE_BYTES);
-            self.found.push(format!("{name:?} has {held} leases, which take {size} of the quota"));
+        for (holder, held) in greedy(state.lease_shares(), free) {
+            let what =
+                format!("{held} leases, which take {} of the quota", in_words(held * LEASE_BYTES));
+            if self.access.is_gone(holder) {
+                self.found.push(format!("the revoked \"#{holder}\" has {what}"));
+            }
+            self.blame(holder, &what);
             self.has_leases = true;
         }
         let Some(full) = full else { return };
         let overwrites = state.overwrite_shares();
         let used = full.reserve_used_by(overwrites.total());
         let free = reserve_bytes(quota_bytes).saturating_sub(used);
-        if let Some((name, _)) = self.culprit(overwrites, free).filter(|_| is_greedy(used, free)) {
-            self.found.push(format!("{name:?} has used most of the full store's reserve"));
+        for (holder, _) in greedy(overwrites, free).filter(|_| is_greedy(used, free)) {
+            self.blame(holder, "used much of the full store's reserve");
         }
     }
 
@@ -68,31 +76,47 @@ impl<'a> Greed<'a> {
             && age_ms < wanted_ms / SHORT_HISTORY
             && let Some((name, percent)) = history.main_author()
             && is_greedy(percent, 100 - percent)
-            && !name.is_empty()
-            && self.access.has_tenant_beside(name)
+            && let Some(holder) = self.access.number(name)
+            && self.access.has_tenant_beside(holder)
         {
-            self.found.push(format!(
-                "{name:?} has written {percent} % of the history, which now has only {} s",
-                age_ms / 1_000
-            ));
+            let seconds = age_ms / 1_000;
+            self.blame(
+                holder,
+                &format!("written {percent} % of the history, which now has only {seconds} s"),
+            );
         }
     }
 
     /// The alarm's cause, to print after the node's name.
     #[must_use]
     pub fn cause(&self) -> Option<String> {
-        let leases = if self.has_leases { "quorate lease revoke --owner NAME and " } else { "" };
+        let remedies = self.remedies.iter().flat_map(|command| [", or run ", command]);
+        let leases = self.has_leases.then_some(". Then run quorate lease revoke --owner NAME");
         (!self.found.is_empty()).then(|| {
             format!(
-                "has a greedy client: {}. Find its program with quorate top and stop it, or run \
-                 {leases}quorate token revoke NAME",
-                self.found.join("; ")
+                "has a greedy client: {}. Find the program that leaks with quorate top and stop it{}",
+                self.found.join("; "),
+                remedies.chain(leases).collect::<String>()
             )
         })
     }
 
-    fn culprit(&self, shares: &Shares, free: u64) -> Option<(&'a str, u64)> {
-        let (holder, held) = shares.largest().filter(|(_, held)| is_greedy(*held, free))?;
-        Some((self.access.name(holder)?, held))
+    /// Names a token or user, if it still exists.
+    fn blame(&mut self, holder: u64, what: &str) {
+        let Some(name) = self.access.name(holder) else { return };
+        self.found.push(format!("{name:?} has {what}"));
+        self.remedies.insert(match self.access.is_token(holder) {
+            true => "quorate token revoke NAME",
+            false => "etcdctl user delete NAME",
+        });
     }
+}
+
+/// The holders that are near their shares, except for small ones. The largest may be innocent, if
+/// another has taken the rest.
+fn greedy(shares: &Shares, free: u64) -> impl Iterator<Item = (u64, u64)> {
+    let least = shares.total() / 16;
+    shares
+        .holders()
+        .filter(move |(holder, held)| *holder != ANYBODY && *held > least && is_greedy(*held, free))
 }

@@ -19,7 +19,7 @@ use crate::browsers::origin::{client_addresses, is_addressed_to};
 /// The header by which a client asks not to be redirected.
 static RELAY: HeaderName = HeaderName::from_static("quorate-relay");
 
-/// The routes that show what is wrong, and so work beyond a token's share of the connections.
+/// The routes that show what is wrong, and so work beyond an operator's share of the connections.
 const FOR_OPERATORS: [&str; 5] = ["/v1/status", "/v1/top", "/v1/events", "/v1/holders", "/v1/time"];
 
 impl Web {
@@ -55,7 +55,8 @@ impl Web {
             Client::new(&self.gateway, way, Caller::with_token(token), from).metered(meter);
         client.count_at_least("other");
         client.authenticate().await?;
-        if !FOR_OPERATORS.iter().any(|path| request.uri.path().starts_with(path)) {
+        let is_diagnosis = FOR_OPERATORS.iter().any(|path| request.uri.path().starts_with(path));
+        if !(is_diagnosis && client.is_operator()) {
             client.charge_connection()?;
         }
         client.take_slot().await?;

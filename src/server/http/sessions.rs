@@ -46,8 +46,8 @@ pub(super) async fn close(
 
 fn with_advice(mut failure: Failure) -> Failure {
     if failure.code == ErrorCode::Overloaded {
-        failure.message += ". HTTP clients may use at most 90% of limits.sessions: use one session \
-                            for many writes, and end it with DELETE /v1/session/ID";
+        failure.message += ". Without a token, HTTP clients may use at most 90% of limits.sessions. \
+                            Use one session for many writes, and end it with DELETE /v1/session/ID";
     }
     failure
 }

@@ -132,7 +132,9 @@ impl Access {
         self.lookup.rights.get(&number)
     }
 
-    pub(super) fn is_token(&self, number: u64) -> bool {
+    /// Whether this is the number of a token, and not of a user.
+    #[must_use]
+    pub fn is_token(&self, number: u64) -> bool {
         self.tokens.contains_key(&number)
     }
 
@@ -149,12 +151,23 @@ impl Access {
         number != 0 && self.rights(number).is_none() && self.name(number).is_none()
     }
 
-    /// Whether a token or user with another name exists, apart from the admins.
+    /// The number of the token or user with this name.
     #[must_use]
-    pub fn has_tenant_beside(&self, name: &str) -> bool {
-        let admin = Rights::Grant(Grant::all());
-        let mut tenants = self.lookup.rights.iter().filter(|(_, rights)| **rights != admin);
-        tenants.any(|(number, _)| self.name(*number).is_some_and(|it| it != name))
+    pub fn number(&self, name: &str) -> Option<u64> {
+        let token = self.tokens().find(|(_, known)| known.token.name == name).map(|it| it.0);
+        token.or_else(|| Some(self.users.users.get(name)?.number))
+    }
+
+    /// Whether another token or user may write, apart from the admins and operators of all keys.
+    #[must_use]
+    pub fn has_tenant_beside(&self, number: u64) -> bool {
+        let mut others = self.lookup.rights.iter().filter(|(other, _)| **other != number);
+        others.any(|(_, rights)| match rights {
+            Rights::Grant(grant) => {
+                grant.role == Role::Writer || !grant.is_for_all_keys() && grant.role != Role::Reader
+            }
+            Rights::Roles(_) => true,
+        })
     }
 
     pub(super) fn digest(&self) -> u64 {

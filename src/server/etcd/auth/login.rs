@@ -2,8 +2,8 @@
 
 use quorate_actors::access::caller::Caller;
 use quorate_actors::access::login_token;
-use quorate_etcd::Error;
 use quorate_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
+use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::Mode;
 use quorate_state::kv::users::Users;
 
@@ -14,6 +14,7 @@ pub(in crate::etcd) async fn authenticate(
     call: &Call,
     request: AuthenticateRequest,
 ) -> Result<AuthenticateResponse, Error> {
+    call.client.begin_login();
     let view = &call.gateway().view;
     let strangers = &call.gateway().strangers;
     // Logins of users are not slowed down here, because `Hashing` limits them. A password change
@@ -37,6 +38,9 @@ pub(in crate::etcd) async fn authenticate(
         strangers.failed(call.client.from, view.clock.now());
         return Err(Error::AUTH_FAILED);
     };
+    // etcd's client does not repeat a call after this code, so a program that leaks clients gets none.
+    let charged = call.client.charge_login(&token);
+    charged.map_err(|failure| Error::new(Code::ResourceExhausted, failure.message))?;
     Ok(AuthenticateResponse { header: Some(call.header(revision)), token })
 }
 

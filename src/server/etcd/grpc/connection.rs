@@ -62,7 +62,7 @@ pub(crate) async fn serve(
     // Otherwise close before the HTTP/2 handshake. The client then sends no call here, and waits
     // before it tries again.
     let has_no_place = data.get().is_some_and(Counted::is_reserved)
-        || api.gateway.census.meter(from).is_some_and(|meter| meter.exceeds_address_share());
+        || api.gateway.census.meter(from).is_some_and(|meter| !meter.makes_room_for_grpc());
     if !api.gateway.view.departure.is_leaving() && !has_no_place {
         open(Rc::clone(&api), Web { server, from, data }, socket).await;
     }

@@ -123,11 +123,18 @@ impl StateMachine {
         self.data.leases.keys_of(lease).next().map(|key| &key[..])
     }
 
-    /// The leases of an [owner](Holding::owner), each with the number of its keys.
+    /// The leases of an [owner](Holding::owner), each with the number of its keys. `#7` is the token
+    /// with that number, which still names it after its revocation.
     pub fn leases_of<'a>(&'a self, owner: &'a str) -> impl Iterator<Item = (u64, u64)> {
         let names = self.owner_names();
         let leases = self.data.leases.owners();
-        let own = leases.filter(move |(_, token)| names.get(token).copied().unwrap_or("") == owner);
+        let number = owner
+            .strip_prefix('#')
+            .and_then(|it| it.parse().ok())
+            .filter(|it| self.access.is_gone(*it));
+        let own = leases.filter(move |(_, token)| {
+            number == Some(*token) || names.get(token).copied().unwrap_or("") == owner
+        });
         own.map(|(lease, _)| (lease, self.data.leases.key_count(lease)))
     }
 

@@ -39,12 +39,12 @@ impl StateMachine {
         }
     }
 
-    /// The sessions whose token is revoked, or whose user is deleted. Nobody can write in them.
+    /// The sessions whose token is revoked, or whose user is deleted, if there are more than `few`.
     /// The iterator has its own copy of the sessions, so it needs no lock on the state.
-    pub fn abandoned_sessions(&self) -> impl Iterator<Item = u64> + use<> {
+    pub fn abandoned_sessions(&self, few: u64) -> impl Iterator<Item = u64> + use<> {
         let is_gone = |(token, _): &(u64, u64)| self.access.is_gone(*token);
         let gone: Shares = self.session_shares().holders().filter(is_gone).collect();
-        let sessions = (gone.total() > 0).then(|| self.sessions.clone());
+        let sessions = (gone.total() > few).then(|| self.sessions.clone());
         sessions.into_iter().flat_map(move |sessions| {
             let abandoned = sessions.list().filter(|[_, token, ..]| gone.of(*token) > 0);
             abandoned.map(|[session, ..]| session).collect::<Vec<_>>()

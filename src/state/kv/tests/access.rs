@@ -226,12 +226,13 @@ fn only_the_sessions_of_a_revoked_token_are_abandoned_also_after_a_restart() {
     let [closed, left, _] = [gone, gone, kept].map(|token| replica.open_by(token));
     replica.open(1_000, 1);
     replica.apply(&Command::CloseSession { session: closed }).unwrap();
-    assert_eq!(replica.state.abandoned_sessions().count(), 0);
+    assert_eq!(replica.state.abandoned_sessions(0).count(), 0);
     replica.access(revoke("gone")).unwrap();
     for state in [replica.reloaded().state, replica.state] {
         let held: Vec<_> = state.session_shares().holders().collect();
         assert_eq!(held, [(0, 1), (gone, 1), (kept, 1)]);
-        assert_eq!(state.abandoned_sessions().collect::<Vec<_>>(), [left]);
+        assert_eq!(state.abandoned_sessions(0).collect::<Vec<_>>(), [left]);
+        assert_eq!(state.abandoned_sessions(1).count(), 0);
     }
 }
 
