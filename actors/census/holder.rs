@@ -53,7 +53,7 @@ impl Meter {
     ///
     /// A leaked client dials again whenever it is closed, and shows no token. At an address that has
     /// many of those, a new connection displaces one. The next dial is refused, so that the displaced
-    /// client waits (gRPC's connection-backoff.md) instead of displacing another.
+    /// client waits for its backoff instead of displacing another.
     #[must_use]
     pub fn makes_room_for_grpc(&self) -> bool {
         if !self.exceeds_address_share() {

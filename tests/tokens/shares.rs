@@ -2,8 +2,10 @@
 
 use futures_util::future::join_all;
 use quorate_client::Security;
-use quorate_harness::grpc::Grpc;
+use quorate_etcd::messages::PutResponse;
+use quorate_harness::grpc::{Grpc, PUT, entry};
 use quorate_protocol::wire::client::{Failure, Hello, WatchOp};
+use quorate_state::kv::LEASE_BYTES;
 
 use super::*;
 
@@ -68,6 +70,11 @@ async fn hello(address: &str, secret: &str, session: Option<u64>) -> Result<Sock
     let mut socket = Socket::connect(address).await.unwrap();
     let hello = Hello { token: Some(secret.to_owned()), session, ..Hello::default() };
     socket.ask(0, Op::Hello(hello)).await.map(|_| socket)
+}
+
+/// Returns the connection, unless the node has refused or closed it.
+async fn try_put(node: Grpc, key: &str) -> Option<Grpc> {
+    node.try_start(PUT, &entry(key, 0)).ok()?.try_next::<PutResponse>().await.ok().map(|_| node)
 }
 
 /// Keeps what `take` gives until it fails, which must be at about seven eighths of `limit`.
@@ -138,11 +145,8 @@ async fn leaked_websockets_leave_room_at_their_address() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn leaked_connections_leave_room_also_if_they_show_no_token() {
     let tenants = Tenants::start(1, "[limits]\nconnections = 160").await;
-    let connect = async || {
-        let node = tenants.grpc(&tenants.leaky).await;
-        node.put("leaky", 1).await.map(|_| node)
-    };
-    let (_kept, _) = leak(160, connect).await;
+    let connect = async || try_put(tenants.grpc(&tenants.leaky).await, "leaky").await.ok_or(());
+    let _kept = leak(160, connect).await;
     tenants.calm_writes().await;
     tenants.await_alarm("of 160 connections").await;
     // Leaked clients dial again after they were closed, and make no call.
@@ -151,7 +155,7 @@ async fn leaked_connections_leave_room_also_if_they_show_no_token() {
     for _ in 0..30 {
         silent.push(dial().await);
     }
-    let put = async || dial().await?.with("token", &tenants.calm).put("calm", 0).await.ok();
+    let put = async || try_put(dial().await?.with("token", &tenants.calm), "calm").await;
     wait_for("a write by a new connection", PATIENCE, put).await;
 }
 
@@ -217,7 +221,7 @@ async fn leaked_leases_do_not_fill_the_store() {
     let alarm = wait_for("the token's number", PATIENCE, by_number).await;
     let number = alarm.split('"').nth(1).unwrap();
     tenants.guarded.as_root(&["lease", "revoke", "--owner", number, "--yes"]).success();
-    assert_eq!(tenants.guarded.cluster.status(1).await.unwrap().leases, 1);
+    assert_eq!(tenants.guarded.cluster.status(1).await.unwrap().size_parts["leases"], LEASE_BYTES);
 }
 
 #[tokio::test]
