@@ -169,6 +169,14 @@ async fn a_list_of_several_pages_is_read_whole_and_a_wrong_setting_is_named() {
     client.put("a", "b").await.unwrap();
     archive.await_put(&cluster, "one").await;
     archive.assert_equal_keys(&cluster, "");
+    // MinIO checks the signature of the request for a role.
+    let config = cluster.dir.path().join("aws-config");
+    let role = "[profile role]\nrole_arn = arn:aws:iam::1:role/backup\nsource_profile = ours";
+    std::fs::write(&config, role).unwrap();
+    let mut verify = archive.command(&cluster, "backup verify DEST");
+    verify.env("AWS_CONFIG_FILE", config).env("AWS_PROFILE", "role");
+    verify.env("AWS_ENDPOINT_URL_STS", format!("http://{address}"));
+    run(verify).success();
     let no_bucket = Archive { place: "s3://missing".to_owned(), ..archive };
     let wrong_secret = archive_at(&cluster, &address, "a-wrong-secret");
     for (archive, code, why) in [(no_bucket, 78, "NoSuchBucket"), (wrong_secret, 77, "Signature")] {

@@ -47,6 +47,8 @@ archive:
   destination: ""
   # The name of a secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and other such variables.
   secret: ""
+  # The name of your service account with an IAM role (eks.amazonaws.com/role-arn), instead of keys.
+  serviceAccount: ""
   keep: 7d
   # Public keys of age.
   encryptTo: []

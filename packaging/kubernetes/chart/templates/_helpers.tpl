@@ -66,8 +66,10 @@ env:
 {{- end }}
 
 {{- define "quorate.archiveCredentials" -}}
+{{- if or .Values.archive.secret (not .Values.archive.serviceAccount) -}}
 envFrom:
-  - secretRef: {name: {{ required "archive.secret must name a secret with AWS's variables" .Values.archive.secret | quote }}}
+  - secretRef: {name: {{ required "archive.secret must name a secret with AWS's variables, or archive.serviceAccount an account" .Values.archive.secret | quote }}}
+{{- end }}
 {{- end }}
 
 {{- define "quorate.restricted" -}}

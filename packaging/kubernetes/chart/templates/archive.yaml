@@ -14,6 +14,7 @@ spec:
       {{- include "quorate.annotations" . | nindent 6 }}
     spec:
       {{- include "quorate.pod" . | nindent 6 }}
+      serviceAccountName: {{ default "default" .Values.archive.serviceAccount | quote }}
       containers:
         - name: archive
           {{- include "quorate.container" . | nindent 10 }}
@@ -31,6 +32,9 @@ spec:
             {{- toYaml .Values.archive.resources | nindent 12 }}
           volumeMounts:
             - {name: config, mountPath: /etc/quorate, readOnly: true}
+            - {name: uploads, mountPath: /var/tmp}
       volumes:
+        # A base waits here if S3 is slow.
+        - {name: uploads, emptyDir: {}}
         {{- include "quorate.configVolume" . | nindent 8 }}
 {{- end }}

@@ -17,6 +17,10 @@ spec:
       {{- include "quorate.annotations" . | nindent 6 }}
     spec:
       {{- include "quorate.pod" . | nindent 6 }}
+      {{- with (.Values.archive).serviceAccount }}
+      # Only a restore needs the archive.
+      serviceAccountName: {{ ternary . "default" $.Values.maintenance | quote }}
+      {{- end }}
       {{- $nodes := dict "labelSelector" (dict "matchLabels" (dict "app.kubernetes.io/name" "quorate")) }}
       topologySpreadConstraints:
         {{- range .Values.topologySpreadConstraints }}

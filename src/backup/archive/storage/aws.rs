@@ -1,116 +1,142 @@
-//! Reads AWS's usual variables and files. No other source is used, in particular no metadata
-//! service.
+//! Reads AWS's usual variables and files.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
-use rusty_s3::Credentials;
+use ureq::Proxy;
 
-/// Where distributions keep the authorities that they trust.
-const BUNDLES: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
+/// The keys of a section. A key that is indented under `s3 =` is named `s3.KEY`.
+#[derive(Default)]
+pub(super) struct Section(pub(super) BTreeMap<String, String>);
 
-fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+impl Section {
+    /// The value of a key that takes no spaces, so that anything after a space is a comment.
+    pub(super) fn word(&self, key: &str) -> Option<&str> {
+        let word = self.0.get(key)?.split_whitespace().next()?.trim_matches('"');
+        Some(word).filter(|word| !word.is_empty())
+    }
 }
 
-/// The chosen profile's keys in `~/.aws/NAME`, or in the file that a variable names.
-fn profile_in(name: &str, path_variable: &str) -> io::Result<BTreeMap<String, String>> {
-    let usual = || Some(std::env::home_dir()?.join(".aws").join(name));
-    let named = variable(path_variable).map(PathBuf::from);
-    let is_named = named.is_some();
-    let Some(path) = named.or_else(usual) else { return Ok(BTreeMap::new()) };
-    match std::fs::read(&path) {
-        Ok(bytes) => {
-            let profile = variable("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
-            Ok(section(&String::from_utf8_lossy(&bytes), &profile))
+/// What a process inherits.
+pub(super) struct Environment {
+    pub(super) variables: BTreeMap<String, String>,
+    pub(super) home: Option<PathBuf>,
+    pub(super) proxy: Option<Proxy>,
+}
+
+impl Environment {
+    pub(super) fn of_process() -> Self {
+        let text = |text: std::ffi::OsString| text.to_string_lossy().trim().to_owned();
+        let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+        let variables = variables.filter(|(_, value)| !value.is_empty()).collect();
+        Self { variables, home: std::env::home_dir(), proxy: Proxy::try_from_env() }
+    }
+
+    /// The first of these variables that is set.
+    pub(super) fn variable(&self, names: &[&str]) -> Option<&str> {
+        names.iter().find_map(|name| self.variables.get(*name)).map(String::as_str)
+    }
+
+    /// Reads the files as they are now.
+    pub(super) fn settings(&self) -> io::Result<Settings<'_>> {
+        let profile = self.variable(&["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]).unwrap_or("default");
+        let mut settings =
+            Settings { environment: self, profile, sections: BTreeMap::new(), unread: None };
+        settings.read("config", "AWS_CONFIG_FILE")?;
+        settings.read("credentials", "AWS_SHARED_CREDENTIALS_FILE")?;
+        if profile != "default" && !settings.sections.contains_key(profile) {
+            settings.unread.get_or_insert(format!("the profile {profile} is missing"));
         }
-        Err(error) if is_named && error.kind() != ErrorKind::NotFound => {
-            Err(io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display())))
+        Ok(settings)
+    }
+}
+
+/// The variables and the files together.
+pub(super) struct Settings<'a> {
+    pub(super) environment: &'a Environment,
+    /// The chosen profile's name.
+    pub(super) profile: &'a str,
+    /// A profile is under its bare name, and other sections under names such as `services NAME`.
+    pub(super) sections: BTreeMap<String, Section>,
+    /// Why some settings may have been missed.
+    pub(super) unread: Option<String>,
+}
+
+impl Settings<'_> {
+    /// The first of these variables that is set, or else the first of these keys in the profile.
+    pub(super) fn get(&self, variables: &[&str], keys: &[&str]) -> Option<&str> {
+        let in_profile = |key: &&str| self.sections.get(self.profile)?.word(key);
+        self.environment.variable(variables).or_else(|| keys.iter().find_map(in_profile))
+    }
+
+    /// Adds `~/.aws/NAME`, or the file that a variable names.
+    fn read(&mut self, name: &str, variable: &str) -> io::Result<()> {
+        let named = self.environment.variable(&[variable]);
+        let usual = format!("~/.aws/{name}");
+        let path = named.unwrap_or(&usual);
+        let path = match (path.strip_prefix("~/"), &self.environment.home) {
+            (Some(rest), Some(home)) => home.join(rest),
+            _ => PathBuf::from(path),
+        };
+        match std::fs::read(&path) {
+            Ok(bytes) => {
+                if let Some(line) = self.parse(&String::from_utf8_lossy(&bytes)) {
+                    self.unread = Some(format!("line {line} of {} is not valid", path.display()));
+                }
+            }
+            Err(error) => {
+                let why = format!("cannot read {}: {error}", path.display());
+                if named.is_some() && error.kind() != ErrorKind::NotFound {
+                    return Err(io::Error::new(error.kind(), why));
+                }
+                // The Debian package names a file of credentials that need not exist.
+                if path.exists() || (named.is_some() && name == "config") {
+                    self.unread = Some(why);
+                }
+            }
         }
-        Err(_) => Ok(BTreeMap::new()),
+        Ok(())
     }
-}
 
-/// The keys under `[NAME]` or `[profile NAME]`.
-fn section(text: &str, profile: &str) -> BTreeMap<String, String> {
-    let mut is_chosen = false;
-    let mut keys = BTreeMap::new();
-    for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
-        if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            is_chosen = name.strip_prefix("profile ").unwrap_or(name).trim() == profile;
-        } else if let Some((key, value)) = line.split_once('=').filter(|_| is_chosen) {
-            // No value has spaces, so anything after a space is a comment.
-            let value = value.split_whitespace().next().unwrap_or_default();
-            keys.insert(key.trim().to_ascii_lowercase(), value.trim_matches('"').to_owned());
+    /// Returns the number of the first line that is not valid.
+    fn parse(&mut self, text: &str) -> Option<usize> {
+        let mut section = None;
+        let mut parent: Option<(String, usize)> = None;
+        let mut first_invalid = None;
+        for (whole, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
+            let line = whole.trim();
+            let indent = whole.len() - whole.trim_start().len();
+            if line.is_empty() || line.starts_with(['#', ';']) {
+                continue;
+            }
+            if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+                let name = Vec::from_iter(name.split_whitespace()).join(" ").replace('"', "");
+                let name = name.strip_prefix("profile ").unwrap_or(&name).to_owned();
+                section = Some(self.sections.entry(name).or_default());
+                parent = None;
+            } else if let Some(((key, value), keys)) =
+                line.split_once(['=', ':']).zip(section.as_mut())
+            {
+                let key = key.trim().to_ascii_lowercase();
+                let value = value.trim();
+                parent = parent.filter(|(_, outer)| indent > *outer);
+                if value.is_empty() || value.starts_with(['#', ';']) {
+                    parent.get_or_insert((key, indent));
+                } else if let Some((parent, _)) = &parent {
+                    keys.0.insert(format!("{parent}.{key}"), value.to_owned());
+                } else {
+                    keys.0.insert(key, value.to_owned());
+                }
+            } else {
+                first_invalid.get_or_insert(number);
+            }
         }
-    }
-    keys.retain(|_, value| !value.is_empty());
-    keys
-}
-
-/// The first of these variables that is set, or else a key of the profile.
-pub(super) fn setting(variables: &[&str], key: &str) -> io::Result<Option<String>> {
-    match variables.iter().find_map(|name| variable(name)) {
-        Some(value) => Ok(Some(value)),
-        None => Ok(profile()?.remove(key)),
+        first_invalid
     }
 }
 
-fn profile() -> io::Result<BTreeMap<String, String>> {
-    let mut keys = profile_in("config", "AWS_CONFIG_FILE")?;
-    keys.extend(profile_in("credentials", "AWS_SHARED_CREDENTIALS_FILE")?);
-    Ok(keys)
-}
-
-/// Reads the files each time, because another program may renew the credentials there.
-pub(super) fn credentials() -> io::Result<Credentials> {
-    let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
-    let mut found = names.map(variable);
-    if found[0].is_none() {
-        let mut keys = profile()?;
-        found = names.map(|name| keys.remove(&name.to_ascii_lowercase()));
-    }
-    match found {
-        [Some(key), Some(secret), None] => Ok(Credentials::new(key, secret)),
-        [Some(key), Some(secret), Some(token)] => {
-            Ok(Credentials::new_with_token(key, secret, token))
-        }
-        _ => Err(io::Error::new(
-            ErrorKind::PermissionDenied,
-            "there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
-             put them in ~/.aws/credentials as UTF-8, under the profile in AWS_PROFILE",
-        )),
-    }
-}
-
-/// The file of the authorities to trust.
-pub(super) fn bundle() -> io::Result<PathBuf> {
-    let named = setting(&["AWS_CA_BUNDLE", "SSL_CERT_FILE"], "ca_bundle")?.map(PathBuf::from);
-    named.or_else(|| BUNDLES.iter().map(PathBuf::from).find(|path| path.exists())).ok_or_else(
-        || {
-            io::Error::other(
-                "this machine trusts no authority: install ca-certificates, or set AWS_CA_BUNDLE",
-            )
-        },
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_profile_is_read_as_people_save_it() {
-        let text = "\u{feff}[default] # mine\r\nAWS_Access_Key_Id = a=b ; old\r\nregion=\r\n\
-                    [profile other]\nregion=\"eu\"\n[sso-session default]\nregion = us\n";
-        let keys = |profile| Vec::from_iter(section(text, profile));
-        assert_eq!(keys("default"), [("aws_access_key_id".into(), "a=b".into())]);
-        assert_eq!(keys("other"), [("region".into(), "eu".into())]);
-    }
+/// An error in the settings, which a person must correct.
+pub(super) fn invalid(text: impl Into<String>) -> io::Error {
+    io::Error::new(ErrorKind::InvalidInput, text.into())
 }

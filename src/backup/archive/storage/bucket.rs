@@ -1,25 +1,28 @@
 //! An archive under a path of a bucket. Large files go up and come down in parts, so that a failure
 //! costs one part and memory stays small.
 
-use std::io::{self, Cursor, ErrorKind, Read, Write};
+use std::io::{self, Cursor, ErrorKind, Read};
+use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
+use roxmltree::Node;
 use rusty_s3::Method;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::names::File;
-use super::s3::{Call, Server, children, text_of, xml};
+use super::answer::{children, text_of, xml};
+use super::aws::Environment;
+use super::s3::{Call, Server};
+use super::upload::Parts;
 use super::{Listed, Storage, Upload};
 use crate::error::{Cause, Error};
 
-/// The size of the first parts. It grows by this much after every thousand parts, which allows 440
-/// GiB. S3 accepts up to 10,000 parts of at least 5 MiB.
-const PART_BYTES: usize = 8 << 20;
+pub(super) const PART_BYTES: usize = 8 << 20;
 /// An upload of this age belongs to a follower that was killed.
 const ABANDONED: SignedDuration = SignedDuration::from_hours(24);
 
 pub(super) struct Bucket {
-    server: Server,
+    pub(super) server: Arc<Server>,
     /// Empty, or a path with a final `/`.
     path: String,
     place: String,
@@ -27,7 +30,7 @@ pub(super) struct Bucket {
 
 impl Bucket {
     /// `address` is `BUCKET/PATH`.
-    pub(super) fn at(address: &str) -> Result<Self, Error> {
+    pub(super) fn at(address: &str, environment: Environment) -> Result<Self, Error> {
         let mut words = address.split('/');
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
         let name = words.next().filter(|name| name.len() >= 3 && name.bytes().all(is_plain));
@@ -37,29 +40,19 @@ impl Bucket {
             Error::usage("write s3://BUCKET/PATH, without credentials, a port, `.` or `..`")
         })?;
         let path: String = words.flat_map(|word| [word, "/"]).collect();
-        let server =
-            Server::of(name).map_err(|it| Error::new(Cause::S3Settings, it.to_string()))?;
+        let server = Server::of(name, environment)
+            .map(Arc::new)
+            .map_err(|it| Error::new(Cause::S3Settings, it.to_string()))?;
         let place = format!("s3://{name}/{path}").trim_end_matches('/').to_owned();
         Ok(Self { server, path, place })
     }
 
-    fn key(&self, name: &str) -> String {
+    pub(super) fn key(&self, name: &str) -> String {
         format!("{}{name}", self.path)
     }
 
-    fn abort(&self, key: &str, upload: &str) -> io::Result<()> {
-        self.server.call(Call::new(Method::Delete, key, &[("uploadId", upload)])).map(drop)
-    }
-
-    /// Stores an object unless it exists. An earlier attempt may have stored it.
-    fn create(&self, key: &str, body: &[u8]) -> io::Result<()> {
-        let put = Call { body, ..Call::new(Method::Put, key, &[]) };
-        match self.server.call(Call { headers: &[("if-none-match", "*")], ..put }) {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
-            // Some servers have no conditional writes.
-            Err(error) if error.kind() == ErrorKind::Unsupported => self.server.call(put).map(drop),
-            answer => answer.map(drop),
-        }
+    pub(super) fn abort(&self, key: &str, upload: &str) -> io::Result<()> {
+        self.server.call(Call::new(Method::Delete, key, &[("uploadId", upload)]))
     }
 }
 
@@ -81,8 +74,7 @@ impl Storage for Bucket {
                 ("start-after", if token.is_empty() { &start } else { "" }),
             ];
             query.retain(|(_, value)| !value.is_empty());
-            let answer = self.server.call(Call::new(Method::Get, "", &query))?;
-            let next = xml(answer.body(), "ListBucketResult", |page| {
+            let mut read = |page: Node<'_, '_>| {
                 files.extend(children(page, "Contents").filter_map(|object| {
                     let name = text_of(object, "Key").strip_prefix(&self.path)?.to_owned();
                     let version =
@@ -93,7 +85,9 @@ impl Storage for Bucket {
                 }));
                 (text_of(page, "IsTruncated") == "true")
                     .then(|| text_of(page, "NextContinuationToken"))
-            })?;
+            };
+            let get = Call::new(Method::Get, "", &query);
+            let next = self.server.ask(get, |it| xml(it.body(), "ListBucket", &mut read))?;
             token = match next {
                 None => return Ok(files),
                 Some(next) if !next.is_empty() && next != token => next,
@@ -108,8 +102,7 @@ impl Storage for Bucket {
     }
 
     fn begin(&self, name: &str) -> io::Result<Box<dyn Upload + '_>> {
-        let key = self.key(name);
-        Ok(Box::new(Parts { bucket: self, key, upload: None, tags: vec![], buffer: vec![] }))
+        Ok(Box::new(Parts::new(self, name)))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -121,8 +114,8 @@ impl Storage for Bucket {
 
     fn tidy(&self) -> io::Result<()> {
         let query = [("prefix", &*self.key("line-")), ("uploads", "")];
-        let answer = self.server.call(Call::new(Method::Get, "", &query))?;
-        xml(answer.body(), "ListMultipartUploadsResult", |page| {
+        let answer = self.server.ask(Call::new(Method::Get, "", &query), Ok)?;
+        xml(answer.body(), "ListMultipartUploads", |page| {
             children(page, "Upload").try_for_each(|upload| {
                 let key = text_of(upload, "Key");
                 let is_ours =
@@ -153,93 +146,13 @@ impl Read for Download<'_> {
         let answer_bytes = (self.rest.end - self.rest.start).min(PART_BYTES as u64);
         let range = format!("bytes={}-{}", self.rest.start, self.rest.start + answer_bytes - 1);
         let get = Call::new(Method::Get, &self.key, &[]);
-        let answer =
-            self.bucket.server.call(Call { headers: &[("range", &range)], answer_bytes, ..get })?;
-        if answer.body().len() as u64 != answer_bytes {
-            return Err(io::Error::other("S3 did not send the requested bytes"));
-        }
+        let get = Call { headers: &[("range", &range)], ..get };
+        let answer = self.bucket.server.ask(get, |answer| {
+            let whole = Some(answer).filter(|it| it.body().len() as u64 == answer_bytes);
+            whole.ok_or_else(|| io::Error::other("S3 did not send the requested bytes"))
+        })?;
         self.rest.start += answer_bytes;
         self.part = Cursor::new(answer.into_body());
         self.part.read(buffer)
-    }
-}
-
-/// An upload, which becomes a multipart upload once it exceeds one part.
-struct Parts<'a> {
-    bucket: &'a Bucket,
-    key: String,
-    upload: Option<String>,
-    /// The entity tag of each part so far.
-    tags: Vec<String>,
-    buffer: Vec<u8>,
-}
-
-impl Parts<'_> {
-    fn send_part(&mut self) -> io::Result<()> {
-        let server = &self.bucket.server;
-        if self.upload.is_none() {
-            let answer = server.call(Call::new(Method::Post, &self.key, &[("uploads", "")]))?;
-            let root = "InitiateMultipartUploadResult";
-            self.upload = Some(xml(answer.body(), root, |it| text_of(it, "UploadId"))?);
-        }
-        let number = (self.tags.len() + 1).to_string();
-        let query =
-            [("partNumber", &*number), ("uploadId", self.upload.as_deref().unwrap_or_default())];
-        let answer = server
-            .call(Call { body: &self.buffer, ..Call::new(Method::Put, &self.key, &query) })?;
-        let tag =
-            answer.headers().get("etag").and_then(|tag| tag.to_str().ok()).unwrap_or_default();
-        self.tags.push(tag.replace('&', "&amp;").replace('<', "&lt;"));
-        self.buffer.clear();
-        Ok(())
-    }
-}
-
-impl Write for Parts<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let part_bytes = PART_BYTES * (1 + self.tags.len() / 1_000);
-        if self.buffer.len() >= part_bytes {
-            self.send_part()?;
-        }
-        let taken = bytes.len().min(part_bytes - self.buffer.len());
-        self.buffer.extend_from_slice(&bytes[..taken]);
-        Ok(taken)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-impl Upload for Parts<'_> {
-    fn finish(mut self: Box<Self>) -> io::Result<()> {
-        let Some(upload) = self.upload.clone() else {
-            return self.bucket.create(&self.key, &self.buffer);
-        };
-        self.send_part()?;
-        let part = |(tag, number)| {
-            format!("<Part><PartNumber>{number}</PartNumber><ETag>{tag}</ETag></Part>")
-        };
-        let parts: String = self.tags.iter().zip(1..).map(part).collect();
-        let body = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
-        let query = [("uploadId", &*upload)];
-        let complete = Call { body: body.as_bytes(), ..Call::new(Method::Post, &self.key, &query) };
-        // The server may take long to join the parts.
-        let answer = self.bucket.server.call(Call { answer_bytes: 60 << 20, ..complete });
-        let done = answer.and_then(|it| xml(it.body(), "CompleteMultipartUploadResult", |_| ()));
-        // A retry after a lost answer finds no such upload, so check whether the object exists.
-        let name = self.key.strip_prefix(&self.bucket.path).unwrap_or_default();
-        if done.is_ok() || !self.bucket.list(name)?.is_empty() {
-            self.upload = None;
-            return Ok(());
-        }
-        done
-    }
-}
-
-impl Drop for Parts<'_> {
-    fn drop(&mut self) {
-        // If this fails, `tidy` frees the parts later.
-        let _ = self.upload.as_ref().map(|upload| self.bucket.abort(&self.key, upload));
     }
 }

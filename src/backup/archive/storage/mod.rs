@@ -1,9 +1,17 @@
 //! Where an archive's files are: in a directory, or in a bucket of S3.
 
+mod answer;
 mod aws;
 mod bucket;
+mod credentials;
 mod directory;
+mod endpoint;
+mod link;
 mod s3;
+mod sts;
+#[cfg(test)]
+mod tests;
+mod upload;
 
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -67,7 +75,7 @@ pub(super) fn open(path: &Path) -> Result<Arc<dyn Storage>, Error> {
         return Ok(Arc::new(directory::Directory::at(path)?));
     }
     match path.to_str().and_then(|url| url.strip_prefix("s3://")) {
-        Some(rest) => Ok(Arc::new(bucket::Bucket::at(rest)?)),
+        Some(rest) => Ok(Arc::new(bucket::Bucket::at(rest, aws::Environment::of_process())?)),
         None => Err(Error::usage(
             "an archive is a directory or s3://BUCKET/PATH. For another server than Amazon's, set \
              AWS_ENDPOINT_URL",
