@@ -48,8 +48,9 @@ pub struct Schedule {
     last: Reading,
     lowest_bytes: u64,
     has_grown: bool,
-    /// A checkpoint or a reply may have held the data, so each growth gets a second pass.
-    needs_repeat: bool,
+    /// How many complete passes are still needed. Each growth gets two, because the trees keep old
+    /// keys until the end of the first.
+    owed: u8,
     ended: Moment,
     worked: Duration,
 }
@@ -68,18 +69,19 @@ impl Schedule {
             true => self.worked * 2,
             false => (self.worked * RESTS).clamp(SHORTEST_REST, LONGEST_REST),
         };
-        (self.has_grown || self.needs_repeat || has_helped)
+        (self.has_grown || self.owed > 0 || has_helped)
             && waste > USUAL_BYTES + data_bytes / 8
             && now.since(self.ended) >= rest
     }
 
     /// Notes the end of a pass, given the reading at its start. An incomplete pass is repeated.
     pub fn passed(&mut self, now: Moment, start: Reading, worked: Duration, is_complete: bool) {
+        let owed = if self.has_grown { 2 } else { self.owed.max(1) };
         *self = Self {
             last: start,
             lowest_bytes: start.waste_bytes(),
             has_grown: false,
-            needs_repeat: self.has_grown || !is_complete,
+            owed: owed - u8::from(is_complete),
             ended: now,
             worked,
         };

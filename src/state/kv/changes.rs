@@ -10,6 +10,8 @@
 //! Replies change most often, and most are created and dropped within one period. So new replies
 //! are not tracked. They are found later in the changed sessions, by their period.
 
+use std::sync::Arc;
+
 use super::history::History;
 use super::keyed::Slot;
 use super::keyed::small_bytes::SmallBytes;
@@ -41,6 +43,8 @@ pub struct Changes {
     pub(super) history: History,
     /// The numbers `[first, end)` of the history chunks in the last checkpoint.
     pub(super) parts: (u64, u64),
+    /// Has one owner for the state, and one for each copy or checkpoint that shares its keys.
+    pub(super) sharers: Arc<()>,
 }
 
 impl Changes {
@@ -68,21 +72,26 @@ impl Changes {
             new_replies: 0,
             history: History::default(),
             parts: (0, 0),
+            sharers: Arc::default(),
         }
+    }
+
+    fn next_period(&self, revision: u64) -> Self {
+        Self { sharers: Arc::clone(&self.sharers), ..Self::of_period(self.period + 1, revision) }
     }
 
     /// Starts tracking for a clone of the state at `revision`. Only the history is carried over.
     pub(super) fn of_copy(&self, revision: u64) -> Self {
         let history = self.history.clone();
         let parts = history.chunk_numbers();
-        Self { history, parts, ..Self::of_period(self.period + 1, revision) }
+        Self { history, parts, ..self.next_period(revision) }
     }
 
     /// Returns the tracked changes, and starts a new period at `revision`.
     pub(super) fn take(&mut self, revision: u64) -> Self {
         let history = std::mem::take(&mut self.history);
         let parts = history.chunk_numbers();
-        let next = Self { history, parts, ..Self::of_period(self.period + 1, revision) };
+        let next = Self { history, parts, ..self.next_period(revision) };
         std::mem::replace(self, next)
     }
 

@@ -44,7 +44,6 @@ impl KeyChange {
     }
 
     fn repack_shared(&self, mover: &mut Mover) {
-        mover.note_copy();
         mover.visit_inline(&self.key);
         self.values(true).into_iter().flatten().for_each(|value| value.repack_shared(mover));
     }

@@ -16,21 +16,13 @@ const KEYS_PER_GAP: usize = 16;
 
 impl Keyed<Item> {
     /// Gives up the last slots. Their keys move to free slots, which are passed to `filled`.
-    pub(in crate::kv) fn fill_gaps(
-        &mut self,
-        mover: &mut Mover,
-        mut filled: impl FnMut(Slot),
-    ) -> bool {
+    pub(in crate::kv) fn fill_gaps(&mut self, mut filled: impl FnMut(Slot)) -> bool {
         for _ in 0..STEP_SLOTS {
             if self.slots.len() <= self.len() + self.len() / KEYS_PER_GAP {
                 return false;
             }
             let last = self.slots.len() - 1;
             if self.slots.get(last).is_some() {
-                if self.slots.own_page(last).is_none() {
-                    mover.note_copy();
-                    return false;
-                }
                 filled(self.move_down(slot_at(last)));
             }
             self.index().free.remove(slot_at(last));
@@ -77,7 +69,6 @@ impl Keyed<Item> {
             mover.repack(page, std::mem::take);
         } else {
             for (key, item) in places.filter_map(|place| self.slots.get(place)) {
-                mover.note_copy();
                 mover.visit_inline(key);
                 item.value.repack_shared(mover);
             }

@@ -16,6 +16,8 @@
 //! Large values move even while a copy of the state shares them. Other shared data stays, since
 //! moving would double it. Sessions and their replies are not moved.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::keyed::small_bytes::SmallBytes;
@@ -65,12 +67,16 @@ impl Repack {
     /// Does a little work, on at most a few hundred keys or changes.
     pub fn step(&mut self, state: &mut StateMachine) {
         let Self { stage, mover, .. } = self;
+        mover.has_copy_now = Arc::strong_count(&state.changes.sharers) > 1;
+        mover.has_met_copy |= mover.has_copy_now;
         let map = &mut state.data.map;
         let leases = &mut state.data.leases;
         let history = &mut state.changes.history;
         let goes_on = match stage {
             // A key's old slot may be listed for the next checkpoint, so its new slot must be too.
-            Stage::Slots => map.fill_gaps(mover, |slot| state.changes.slots.push(slot)),
+            Stage::Slots => {
+                !mover.has_copy_now && map.fill_gaps(|slot| state.changes.slots.push(slot))
+            }
             Stage::Index(shard) => map.shrink_index(shard),
             Stage::Keys(end) => map.repack_page(end, mover),
             Stage::History(end) => history.repack_chunk(end, map, mover),

@@ -10,6 +10,8 @@ use crate::kv::keyed::small_bytes::Inline;
 pub(in crate::kv) struct Mover {
     regions: Regions,
     pub(super) has_counted: bool,
+    /// Whether a copy of the state exists, and whether one has existed during this pass.
+    pub(super) has_copy_now: bool,
     pub(super) has_met_copy: bool,
     pub(super) moved_bytes: u64,
     pub(super) vacated: Vacated,
@@ -43,6 +45,7 @@ impl Mover {
     pub(in crate::kv) fn repack_inline<const SHORT: usize>(&mut self, bytes: &mut Inline<SHORT>) {
         if let Inline::Long(bytes) = bytes
             && self.visit(bytes)
+            && (!self.has_copy_now || Arc::strong_count(bytes) == 1)
         {
             self.move_bytes(bytes);
         }
@@ -77,11 +80,6 @@ impl Mover {
             let old = self.replace(shared, Arc::new(contents));
             self.vacated.others.push(old);
         }
-    }
-
-    /// Notes that some data must stay, because a copy of the state shares it.
-    pub(in crate::kv) fn note_copy(&mut self) {
-        self.has_met_copy = true;
     }
 
     fn replace<T: ?Sized>(&mut self, old: &mut Arc<T>, new: Arc<T>) -> Arc<T> {

@@ -4,6 +4,7 @@
 //! more than a kilobyte per put with a million keys. So a checkpoint copies out the changed
 //! records, which takes milliseconds, and drops the clone before it writes to disk.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -124,6 +125,8 @@ pub struct Changed {
     parts: Vec<(u64, Option<StoredChunk>)>,
     others: Vec<Change>,
     form: Form,
+    /// Keeps a [pass](crate::kv::Repack) from doubling these keys.
+    sharer: Arc<()>,
 }
 
 impl Changes {
@@ -192,7 +195,8 @@ impl Changed {
         let reply = |(of, id): &(u64, u64)| (*of, *id, state.sessions.reply(*of, *id).cloned());
         let replies = replies.iter().map(reply).collect();
         let form = state.checkpoint_form();
-        Self { keys, removed, replies, parts: parts.collect(), others, form }
+        let sharer = Arc::clone(&state.changes.sharers);
+        Self { keys, removed, replies, parts: parts.collect(), others, form, sharer }
     }
 
     /// The values to write to files before the records are encoded; see
@@ -225,6 +229,7 @@ impl IntoIterator for Changed {
             }
         });
         let parts = self.parts.into_iter().map(move |(part, chunk)| {
+            let _until_the_end = &self.sharer;
             let name = record::history_name(part);
             match chunk {
                 Some(chunk) => Change::Now(Record { name, value: chunk.encode(form) }),

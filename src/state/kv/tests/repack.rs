@@ -118,6 +118,10 @@ fn lone_blocks_move_but_nothing_is_doubled_for_a_copy_of_the_state() {
     assert_eq!(moved(&replica), [false, false, true]);
     assert_eq!(addresses(&copy), addresses(&replica));
     drop(copy);
+    let checkpoint = replica.state.take_changes().records(&replica.state).into_iter();
+    assert!(pass(&mut replica, |_| {}).has_met_copy());
+    assert_eq!(moved(&replica), [false, false, true]);
+    drop(checkpoint);
     assert!(!pass(&mut replica, |_| {}).has_met_copy());
     assert_eq!(moved(&replica), [true; 3]);
     assert_eq!(records(&replica), before);
