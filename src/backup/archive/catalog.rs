@@ -8,6 +8,7 @@ use std::fmt;
 
 use quorate_protocol::types::Index;
 
+use super::clocks;
 use super::names::{File, Kind, LOST, LineId, Moment};
 
 /// The files of an archive.
@@ -100,7 +101,7 @@ impl Catalog {
     /// The newest moment that any file of a line names.
     pub(super) fn latest(&self, line: LineId) -> Moment {
         let files = self.files.iter().filter(|file| file.line == line);
-        files.map(|file| file.moment).max().unwrap_or_default()
+        clocks::newest(files.map(|file| file.moment))
     }
 
     /// The oldest moment that a base or log of a line names.
@@ -115,7 +116,6 @@ impl Catalog {
         let mut logs = self.of(line, Kind::Log).peekable();
         for base in self.of(line, Kind::Base) {
             if let Some(span) = spans.last_mut().filter(|span| base.last <= span.last) {
-                span.end = span.end.max(base.moment);
                 span.bases.push(*base);
                 continue;
             }
@@ -123,11 +123,15 @@ impl Catalog {
             let mut span = Span { bases: vec![*base], logs: vec![], begin, end: begin, last, line };
             while let Some(log) = logs.next_if(|log| log.after <= span.last) {
                 if log.last >= base.last {
-                    (span.last, span.end) = (log.last.max(span.last), span.end.max(log.moment));
+                    span.last = log.last.max(span.last);
                     span.logs.push(*log);
                 }
             }
             spans.push(span);
+        }
+        for span in &mut spans {
+            let moments = span.bases.iter().chain(&span.logs).map(|file| file.moment);
+            span.end = clocks::newest(moments).max(span.begin);
         }
         spans
     }

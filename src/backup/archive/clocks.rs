@@ -15,6 +15,9 @@ const TOLERANCE_MS: u64 = 2 * quorate_core::health::TOLERANCE_MS.cast_unsigned()
 /// The two steps of a jump may differ by this much, or by a hundredth, because time passes during each.
 const SLACK_MS: u64 = 180_000;
 
+/// A short jump casts doubt on the equally long steps within this many files.
+const NEAR_FILES: usize = 32;
+
 /// Where a time is in a line.
 #[derive(Debug)]
 pub(super) enum Located {
@@ -78,6 +81,17 @@ pub(super) fn locate(spans: &[Span], time_ms: u64) -> Located {
     if points[first..last].iter().any(|point| is_far(&point)) {
         return Located::Doubtful(points[first - 1].1.revision, points[last].1.revision);
     }
+    let is_short_jump = |at: &usize| {
+        let back = time(at - 1).saturating_sub(time(*at));
+        back > TOLERANCE_MS && back <= time(last) - time(last - 1)
+    };
+    let mut near = last.saturating_sub(NEAR_FILES).max(1)..points.len().min(last + NEAR_FILES);
+    if let Some(at) = near.find(is_short_jump) {
+        return Located::Doubtful(
+            points[at.min(last) - 1].1.revision,
+            points[at.max(last)].1.revision,
+        );
+    }
     if is_gap(last) {
         return Located::Nowhere;
     }
@@ -101,11 +115,38 @@ fn during_jump(points: &[Point], time_ms: u64) -> Located {
 fn points(spans: &[Span]) -> Vec<Point> {
     let mut points = Vec::new();
     for (place, span) in spans.iter().enumerate() {
-        let logs = span.logs.iter().map(|log| log.moment).filter(|moment| *moment > span.begin);
+        let logs = span
+            .logs
+            .iter()
+            .map(|log| log.moment)
+            .filter(|moment| (span.begin..span.end).contains(moment));
         points.extend(logs.chain([span.begin, span.end]).map(|moment| (place, moment)));
     }
     points.sort_unstable();
     points
+}
+
+/// The newest of these moments. Within one revision only their times order them, so a clock that was
+/// briefly ahead would seem to be the end. Moments after a long step count once they cover some time.
+pub(super) fn newest(moments: impl Iterator<Item = Moment>) -> Moment {
+    let mut moments: Vec<Moment> = moments.collect();
+    moments.sort_unstable();
+    let Some((&first, &(mut end))) = moments.first().zip(moments.last()) else {
+        return Moment::default();
+    };
+    for pair in moments.windows(2).rev() {
+        let (before, after) = (pair[0], pair[1]);
+        if before.revision < end.revision
+            || before.time_ms < first.time_ms
+            || end.time_ms - after.time_ms > SLACK_MS
+        {
+            break;
+        }
+        if after.time_ms - before.time_ms > 2 * SLACK_MS {
+            end = before;
+        }
+    }
+    end
 }
 
 pub(super) fn disagreement(first: u64, last: u64) -> Error {
@@ -114,4 +155,46 @@ pub(super) fn disagreement(first: u64, last: u64) -> Error {
          {last}, so name a revision"
     );
     Error::new(Cause::ClocksDiffer, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::types::{Index, StoreId};
+
+    use super::super::catalog::Catalog;
+    use super::super::names::{File, Kind, LineId};
+    use super::*;
+
+    /// Locates a second in a line that has a base at second 1,000, and logs as (revision, second).
+    fn locate_in(logs: &[(u64, u64)], second: u64) -> Located {
+        let line = LineId::new(1, StoreId(1));
+        let file = |kind, (revision, second): (u64, u64)| {
+            File::new(
+                line,
+                kind,
+                Index(1),
+                Index(revision),
+                Moment { revision, time_ms: second * 1_000 },
+            )
+        };
+        let logs = logs.iter().map(|log| file(Kind::Log, *log));
+        let catalog: Catalog = logs.chain([file(Kind::Base, (1, 1_000))]).collect();
+        locate(&catalog.spans(line), second * 1_000)
+    }
+
+    #[test]
+    fn a_clock_that_was_briefly_ahead_on_an_idle_store_covers_no_later_time() {
+        let logs = [(2, 1_010), (2, 1_030), (2, 90_000), (2, 90_200)];
+        assert!(matches!(locate_in(&logs[..3], 1_020), Located::At(..)));
+        assert!(matches!(locate_in(&logs[..3], 1_040), Located::Nowhere));
+        assert!(matches!(locate_in(&logs, 1_040), Located::At(..)), "the follower was away");
+    }
+
+    #[test]
+    fn a_time_during_a_short_jump_is_doubtful() {
+        for wrong in [900, 1_140] {
+            let logs = [(2, 1_010), (3, wrong), (4, 1_030)];
+            assert!(matches!(locate_in(&logs, 1_015), Located::Doubtful(..)), "{wrong}");
+        }
+    }
 }

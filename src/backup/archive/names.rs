@@ -69,7 +69,7 @@ pub(super) enum Kind {
     Log,
     /// An empty file: the archive lacks the entries in `(after, last]`.
     Gap,
-    /// An empty file with the checksum of the encrypted base of that name.
+    /// An empty file with the checksum of the base of that name.
     Sum,
     /// An empty file: this line was still written when a higher one existed.
     Rival,

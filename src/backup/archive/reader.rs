@@ -129,14 +129,14 @@ impl Reader {
         })
     }
 
-    /// Checks a base or a log without a key, and in little memory. An encrypted one must have one of
-    /// the checksums `sums`.
+    /// Checks a base or a log without a key, and in little memory. It must have one of the checksums
+    /// `sums`, unless it is in clear text and none is known.
     pub(super) fn check(&self, file: File, sums: &[u32]) -> Result<(), Unread> {
         if file.kind == Kind::Log && !file.is_encrypted {
             return self.log(file).map(drop);
         }
         self.read(file, false, |from| {
-            if file.is_encrypted {
+            if file.is_encrypted || !sums.is_empty() {
                 let mut summed = Summed::new(io::sink());
                 io::copy(from, &mut summed).map_err(|error| error.to_string())?;
                 return sums

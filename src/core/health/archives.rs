@@ -58,7 +58,10 @@ impl Archives {
     /// Notes a report. Of two followers of one archive, the one that is ahead counts. A copy of an
     /// archive has the same number, so the destination must match too.
     pub fn hear(&mut self, mut report: ArchiveReport, now_ms: u64) {
-        let is_same = |it: &mut Known| it.report.id == report.id && it.report.name == report.name;
+        let is_same = |it: &mut Known| {
+            it.report.id == report.id
+                && it.report.name.trim_end_matches('/') == report.name.trim_end_matches('/')
+        };
         let earlier = self.known.extract_if(.., is_same).next();
         let reported_ms = report.lag_ms.map(|lag| now_ms.saturating_sub(lag));
         let earlier_ms = earlier.as_ref().map(|it| it.complete_ms).filter(|ms| *ms <= now_ms);

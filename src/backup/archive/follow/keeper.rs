@@ -173,9 +173,7 @@ impl Keeper {
             return Ok(());
         }
         let out = out.finish()?;
-        if file.is_encrypted {
-            write_whole(&**storage, &file.sum(out.sum()).name(), &[])?;
-        }
+        write_whole(&**storage, &file.sum(out.sum()).name(), &[])?;
         out.to.finish()?;
         self.next_base = host.now() + (self.job.since(began) * REST).min(*keep / 2);
         host.note(&format!("wrote a base of {} at {moment}", in_words(bytes)));

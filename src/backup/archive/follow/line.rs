@@ -1,5 +1,7 @@
 //! Decides whether a cluster may write to an archive, in which line, and from which entry on.
 
+use std::path::Path;
+
 use quorate_protocol::types::{Index, StoreId};
 
 use super::super::catalog::Catalog;
@@ -50,8 +52,11 @@ impl Follower {
         let is_new_allowed = self.settings.new_line && earlier.is_none();
         let (label, catalog) =
             (Label::read(storage).map_err(failed)?, storage::catalog(storage).map_err(failed)?);
-        let known =
-            contact.archives.iter().find(|(_, name)| name == storage.place()).map(|it| it.0);
+        let known = contact
+            .archives
+            .iter()
+            .find(|(_, name)| Path::new(name) == Path::new(storage.place()))
+            .map(|it| it.0);
         let label = match (label, known) {
             (Some(label), _) => label,
             // The disk may be unmounted, and a new archive would leave a hole in the real one.

@@ -1,6 +1,6 @@
 //! Reads files back, and remembers the results until a file changes.
 //!
-//! A follower has no private key. It compares an encrypted base with its `.sum`, and an encrypted log
+//! A follower has no private key. It compares a base with its `.sum`, and an encrypted log
 //! with the checksum that it had when this process wrote it. It cannot rely on other encrypted logs.
 
 use std::collections::BTreeMap;

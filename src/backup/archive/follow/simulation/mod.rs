@@ -75,7 +75,10 @@ impl Process {
         }
         review.step();
         link.report("", &reports::report_of(job));
-        if chance.below(5) > 0 && tail.step(false).is_err() {
+        // A tail that is behind makes no pause.
+        let last =
+            (0..chance.below(5) * 3).map(|_| tail.step(false)).find(|it| !matches!(it, Ok(true)));
+        if matches!(last, Some(Err(_))) {
             (self.tasks, self.earlier) = (None, Some(Earlier::Replaced));
         }
     }
