@@ -30,6 +30,12 @@ pub(super) const GROUPS: &[Group] = &[
     (Becomes, "`cluster.peers`; read only at the first start", &[("initial-cluster", Text)]),
     (Becomes, "`cluster.name`; read only at the first start", &[("initial-cluster-token", Text)]),
     (Becomes, "`existing` joins the cluster", &[("initial-cluster-state", Text)]),
+    (Becomes, "the member becomes a cluster of its own, once", &[("force-new-cluster", Switch)]),
+    (
+        Becomes,
+        "where etcd's log is read in a takeover. Quorate's log is in the data directory",
+        &[("wal-dir", Text)],
+    ),
     (Becomes, "the other flags are read from it", &[("config-file", Text)]),
     (
         Becomes,
@@ -139,12 +145,6 @@ pub(super) const GROUPS: &[Group] = &[
     ),
     (
         Refused,
-        "`quorate recover` makes a backup from one member, and `quorate restore` a new cluster \
-         from that",
-        &[("force-new-cluster", Switch)],
-    ),
-    (
-        Refused,
         "members are not discovered: list them in `--initial-cluster`",
         &[("discovery", Text), ("discovery-srv", Text), ("discovery-endpoints", Text)],
     ),
@@ -189,12 +189,7 @@ pub(super) const GROUPS: &[Group] = &[
     (
         Ignored,
         "the log is in the data directory, and is always synced",
-        &[
-            ("wal-dir", Text),
-            ("max-wals", Number),
-            ("max-snapshots", Number),
-            ("unsafe-no-fsync", Switch),
-        ],
+        &[("max-wals", Number), ("max-snapshots", Number), ("unsafe-no-fsync", Switch)],
     ),
     (
         Ignored,

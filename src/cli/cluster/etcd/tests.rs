@@ -102,7 +102,6 @@ fn a_flag_that_protects_something_is_honoured_or_refused() {
             "--name a --initial-cluster a=http://127.0.0.1:1 --initial-advertise-peer-urls http://127.0.0.1:2",
             "check --name",
         ),
-        ("--force-new-cluster", "quorate recover"),
     ] {
         assert!(config(line).unwrap_err().contains(why), "{line}");
     }
