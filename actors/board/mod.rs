@@ -43,7 +43,6 @@ pub mod leadership;
 pub mod levels;
 pub mod links;
 mod members;
-pub mod names;
 pub mod observer;
 pub mod pulse;
 pub mod space;
@@ -107,8 +106,6 @@ pub struct PeerLinks {
     pub conflicts: conflicts::Conflicts,
     /// The members that are connected twice.
     pub duplicates: duplicates::Duplicates,
-    /// The members' names.
-    pub names: names::Names,
 }
 
 /// The copies of the whole state that a node sends or receives.

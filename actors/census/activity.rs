@@ -76,7 +76,7 @@ impl Activity {
             ReadOp::Get(get) => Self::on("get", (get.key.clone(), Reach::Key)),
             ReadOp::Range(range, _) => Self::of_range(&range.keys),
             ReadOp::Select(selection) => Self::of_range(&selection.range.keys),
-            ReadOp::Lease(..) => Self::named("lease_info"),
+            ReadOp::Lease(..) | ReadOp::LeaseTime(_) => Self::named("lease_info"),
             ReadOp::Leases(_) => Self::named("leases"),
             ReadOp::Tokens => Self::named("tokens"),
         }

@@ -61,7 +61,8 @@ pub trait Inspector: Send {
 #[serde(default)]
 pub struct Notes {
     archives: Archives,
-    names: BTreeMap<u64, String>,
+    /// The names that the membership lacks, because an older version leads.
+    names: BTreeMap<NodeId, String>,
     copies: Copies,
 }
 
@@ -98,7 +99,9 @@ pub(crate) fn start(inspector: Box<dyn Inspector>, gateway: Arc<Gateway>) -> Fin
     let mut notes = inspector.load_notes();
     notes.archives = notes.archives.resumed(unix_ms());
     gateway.view.findings.update(|found| found.archives.clone_from(&notes.archives));
-    gateway.view.peers.names.0.set(notes.names.clone());
+    for (id, name) in notes.names.iter().filter(|(id, _)| **id != gateway.settings.id) {
+        gateway.view.shared.names.learn(*id, Some(name.as_bytes()));
+    }
     gateway.view.shared.comparison.resume_copies(&notes.copies);
     let saved = (notes, Instant::now());
     let checkup =
@@ -164,7 +167,7 @@ impl Checkup {
         let archives = view.findings.get().archives.clone();
         let notes = Notes {
             archives,
-            names: view.peers.names.0.copy(),
+            names: view.shared.names.unrecorded(&view.raft().membership),
             copies: view.shared.comparison.copies(),
         };
         let (saved, at) = &self.saved;

@@ -29,6 +29,7 @@ use crate::scrub::StateFiles;
 use crate::settings::Settings;
 use crate::snapshot::SnapshotActor;
 
+mod announce;
 mod start;
 
 pub use start::{start, state_thread};
@@ -39,9 +40,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const STOP_TIME: Duration = Duration::from_millis(1_500);
 /// How long it waits for its timeline to be saved.
 const SAVE_TIME: Duration = Duration::from_secs(3);
-
-/// How often a node that has joined checks whether the cluster has its client address.
-const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Everything that is recovered before any actor starts.
 pub struct Start {
@@ -193,33 +191,4 @@ async fn await_answers(what: &str, time: Duration, actors: &[Recipient<CountWait
 #[must_use]
 pub fn is_announced(member: &MemberInfo) -> bool {
     member.client != member.peer
-}
-
-/// Gives the cluster this node's client address, if the node was added without one or has an etcd
-/// name. Never returns, because a node that catches up may first see an earlier member with the
-/// same id.
-async fn announce(gateway: Arc<Gateway>) {
-    let settings = &gateway.settings;
-    let id = settings.id;
-    let address = &settings.client_advertise;
-    let mut is_starting = !settings.web.etcd_name.is_empty();
-    loop {
-        sleep(if is_starting { POLL_INTERVAL } else { ANNOUNCE_INTERVAL }).await;
-        let own = gateway.view.members().into_iter().find(|member| member.id == id);
-        let Some(own) = own.filter(|_| gateway.view.not_ready().is_none()) else { continue };
-        if own.client != *address && (is_starting || !is_announced(&own)) {
-            let admin = Admin::MoveMember { id, peer: None, client: Some(address.clone()) };
-            match gateway.forward(Call::Admin(admin)).await.result {
-                Ok(_) => log::info!("node: announced its client address {address}"),
-                // Members that start together change the list one after another.
-                Err(failure) if is_starting => log::debug!("node: {}", failure.message),
-                Err(failure) => {
-                    log::warn!("node: cannot announce {address} yet: {}", failure.message);
-                }
-            }
-        } else if std::mem::take(&mut is_starting) {
-            // Programs that start etcd wait for this exact log line.
-            log::info!("node: ready to serve client requests");
-        }
-    }
 }

@@ -150,9 +150,9 @@ fn start_gateway(
 /// Makes the node's name and its client address known.
 fn start_announcing(upkeep: &OwnThread, gateway: Arc<Gateway>) {
     let name = &gateway.settings.web.etcd_name;
-    gateway.view.peers.names.learn(gateway.settings.id, Some(name.as_bytes()));
+    gateway.view.shared.names.learn(gateway.settings.id, Some(name.as_bytes()));
     if gateway.settings.joined || !name.is_empty() {
-        upkeep.call(|| drop(tasks::spawn(super::announce(gateway))));
+        upkeep.call(|| drop(tasks::spawn(super::announce::run(gateway))));
     }
 }
 

@@ -170,7 +170,7 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
     if let Ok(name) = HeaderValue::from_bytes(dial.settings.web.etcd_name.as_bytes())
         && !name.is_empty()
     {
-        request.headers_mut().insert(crate::board::names::HEADER, name);
+        request.headers_mut().insert(super::handshake::NAME_HEADER, name);
     }
     let stream = BufWriter::with_capacity(WRITE_BYTES, stream);
     let upgraded = client_async_with_config(request, stream, Some(config)).await;

@@ -15,6 +15,7 @@
 //! * [`forward`]: how any node executes a write exactly once, through the leader.
 //! * [`tunnel`]: how a follower serves a client's connection in the leader's place.
 //! * [`levels`]: which commands may enter the log while members run different versions.
+//! * [`names`]: how the members' names get into the membership.
 //! * [`log_feed`]: the committed entries that a node serves to `quorate backup follow`.
 //! * [`waste`]: when a node repacks its memory.
 //! * [`order`]: keeps a connection's writes in order when some are refused.
@@ -35,6 +36,7 @@ pub mod gateway;
 pub mod health;
 pub mod levels;
 pub mod log_feed;
+pub mod names;
 pub mod order;
 pub mod replica;
 pub mod space;

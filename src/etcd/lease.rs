@@ -71,7 +71,9 @@ pub async fn time_to_live(
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Error> {
     let id = request.id;
-    let result = store.read(ReadOp::Lease(id.cast_unsigned(), true)).await?;
+    let number = id.cast_unsigned();
+    let op = if request.keys { ReadOp::Lease(number, true) } else { ReadOp::LeaseTime(number) };
+    let result = store.read(op).await?;
     let header = Some(ResponseHeader::at(store.revision()));
     let Some(lease) = existing(result)? else {
         return Ok(LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() });
@@ -84,7 +86,7 @@ pub async fn time_to_live(
         id,
         ttl: (left_ms / 1000).cast_signed(),
         granted_ttl: granted_seconds(&lease),
-        keys: lease.keys.filter(|_| request.keys).unwrap_or_default(),
+        keys: lease.keys.unwrap_or_default(),
     })
 }
 

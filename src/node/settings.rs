@@ -187,6 +187,7 @@ fn raft(config: &Config, id: NodeId) -> raft::Config {
     // The seed only randomizes timeouts. If this call fails, the node id still makes the seed
     // unique.
     let _ = getrandom::fill(&mut seed);
+    let defaults = raft::Config::new(id, 0);
     raft::Config {
         id,
         heartbeat: Duration::from_millis(raft.heartbeat_ms),
@@ -207,10 +208,16 @@ fn raft(config: &Config, id: NodeId) -> raft::Config {
         memory_bytes: size(raft.memory_bytes),
         catch_up_bytes: raft.catch_up_bytes,
         promote_learners: raft.promote_learners,
+        // etcd's tools stop the next member as soon as the added one is healthy.
+        promote_after: if config.etcd.name.is_empty() {
+            defaults.promote_after
+        } else {
+            Duration::ZERO
+        },
         announce_pause: Some(raft::Config::ANNOUNCE_PAUSE),
         lease_reads: raft.lease_reads,
         lease_margin_percent: u32::try_from(raft.lease_margin_percent).unwrap_or(50),
-        ..raft::Config::new(id, 0)
+        ..defaults
     }
 }
 

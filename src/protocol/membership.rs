@@ -13,7 +13,8 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::ser::{SerializeMap, SerializeStruct};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::types::{Index, NodeId};
 
@@ -30,8 +31,8 @@ pub struct Membership {
     pub removed: Vec<NodeId>,
 }
 
-/// A member's id, addresses and role.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Hash)]
+/// A member's id, addresses, role and name.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Hash)]
 pub struct Member {
     /// The member's id.
     pub id: NodeId,
@@ -46,6 +47,35 @@ pub struct Member {
     /// removed and added again gets a new index, and may have a new disk.
     #[serde(default)]
     pub added: Index,
+    /// The name in etcd's API; empty if it has none. Versions before 0.6.0 drop it, so it is not
+    /// part of the state hash, and no outcome of a command may depend on it.
+    #[serde(default)]
+    pub name: String,
+}
+
+/// A member with a name is encoded as a map: older versions skip an unknown key, but refuse a longer
+/// array.
+impl Serialize for Member {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let Self { id, peer, client, role, added, name } = self;
+        if name.is_empty() {
+            let mut fields = out.serialize_struct("Member", 5)?;
+            fields.serialize_field("id", id)?;
+            fields.serialize_field("peer", peer)?;
+            fields.serialize_field("client", client)?;
+            fields.serialize_field("role", role)?;
+            fields.serialize_field("added", added)?;
+            return fields.end();
+        }
+        let mut map = out.serialize_map(Some(6))?;
+        map.serialize_entry("id", id)?;
+        map.serialize_entry("peer", peer)?;
+        map.serialize_entry("client", client)?;
+        map.serialize_entry("role", role)?;
+        map.serialize_entry("added", added)?;
+        map.serialize_entry("name", name)?;
+        map.end()
+    }
 }
 
 /// A member's role in the cluster.
@@ -91,6 +121,8 @@ pub enum Change {
     Demote(NodeId),
     /// Removes a member.
     Remove(NodeId),
+    /// Sets a member's name.
+    Name(NodeId, String),
     /// Changes a member's addresses.
     Move {
         /// The member.
@@ -176,7 +208,7 @@ impl Member {
     pub fn voter(id: NodeId, peer: impl Into<String>, client: impl Into<String>) -> Self {
         let peer = peer.into();
         let client = client.into();
-        Self { id, peer, client, role: MemberRole::Voter, added: Index(0) }
+        Self { id, peer, client, role: MemberRole::Voter, added: Index(0), name: String::new() }
     }
 }
 
@@ -185,6 +217,14 @@ impl Membership {
     #[must_use]
     pub fn of(members: Vec<Member>) -> Self {
         Self { members, outgoing: vec![], removed: vec![] }
+    }
+
+    /// This membership as versions before 0.6.0 see it.
+    #[must_use]
+    pub fn without_names(&self) -> Self {
+        let mut plain = self.clone();
+        plain.members.iter_mut().for_each(|member| member.name.clear());
+        plain
     }
 
     /// The ids of the voters, ascending. During a change these are the new voters.
@@ -314,6 +354,10 @@ impl Membership {
                 }
                 self.members.retain(|member| member.id != *id);
                 self.note_removed(*id);
+            }
+            Change::Name(id, name) => {
+                found(*id, self).ok_or(ChangeRefusal::Unknown(*id))?;
+                self.update(*id, |member| member.name.clone_from(name));
             }
             Change::Move { id, peer, client } => {
                 if found(*id, self).is_none() {

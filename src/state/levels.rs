@@ -67,7 +67,7 @@ pub fn of_op(op: &Op) -> u64 {
 /// The level that all members need before a client may request this read.
 #[must_use]
 pub fn of_read(op: &ReadOp) -> u64 {
-    of_optional(matches!(op, ReadOp::Lease(..) | ReadOp::Leases(_)), V0_2)
+    of_optional(matches!(op, ReadOp::Lease(..) | ReadOp::LeaseTime(_) | ReadOp::Leases(_)), V0_2)
 }
 
 /// The level that a node needs to read this command.

@@ -21,6 +21,9 @@ pub use disks::{Disk, judge_disk, judge_founder, stop_if_outlived};
 /// The header in which a dialler sends [`Settings::restored_history`]. Older versions ignore it.
 pub const RESTORED_HEADER: &str = "x-quorate-restored-history";
 
+/// The header in which a dialler sends its [name](quorate_core::names).
+pub const NAME_HEADER: &str = "x-quorate-name";
+
 /// The largest id that a configuration may give a node.
 const LARGEST_ID: u64 = 65_535;
 

@@ -298,7 +298,8 @@ impl<H: Host> Replica<H> {
             _ if self.is_stopping => {
                 return self.out.answers.push((reply, Outcome::failed(refusals::leaving())));
             }
-            Operation::ChangeMembers { changes, force } => {
+            Operation::ChangeMembers { mut changes, force } => {
+                self.raft.shared.names.add_to(&mut changes, &self.raft.node.status().membership);
                 raft::Input::ChangeMembers { ticket: ticket(reply), changes, force }
             }
             Operation::TransferLeadership { to: Some(to) }

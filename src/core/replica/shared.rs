@@ -12,6 +12,7 @@ use crate::compare::Comparison;
 use crate::floor::Floor;
 use crate::gateway::{Freshness, Upgrade};
 use crate::levels::Levels;
+use crate::names::Names;
 use crate::space::{Full, LeaseRoom};
 use quorate_protocol::types::{Index, Moment, NodeId, StoreId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, Leader};
@@ -78,6 +79,8 @@ impl Mark {
 pub struct Shared {
     /// How the state compares with the peers'.
     pub comparison: Comparison,
+    /// What the members call themselves.
+    pub names: Names,
     status: Published<Status>,
     mark: Published<Mark>,
     levels: Published<Levels>,
@@ -97,6 +100,7 @@ impl Shared {
         let empty = Mark::of(&StateMachine::new(), Floor::default());
         Self {
             comparison: Comparison::default(),
+            names: Names::default(),
             status: Published::new(status),
             mark: Published::new(Mark { is_above_floor: false, ..empty }),
             levels: Published::new(levels),

@@ -146,10 +146,16 @@ fn listed(call: &Call, members: &[MemberInfo]) -> Vec<Member> {
     // If both http and https are served, each client gets the scheme that it is using.
     let encrypts_clients =
         tls.is_some_and(|tls| tls.clients.is_some() && (call.is_encrypted || !tls.also_clear));
+    let (_, recorded) = view.membership();
+    let name = |id| view.shared.names.of(id, &recorded).unwrap_or_else(|| format!("n{id}"));
     let member = |member: &MemberInfo| Member {
         id: Api::member_id(member.id),
         // Clients treat a member without a name as not started, and do not dial it.
-        name: if is_announced(member) { view.peers.names.of(member.id) } else { String::new() },
+        name: if is_announced(member) {
+            name(member.id)
+        } else {
+            recorded.member(member.id).map(|it| it.name.clone()).unwrap_or_default()
+        },
         peer_urls: url(tls.is_some_and(|tls| tls.peers.is_some()), &member.peer),
         // Clients connect to these URLs, so only real ones are listed.
         client_urls: if is_announced(member) {

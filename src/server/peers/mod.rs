@@ -12,10 +12,9 @@ use futures_util::StreamExt;
 use quorate_actors::board::Board;
 use quorate_actors::board::first_start;
 use quorate_actors::board::levels;
-use quorate_actors::board::names;
 use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
 use quorate_actors::peer::complaints::plain_end;
-use quorate_actors::peer::handshake::RESTORED_HEADER;
+use quorate_actors::peer::handshake::{NAME_HEADER, RESTORED_HEADER};
 use quorate_actors::peer::link::LONGEST_HANDSHAKE;
 use quorate_actors::peer::pings::answer_ping;
 use quorate_actors::raft::RaftActor;
@@ -97,7 +96,7 @@ async fn open(
     let shown = request.conn_data::<PeerCertificate>().cloned();
     let restored = request.headers().get(RESTORED_HEADER);
     let restored = restored.and_then(|hash| hash.to_str().ok()?.parse().ok());
-    let name = request.headers().get(names::HEADER).cloned();
+    let name = request.headers().get(NAME_HEADER).cloned();
     let from = From { address: from, level, name, shown, is_empty, restored };
     tasks::spawn(serve(acceptor.clone(), session, stream, limit, from, lane));
     Ok(response)
@@ -145,7 +144,7 @@ async fn serve(
     limit.set(peer_frame_bytes(&acceptor.settings));
     let peer = hello.from;
     acceptor.board.learn_level(peer, level.as_ref().map(HeaderValue::as_bytes));
-    acceptor.board.peers.names.learn(peer, name.as_ref().map(HeaderValue::as_bytes));
+    acceptor.board.shared.names.learn(peer, name.as_ref().map(HeaderValue::as_bytes));
     let ended = match lane {
         Lane::Raft => {
             log::info!("peer: node {peer} connected from {address}");

@@ -10,6 +10,7 @@
 //! * Changing an address changes nothing else. The simulated operator changes one address of one
 //!   member at a time.
 //! * A leader accepts an address that may be wrong only if it keeps a quorum without that link.
+//! * A member never loses its name, or gets an earlier one back.
 
 use std::collections::BTreeMap;
 
@@ -45,6 +46,11 @@ fn voters(membership: &Membership) -> Vec<NodeId> {
 fn has_moved(old: &Member, new: &Membership) -> bool {
     let new = new.member(old.id).filter(|new| new.added == old.added);
     new.is_some_and(|new| new.peer != old.peer || new.client != old.client)
+}
+
+/// The simulated operator gives names in ascending order.
+fn has_lost_its_name(old: &Member, new: &Membership) -> bool {
+    new.member(old.id).is_some_and(|new| new.added == old.added && new.name < old.name)
 }
 
 fn changes_only_the_peer_address(moved: &Member, old: &Membership, new: &Membership) -> bool {
@@ -91,6 +97,9 @@ impl MembershipOfTheLog {
             {
                 let id = moved.id;
                 return Err(format!("node {node} changes more than an address of {id} at {at}"));
+            }
+            if let Some(member) = old.members.iter().find(|it| has_lost_its_name(it, membership)) {
+                return Err(format!("node {node} loses the name of {} at {at}", member.id));
             }
             let term = image.log.get(at).map(|entry| entry.term).unwrap_or_default();
             let completes = old.is_joint();

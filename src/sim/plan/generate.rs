@@ -67,6 +67,8 @@ impl Plan {
             freeze: None,
             wrong: None,
         };
+        // Names change the sizes of entries, so they avoid the seeds on record for other bugs.
+        plan.members.names = seed > 350 && seed % 5 == 1;
         plan.faults.extend(orders);
         plan.keep_little(&mut Chance::stream(seed, "memory", 0, 0));
         plan.faults.sort_by_key(|timed| timed.at_ms);

@@ -19,12 +19,15 @@ pub struct Members {
     /// Whether nodes disconnect a peer that they know was removed. Otherwise its messages still
     /// arrive.
     pub cuts_off: bool,
+    /// Whether members announce names.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub names: bool,
 }
 
 /// Matches the product's defaults.
 impl Default for Members {
     fn default() -> Self {
-        Self { spares: 0, promote: true, promote_after_ms: 5_000, cuts_off: true }
+        Self { spares: 0, promote: true, promote_after_ms: 5_000, cuts_off: true, names: false }
     }
 }
 
@@ -125,6 +128,7 @@ pub(super) fn draw(chance: &mut Chance, nodes: u64, run_ms: u64) -> (Members, Ve
         promote: chance.percent(70),
         promote_after_ms: chance.pick(&[0, 50, 300, 1_000]),
         cuts_off: chance.percent(50),
+        names: false,
     };
     let machines = nodes + members.spares;
     let mean_ms = chance.pick(&[200, 500, 1_000, 2_000]);

@@ -42,6 +42,8 @@ enum Wish {
     Swapped,
     /// The node has the peer address with this number.
     Moved(u64),
+    /// The node has announced the name with this number.
+    Named(u64),
 }
 
 /// The operators' tasks in progress.
@@ -69,6 +71,11 @@ fn peer_address(number: u64) -> String {
     format!("moved{number}")
 }
 
+/// A later name sorts after an earlier one, which I16 relies on.
+fn name(number: u64) -> String {
+    format!("name{number:06}")
+}
+
 impl Wish {
     fn holds(self, node: NodeId, members: &Membership) -> bool {
         let role = members.member(node).map(|member| member.role);
@@ -80,6 +87,7 @@ impl Wish {
             Wish::NoMember => role.is_none(),
             Wish::Swapped => role.is_none() && !learners,
             Wish::Moved(to) => members.member(node).is_none_or(|it| it.peer == peer_address(to)),
+            Wish::Named(to) => members.member(node).is_none_or(|it| it.name == name(to)),
         }
     }
 
@@ -89,10 +97,7 @@ impl Wish {
         match self {
             Wish::Member { standby } => {
                 let role = if standby { MemberRole::Standby } else { MemberRole::Learner };
-                let peer = String::new();
-                let client = format!("n{node}");
-                let added = Index(0);
-                vec![Change::Add(Member { id: node, peer, client, role, added })]
+                vec![Change::Add(Member { role, ..Member::voter(node, "", format!("n{node}")) })]
             }
             Wish::Promoted => learners.collect(),
             Wish::NoVoter => vec![Change::Demote(node)],
@@ -100,6 +105,10 @@ impl Wish {
             Wish::Swapped => learners.chain([Change::Remove(node)]).collect(),
             Wish::Moved(to) => {
                 vec![Change::Move { id: node, peer: Some(peer_address(to)), client: None }]
+            }
+            Wish::Named(_) => {
+                let client = members.member(node).map(|it| it.client.clone());
+                vec![Change::Move { id: node, peer: None, client }]
             }
         }
     }
@@ -113,7 +122,7 @@ impl Operators {
             return;
         }
         let change = |wish, force| Step::Change { wish, force };
-        let steps = match order {
+        let mut steps = match order {
             Order::Add { standby, old_disk_speaks, .. } => {
                 let used = !cluster.machine(node).absent && !cluster.machine(node).fresh;
                 let mut steps = vec![change(Wish::Member { standby }, false), Step::Start];
@@ -141,6 +150,10 @@ impl Operators {
             Order::Move { .. } => vec![change(Wish::Moved(self.next_errand), false)],
         };
         let number = self.next_errand;
+        if cluster.plan.members.names {
+            steps.insert(0, change(Wish::Named(2 * number), false));
+            steps.push(change(Wish::Named(2 * number + 1), false));
+        }
         self.next_errand += 1;
         let until = cluster.now + PATIENCE_US;
         self.errands.insert(number, Errand { node, steps: steps.into(), until, chance });
@@ -232,6 +245,9 @@ fn pursue(cluster: &mut Cluster, node: NodeId, wish: Wish, force: bool) -> bool 
     let fatal = after.is_ok_and(|after| !cluster.can_go_on(&after, None));
     if changes.is_empty() || fatal {
         return false;
+    }
+    if let (Wish::Named(to), Some(process)) = (wish, &cluster.machine(leader).process) {
+        process.shared.names.learn(node, Some(name(to).as_bytes()));
     }
     let request = Input::Operate(Operation::ChangeMembers { changes, force }, Reply::Change);
     if let Wish::Moved(to) = wish {

@@ -149,10 +149,11 @@ pub(super) fn state(words: [u64; 6]) -> u64 {
     row([kind::STATE, items, index, term, members, revision, clock_ms])
 }
 
-/// The hash of a membership; 0 for none.
+/// The hash of a membership; 0 for none. It leaves out the names, to match older versions.
 pub(super) fn membership(membership: Option<&Membership>) -> u64 {
-    let encoded = membership
-        .map(|membership| rmp_serde::to_vec(membership).expect("writes into memory cannot fail"));
+    let encoded = membership.map(|membership| {
+        rmp_serde::to_vec(&membership.without_names()).expect("writes into memory cannot fail")
+    });
     encoded.map_or(0, |bytes| xxh3_64(&bytes).max(1))
 }
 

@@ -16,7 +16,7 @@ impl ReadOp {
             Self::Range(range, _) => Need::Read(range.keys.clone()),
             Self::Select(selection) => Need::Read(selection.range.keys.clone()),
             // The reply must also pass `Grant::restrict`.
-            Self::Lease(..) => Need::Role(Role::Reader),
+            Self::Lease(..) | Self::LeaseTime(_) => Need::Role(Role::Reader),
             Self::Leases(_) => Need::Read(KeyRange::all()),
             Self::Tokens => Need::Role(Role::Admin),
         };

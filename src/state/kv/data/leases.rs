@@ -416,6 +416,12 @@ impl Leases {
         Ok(Lease { lease: number, ttl_ms: lease.ttl_ms, left_ms, keys })
     }
 
+    /// Describes a lease with its remaining time. The cost does not depend on its keys.
+    pub(in crate::kv) fn time(&self, number: u64, clock_ms: u64) -> Result<Lease, Failure> {
+        let left_ms = self.map.get(&number).map(|lease| time_left_ms(lease, clock_ms));
+        Ok(Lease { left_ms, ..self.info(number, clock_ms, false)? })
+    }
+
     /// See [`StateMachine::leases_by_expiry`](crate::kv::StateMachine::leases_by_expiry).
     pub(in crate::kv) fn by_expiry(&self, clock_ms: u64) -> Vec<u64> {
         let mut all: Vec<_> = self.map.iter().collect();

@@ -114,6 +114,7 @@ impl StateMachine {
             ReadOp::Lease(lease, with_keys) => {
                 Success::Lease(self.data.leases.info(*lease, clock_ms, *with_keys)?)
             }
+            ReadOp::LeaseTime(lease) => Success::Lease(self.data.leases.time(*lease, clock_ms)?),
             ReadOp::Leases(after) => Success::Leases(self.data.leases.list(*after, clock_ms)),
         };
         Ok(result.into())

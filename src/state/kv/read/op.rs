@@ -17,6 +17,8 @@ pub enum ReadOp {
     Select(Box<Selection>),
     /// Reads one lease. The flag adds its keys and its remaining time.
     Lease(u64, bool),
+    /// Reads one lease with its remaining time, but without its keys.
+    LeaseTime(u64),
     /// Lists one page of the leases with numbers greater than this one.
     Leases(u64),
     /// Lists the tokens.
@@ -39,6 +41,7 @@ impl ReadOp {
             Self::Range(..)
             | Self::Select(_)
             | Self::Lease(..)
+            | Self::LeaseTime(_)
             | Self::Leases(_)
             | Self::Tokens => None,
         }
@@ -51,7 +54,9 @@ impl ReadOp {
             Self::Get(get) => get.consistency,
             Self::Range(range, _) => range.consistency,
             Self::Select(selection) => selection.range.consistency,
-            Self::Lease(..) | Self::Leases(_) | Self::Tokens => Consistency::default(),
+            Self::Lease(..) | Self::LeaseTime(_) | Self::Leases(_) | Self::Tokens => {
+                Consistency::default()
+            }
         }
     }
 
@@ -62,7 +67,7 @@ impl ReadOp {
             Self::Get(get) => get.revision,
             Self::Range(range, _) => range.revision,
             Self::Select(selection) => selection.range.revision,
-            Self::Lease(..) | Self::Leases(_) | Self::Tokens => 0,
+            Self::Lease(..) | Self::LeaseTime(_) | Self::Leases(_) | Self::Tokens => 0,
         }
     }
 
@@ -73,7 +78,7 @@ impl ReadOp {
             Self::Get(get) => get.min_revision,
             Self::Range(range, _) => range.min_revision,
             Self::Select(selection) => selection.range.min_revision,
-            Self::Lease(..) | Self::Leases(_) | Self::Tokens => 0,
+            Self::Lease(..) | Self::LeaseTime(_) | Self::Leases(_) | Self::Tokens => 0,
         }
     }
 
@@ -84,7 +89,7 @@ impl ReadOp {
             Self::Get(get) => get.max_age_ms,
             Self::Range(range, _) => range.max_age_ms,
             Self::Select(selection) => selection.range.max_age_ms,
-            Self::Lease(..) | Self::Leases(_) | Self::Tokens => None,
+            Self::Lease(..) | Self::LeaseTime(_) | Self::Leases(_) | Self::Tokens => None,
         }
     }
 }

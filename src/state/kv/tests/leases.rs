@@ -28,7 +28,10 @@ impl Replica {
     }
 
     fn left_ms(&self, lease: u64) -> Option<u64> {
-        self.lease(lease).ok()?.left_ms
+        let whole = self.lease(lease).ok()?;
+        let without_keys = Success::Lease(Lease { keys: None, ..whole });
+        assert_eq!(self.state.read(&ReadOp::LeaseTime(lease)), Ok(without_keys));
+        whole.left_ms
     }
 
     /// A copy of this replica, transferred by snapshot.
