@@ -11,6 +11,8 @@ use quorate_state::kv::{Access, ReadOp, WriteOp};
 use subtle::ConstantTimeEq;
 
 use super::login_token::Presented;
+use super::logins::AWAITED;
+use crate::runtime::clock::unix_ms;
 use crate::view::View;
 
 /// The name in messages and logs for a caller without a token.
@@ -29,6 +31,9 @@ pub struct Caller {
     /// The tokens' change counter at the last successful check.
     seen: Option<u64>,
     narrowings: u64,
+    /// Whether its login had expired at the first check. A stream or a waiting call outlasts its
+    /// login, as in etcd.
+    has_expired: Option<bool>,
 }
 
 /// What a caller presented.
@@ -55,8 +60,8 @@ impl Proof {
     fn user<'a>(&self, access: &'a Access, store: StoreId) -> Option<Identity<'a>> {
         // The duration of this look-up depends only on the hash, so it does not reveal a token.
         let name = match self {
-            Self::Token(token) => login(token, access, store).filter(|name| *name == ROOT)?,
-            Self::Login(token) => login(token, access, store)?,
+            Self::Token(token) => token.user(access, store).filter(|name| *name == ROOT)?,
+            Self::Login(token) => token.user(access, store)?,
             Self::Certificate(name) => name,
         };
         let (name, user) = access.users().users.get_key_value(name)?;
@@ -96,7 +101,16 @@ impl Caller {
 
     fn with(shown: Option<Proof>) -> Self {
         let name = ANYBODY.to_owned();
-        Self { shown, token: 0, name, rights: None, ends_at: 0, seen: None, narrowings: 0 }
+        Self {
+            shown,
+            token: 0,
+            name,
+            rights: None,
+            ends_at: 0,
+            seen: None,
+            narrowings: 0,
+            has_expired: None,
+        }
     }
 
     /// The token's number, for the log.
@@ -120,13 +134,22 @@ impl Caller {
         }
         let was_limited = self.is_limited();
         self.rights = None;
+        // Read this before the tokens, which may otherwise be those from before the wait ended.
+        let awaits_logins = view.logins.are_awaited();
         let Some((access, changes)) = view.access.get() else {
             return Err(unknown("this node has not loaded the tokens yet"));
         };
+        if awaits_logins && access.mode() != Mode::Require {
+            return Err(unknown(AWAITED));
+        }
         let shown = self.shown.as_ref().filter(|_| access.mode() != Mode::Off);
-        if let Some(token) = shown
-            .and_then(|shown| shown.user(&access, view.store()).or_else(|| shown.token(&access)))
+        let user = shown.and_then(|shown| shown.user(&access, view.store()));
+        if let (Some(_), Some(Proof::Token(token) | Proof::Login(token))) = (&user, shown)
+            && *self.has_expired.get_or_insert_with(|| !view.logins.admit(token.stamp(), unix_ms()))
         {
+            return Err(unknown("the login has expired"));
+        }
+        if let Some(token) = user.or_else(|| shown?.token(&access)) {
             if token.ends_at != 0 && now() >= token.ends_at {
                 return Err(unknown(&format!("token \"{}\" has expired", token.name)));
             }
@@ -142,7 +165,7 @@ impl Caller {
         }
         if self.rights.is_none() {
             return Err(unknown(match &self.shown {
-                Some(Proof::Token(token)) if login(token, &access, view.store()).is_some() => {
+                Some(Proof::Token(token)) if token.user(&access, view.store()).is_some() => {
                     "a user's login token works only in etcd's API, while users are enabled"
                 }
                 Some(_) => "the token is not known here, or was revoked",
@@ -170,6 +193,11 @@ impl Caller {
     /// Like [`Self::may`], for a write.
     pub fn may_write(&self, op: &WriteOp) -> Result<(), Failure> {
         self.rights()?.check(&self.name, || op.needs())
+    }
+
+    /// Whether the caller has a genuine login token that is too old.
+    pub(crate) fn has_expired(&self) -> bool {
+        self.has_expired == Some(true)
     }
 
     /// Whether the last check has succeeded.
@@ -217,11 +245,6 @@ impl Caller {
             None => lease.keys.take().is_none(),
         }
     }
-}
-
-/// The name of the user whose login token this is.
-fn login<'a>(token: &Presented, access: &'a Access, store: StoreId) -> Option<&'a String> {
-    access.user_with_token(token.login_in(store)?)
 }
 
 fn unknown(why: &str) -> Failure {

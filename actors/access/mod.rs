@@ -5,4 +5,5 @@
 pub(crate) mod audit;
 pub mod caller;
 pub mod login_token;
+pub mod logins;
 pub mod strangers;

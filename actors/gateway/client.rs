@@ -106,6 +106,10 @@ impl Client {
             self.identify();
             return Ok(());
         }
+        // This is not a guess, and the client is about to log in again.
+        if self.known_caller().has_expired() {
+            return self.caller().map(drop);
+        }
         self.meter().filter(|it| it.exceeds_address_share()).inspect(|it| it.dismiss());
         let Gateway { strangers, view, .. } = &*self.gateway;
         Box::pin(strangers.slow_down(self.from, view.clock.now())).await;

@@ -13,6 +13,7 @@ use quorate_raft::LogStore;
 use quorate_state::kv::{CheckpointStore, StateMachine, newest_access};
 
 use super::{Actors, Start};
+use crate::access::logins::Logins;
 use crate::board::Board;
 use crate::board::directory::Directory;
 use crate::board::first_start::FirstStart;
@@ -67,7 +68,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let board = Arc::new(Board::new(clock, &settings, status, space, observer, directory));
     fill_board(&board, start.log_store.bytes(), start.incarnations.level());
     board.shared.comparison.resume(start.state_files.standing().unwrap_or_default());
-    let view = Arc::new(View::of(Arc::clone(&board)));
+    let view = Arc::new(View::of(Arc::clone(&board), Logins::new(&settings.web)));
     view.access.wait_for(awaited);
     let metrics = Metrics::default();
     tls::warn_of_ends(&settings.tls);

@@ -209,6 +209,16 @@ impl Default for Queues {
     }
 }
 
+/// The password with which a node enables logins. If it is empty, another node must enable them.
+#[derive(Clone)]
+pub struct RootPassword(pub String);
+
+impl std::fmt::Debug for RootPassword {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("..")
+    }
+}
+
 /// The HTTP routes, and the allowed hosts and origins.
 #[derive(Clone, Debug, Default)]
 pub struct Web {
@@ -228,6 +238,12 @@ pub struct Web {
     pub etcd_progress_ms: u64,
     /// The most streams of one gRPC connection; 0 for no further limit.
     pub etcd_streams: u64,
+    /// How long a login lasts, in milliseconds; 0 for no limit.
+    pub login_ttl_ms: u64,
+    /// How long a login lasts without a call at this node, in milliseconds; 0 for no limit.
+    pub login_idle_ms: u64,
+    /// If present, the node serves nobody until logins are enabled.
+    pub root_password: Option<RootPassword>,
     /// The addresses for probes and metrics alone.
     pub probe_addresses: Vec<FurtherAddress>,
     /// Additional addresses on which clients are served.

@@ -34,5 +34,5 @@ pub(crate) fn view(free: u64, reserve: u64) -> Arc<View> {
     let space = Space::new(Box::new(Free(free)), Arc::new(MemoryFiles::default()), reserve);
     let (observer, directory) = (Observer::new().0, Directory::new([].into()).0);
     let board = Board::new(Clock::start(), &settings, node.status(), space, observer, directory);
-    Arc::new(View::of(Arc::new(board)))
+    Arc::new(View::of(Arc::new(board), Default::default()))
 }

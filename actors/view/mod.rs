@@ -7,6 +7,7 @@ use std::sync::Arc;
 use quorate_state::shares::Shares;
 use quorate_sync::Published;
 
+use crate::access::logins::Logins;
 use crate::board::Board;
 
 #[cfg(test)]
@@ -28,15 +29,18 @@ pub struct View {
     pub(crate) state: SharedState,
     /// The tokens and their rights, as applied here.
     pub access: AppliedAccess,
+    /// This node's rules for logins.
+    pub logins: Logins,
     /// How many watches each token has.
     pub(crate) watches: Published<Shares>,
 }
 
 impl View {
     /// The view of a node that has no state yet.
-    pub(crate) fn of(board: Arc<Board>) -> Self {
+    pub(crate) fn of(board: Arc<Board>, logins: Logins) -> Self {
         Self {
             board,
+            logins,
             state: SharedState::default(),
             access: AppliedAccess::default(),
             watches: Published::default(),

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use quorate_raft::{Inability, RoleKind};
 
 use super::View;
+use crate::access::logins;
 use crate::runtime::supervisor;
 
 /// Why a node is not ready whose state machine is far slower than those of other nodes.
@@ -49,6 +50,9 @@ impl View {
         }
         if self.shared.mark().backup_revision().is_some() {
             return Some("the restored store has no revision of its own yet".to_owned());
+        }
+        if self.logins.are_awaited() {
+            return Some(logins::AWAITED.to_owned());
         }
         let offered = self.transfers.offered.load(Ordering::Relaxed);
         let committed = raft.known_commit.0.max(offered);

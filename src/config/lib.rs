@@ -137,7 +137,7 @@ section!(
     /// The `[etcd]` section.
     Etcd, "etcd" {
         enabled: bool, json: bool, check_peer_source: bool, version: text, name: text,
-        progress_ms: integer, streams: integer,
+        login_ttl_ms: integer, login_idle_ms: integer, progress_ms: integer, streams: integer,
     }
 );
 section!(

@@ -11,6 +11,7 @@ use actix_web::middleware::{Next, from_fn};
 use actix_web::{Error, HttpResponse, web};
 use quorate_actors::lifecycle::Actors;
 use quorate_actors::runtime::supervisor;
+use quorate_actors::runtime::tasks;
 use quorate_actors::settings::Settings;
 use quorate_actors::sockets::guard::Arriving;
 use quorate_core::wire::forward::FORWARD_PATH;
@@ -48,6 +49,8 @@ impl Parts {
     pub(crate) fn of(actors: Actors, connections: Connections) -> Self {
         let Actors { gateway, dialler, raft, snapshots, upkeep, .. } = actors.clone();
         let settings = Arc::clone(&dialler.settings);
+        let own = Arc::clone(&gateway);
+        upkeep.call(|| drop(tasks::spawn(etcd::require_logins(own))));
         let reporter = Reporter { gateway: gateway.clone(), process: settings.process, upkeep };
         let arriving = Arriving::new(settings.queues.arriving_bytes);
         Self {

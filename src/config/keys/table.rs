@@ -432,6 +432,16 @@ pub const KEYS: &[Key] = &[
         "This node's name in etcd's list of members, in place of n1, n2 and so on. A node with a name also announces its client address at each start.",
     ),
     key(
+        "etcd.login_ttl_ms",
+        int(0, 0, 31_536_000_000, "milliseconds"),
+        "How long a user's login lasts; 0 for no limit. Give all nodes the same value.",
+    ),
+    key(
+        "etcd.login_idle_ms",
+        int(0, 0, 31_536_000_000, "milliseconds"),
+        "How long a user's login lasts at a node without a call there; 0 for no limit. Give all nodes the same value.",
+    ),
+    key(
         "etcd.progress_ms",
         int(5_000, 100, 86_400_000, "milliseconds"),
         "The interval of a watch's progress_notify. It is far shorter than etcd's ten minutes, so that a client that reconnects is still within the history.",

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_actors::access::logins;
 use quorate_actors::runtime::supervisor;
 use quorate_core::health::disables_node;
 use quorate_core::health::{Verdict, assess};
@@ -45,6 +46,9 @@ impl Check {
         }
         if own.leader.is_none() {
             return Err("RAFT NO LEADER".to_owned());
+        }
+        if view.logins.are_awaited() {
+            return Err(logins::AWAITED.to_owned());
         }
         api.gateway.catch_up().await.map_err(failed)?;
         // Reads go on while the leader's disk is full, or the disks of its followers hang.

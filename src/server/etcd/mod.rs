@@ -39,6 +39,7 @@ mod snapshot;
 mod streams;
 mod unfinished;
 
+pub(crate) use auth::require_logins;
 use call::Call;
 use credentials::Credentials;
 use encoding::Encoding;

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use crate::etcd::{Gateway, b64, quorate};
 
+mod logins;
 mod names;
 mod restores;
 mod tls;

@@ -120,9 +120,10 @@ pub(super) const GROUPS: &[Group] = &[
     (Becomes, "unknown gates are refused; the others change nothing", &[("feature-gates", Text)]),
     (
         Becomes,
-        "`simple` is served. `jwt` is refused, because logins do not expire here",
+        "the `ttl` of `jwt` is `etcd.login_ttl_ms`. Tokens that others sign are refused",
         &[("auth-token", Text)],
     ),
+    (Becomes, "`etcd.login_idle_ms`", &[("auth-token-ttl", Number)]),
     (
         Becomes,
         "passwords are hashed with Argon2id, and with bcrypt at cost 10. A higher cost is refused",
@@ -135,11 +136,6 @@ pub(super) const GROUPS: &[Group] = &[
     ),
     (
         Refused,
-        "logins do not expire here, but end when the password changes",
-        &[("auth-token-ttl", Number)],
-    ),
-    (
-        Refused,
         "a node has one peer certificate for both directions: `--peer-cert-file` must allow both",
         &[("peer-client-cert-file", Text), ("peer-client-key-file", Text)],
     ),
@@ -148,11 +144,7 @@ pub(super) const GROUPS: &[Group] = &[
         "members are not discovered: list them in `--initial-cluster`",
         &[("discovery", Text), ("discovery-srv", Text), ("discovery-endpoints", Text)],
     ),
-    (
-        Refused,
-        "version 2 of the API is not served",
-        &[("enable-v2", Switch), ("enable-v2v3", Text), ("proxy", Text)],
-    ),
+    (Refused, "version 2 of the API is not served", &[("enable-v2v3", Text), ("proxy", Text)]),
     (
         Ignored,
         "members are not discovered",
@@ -178,6 +170,7 @@ pub(super) const GROUPS: &[Group] = &[
         Ignored,
         "version 2 of the API is not served",
         &[
+            ("enable-v2", Switch),
             ("v2-deprecation", Text),
             ("proxy-dial-timeout", Number),
             ("proxy-failure-wait", Number),

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::table::{self, Value};
-use super::{refused, yaml};
+use super::{bitnami, refused, yaml};
 use crate::cli::shared::output::{Failed, escape};
 use crate::config::keys::nearest;
 
@@ -96,17 +96,12 @@ impl Given {
         let flags: Vec<&str> = self.values.keys().copied().collect();
         for (variable, value) in env {
             let name = variable["ETCD_".len()..].to_ascii_lowercase().replace('_', "-");
-            if name.starts_with("root-password") {
-                return Err(refused(
-                    "ETCD_ROOT_PASSWORD is read only by the scripts of Bitnami's image, so it would \
-                     protect nothing: unset it, and run `etcdctl user add root` and `etcdctl auth enable`",
-                ));
-            }
             // Skip variables that are not flags. Kubernetes sets those with `PORT` or `SERVICE` for
-            // a service named etcd, and container images set the other two.
+            // a service named etcd, and container images set the others.
             if ["port", "service"].iter().any(|it| name.split('-').any(|word| word == *it))
                 && table::find(&name).is_none()
-                || ["version", "unsupported-arch"].contains(&name.as_str())
+                || ["version", "unsupported-arch", "root-password", "root-password-file"]
+                    .contains(&name.as_str())
             {
                 continue;
             }
@@ -123,6 +118,7 @@ impl Given {
                 ));
             }
         }
+        bitnami::find_data(&mut self, env)?;
         Ok(self)
     }
 

@@ -6,10 +6,12 @@
 //! ```
 
 mod addresses;
+pub(super) mod bitnami;
 mod fixtures;
 mod flags;
 mod given;
 mod http;
+mod logins;
 mod members;
 pub(crate) mod saved;
 mod security;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 use super::given::{Given, duration};
-use super::refused;
+use super::{logins, refused};
 use crate::cli::shared::output::Failed;
 use crate::config::keys::{Kind, find};
 
@@ -72,6 +72,8 @@ pub(super) fn translate(
         ("limits.value_bytes", request),
         ("limits.request_bytes", request.map(|bytes| bytes.min(64 << 20) + REQUEST_OVERHEAD)),
         ("limits.txn_ops", given.number("max-txn-ops")),
+        ("etcd.login_ttl_ms", logins::ttl(given, notes)?.map(millis)),
+        ("etcd.login_idle_ms", logins::idle(given).map(millis)),
         ("etcd.streams", given.number("max-concurrent-streams")),
         ("etcd.progress_ms", given.duration("watch-progress-notify-interval").map(millis)),
     ] {

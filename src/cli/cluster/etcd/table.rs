@@ -90,14 +90,7 @@ fn asks_for_it(given: &Given, name: &str, value: Value) -> bool {
 
 /// The flags of which only some values are refused.
 fn refused_values(given: &Given) -> Vec<String> {
-    let why = |name| find(name).map_or("", |flag| flag.2.1);
     let mut refusals = Vec::new();
-    if given.text("auth-token").is_some_and(|kind| kind != "simple") {
-        let why = why("auth-token-ttl");
-        refusals.push(format!(
-            "--auth-token is refused unless it is simple: {why}. A login is valid on every member"
-        ));
-    }
     if given.number("bcrypt-cost") > Some(10) {
         refusals.push("--bcrypt-cost is refused above 10: passwords are hashed with Argon2id, and with bcrypt at cost 10 so that you can move back to etcd".to_owned());
     }

@@ -43,7 +43,7 @@ fn flags_and_variables_are_read_as_etcd_reads_them() {
         ("--name a", ("ETCD_NAME", "b"), "both set"),
         ("", ("ETCD_DATA_DIR", "/var/lib/etcd\r"), "one line"),
         ("", ("ETCD_CLIENT_CERT_AUTH", "yes"), "true or false"),
-        ("", ("ETCD_ROOT_PASSWORD", "x"), "auth enable"),
+        ("", ("ETCD_START_FROM_SNAPSHOT", "yes"), "would be empty"),
         ("--debug false", ("ETCD_NAME", "b"), "not a flag"),
         ("--data-dri x", ("ETCD_NAME", "b"), "--data-dir?"),
     ] {
@@ -93,8 +93,9 @@ fn a_flag_that_protects_something_is_honoured_or_refused() {
         ),
         ("--listen-peer-urls https://a:1,http://b:1 --peer-auto-tls", "must all begin"),
         ("--listen-metrics-urls https://a:1", "needs tls.mode"),
-        ("--auth-token jwt,ttl=5m", "do not expire"),
-        ("--auth-token-ttl 60", "do not expire"),
+        ("--auth-token jwt,pub-key=k,sign-method=RS256", "others sign"),
+        ("--auth-token jwt,priv-key=k,ttl=0s", "takes a time"),
+        ("--auth-token jtw", "takes simple"),
         ("--bcrypt-cost 12", "above 10"),
         ("--feature-gates InitialCorruptCheck=true,Future=true", "does not know"),
         ("--feature-gates Future=true --feature-gates LeaseCheckpoint=true", "does not know"),
@@ -114,6 +115,19 @@ fn a_flag_that_protects_something_is_honoured_or_refused() {
     let tls =
         config(&format!("{https} --trusted-ca-file ca --tls-min-version TLS1.3")).unwrap().tls;
     assert!(tls.client_certificates && !tls.certificate_logins && tls.versions == "1.3");
+}
+
+#[test]
+fn logins_last_as_long_as_in_etcd_if_a_flag_asks_for_that() {
+    for (line, wanted) in [
+        ("--auth-token simple", [0, 0]),
+        ("--auth-token-ttl 60", [0, 60_000]),
+        ("--auth-token jwt,priv-key=k --auth-token-ttl 60", [300_000, 0]),
+        ("--auth-token jwt,pub-key=p,priv-key=k,sign-method=RS512,ttl=10m", [600_000, 0]),
+    ] {
+        let etcd = config(line).unwrap().etcd;
+        assert_eq!([etcd.login_ttl_ms, etcd.login_idle_ms], wanted, "{line}");
+    }
 }
 
 #[test]

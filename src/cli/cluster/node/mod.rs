@@ -11,7 +11,7 @@ use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_server::run::{Listeners, Probe};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::etcd::FromFlags;
+use super::etcd::{FromFlags, bitnami};
 use crate::cli::args::{Common, NodeArgs};
 use crate::cli::shared::access;
 use crate::cli::shared::config_file::load_for;
@@ -95,6 +95,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     exposure::check(&config, node)?;
     crate::config::this_machine::warn_of_loopback(&config, node);
     let tls = tls::keyrings(&config, node)?;
+    let root_password = if etcd.is_some() { bitnami::root_password()? } else { None };
     let (joins, reread) = match &etcd {
         Some(etcd) => {
             founding::discard_unused(&config, node, &[])?;
@@ -112,6 +113,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     allocator::fit(start.settings.room.memory_bytes);
     reloads.serve(common.clone(), config.clone(), id, log, tls.clone()).map_err(no_signals)?;
     start.settings.tls = tls;
+    start.settings.web.root_password = root_password;
     let first_start = founding::prepare(&config, node, &start)?;
     if let Some(folder) = &args.playground {
         start = staged::attach_to_playground(start, folder)?;

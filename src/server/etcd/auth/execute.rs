@@ -89,7 +89,7 @@ fn about_token(call: &Call, op: &UserOp, refusal: Refusal) -> Option<Error> {
 }
 
 /// Describes a change in the words of etcdctl.
-fn describe(op: &UserOp) -> String {
+pub(super) fn describe(op: &UserOp) -> String {
     let range = |keys: &Keys| format!("{} {}", shown(&keys.key), shown(&keys.range_end));
     match op {
         UserOp::Enable => "auth enable".to_owned(),

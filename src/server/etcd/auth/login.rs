@@ -1,7 +1,7 @@
 //! Exchanges a name and a password for a token. It writes nothing to the log, except for `rehash.rs`.
 
 use quorate_actors::access::caller::Caller;
-use quorate_actors::access::login_token;
+use quorate_actors::access::{login_token, logins};
 use quorate_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 use quorate_etcd::{Code, Error};
 use quorate_protocol::wire::client::Mode;
@@ -23,15 +23,20 @@ pub(in crate::etcd) async fn authenticate(
     if !has_users && !is_named_token(call, &request) {
         strangers.slow_down(call.client.from, view.clock.now()).await;
     }
+    let awaits_logins = view.logins.are_awaited();
     let (access, revision) = newest(call).await?;
+    if awaits_logins && access.mode() != Mode::Require {
+        return Err(Error::new(Code::Unavailable, format!("quorate: {}", logins::AWAITED)));
+    }
     if access.mode() == Mode::Off {
         return Err(Error::AUTH_NOT_ENABLED);
     }
     let token = match is_named_token(call, &request) {
         true => Some(request.password),
         false => {
+            let name = request.name.clone();
             let secret = log_in(call, access.users(), request).await?;
-            secret.map(|secret| login_token::issue(secret, view))
+            secret.and_then(|secret| login_token::issue(&name, secret, view))
         }
     };
     let Some(token) = token else {

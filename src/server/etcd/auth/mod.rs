@@ -14,6 +14,7 @@ mod login;
 mod lookups;
 mod passwords;
 mod rehash;
+mod root;
 
 pub(super) use changes::{
     add_role, add_user, change_password, delete_role, delete_user, disable, enable,
@@ -22,6 +23,7 @@ pub(super) use changes::{
 pub(super) use hashing::Hashing;
 pub(super) use login::authenticate;
 pub(super) use lookups::{role, roles, status, user, users};
+pub(crate) use root::require_logins;
 
 /// The users and tokens with every change that the cluster has committed, and the revision.
 async fn newest(call: &Call) -> Result<(Arc<Access>, u64), Error> {

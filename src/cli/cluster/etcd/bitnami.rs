@@ -1,0 +1,59 @@
+//! The variables that the scripts of Bitnami's image read before they start etcd.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::Path;
+
+use quorate_actors::settings::RootPassword;
+
+use super::given::{Given, environment};
+use super::refused;
+use crate::cli::shared::connect::read_bounded;
+use crate::cli::shared::output::Failed;
+
+/// More than any password has.
+const FILE_BYTES: u64 = 4_096;
+
+fn is_yes(word: &str) -> bool {
+    ["1", "yes", "true"].iter().any(|yes| word.eq_ignore_ascii_case(yes))
+}
+
+/// Present if the variables ask for logins. The password may then be empty, because the scripts remove
+/// it once they have enabled logins.
+pub(in crate::cli::cluster) fn root_password() -> Result<Option<RootPassword>, Failed> {
+    let mut env = environment()?;
+    if let Some(file) = env.get("ETCD_ROOT_PASSWORD_FILE") {
+        // The message leaves out the path, which may be the password by mistake.
+        let wrong = |why: String| refused(format!("cannot read ETCD_ROOT_PASSWORD_FILE: {why}"));
+        let bytes = File::open(file).and_then(|file| read_bounded(file, FILE_BYTES));
+        let text = String::from_utf8(bytes.map_err(|error| wrong(error.to_string()))?.into());
+        let text = text.map_err(|_| wrong("it is not UTF-8".to_owned()))?;
+        return Ok(Some(RootPassword(text.trim_end_matches(['\r', '\n']).to_owned())));
+    }
+    let is_required = match std::env::var_os("ALLOW_NONE_AUTHENTICATION") {
+        Some(word) => !is_yes(&word.to_string_lossy()),
+        None => std::env::var_os("ETCD_ROOT_PASSWORD").is_some(),
+    };
+    Ok(env.remove("ETCD_ROOT_PASSWORD").or(is_required.then(String::new)).map(RootPassword))
+}
+
+/// Finds the data where the scripts keep it, and refuses to start empty where they would restore.
+pub(super) fn find_data(given: &mut Given, env: &BTreeMap<String, String>) -> Result<(), Failed> {
+    // Without the address the start is refused later: the scripts' default is open to every host.
+    if given.text("data-dir").is_none()
+        && given.text("listen-client-urls").is_some()
+        && Path::new("/bitnami/etcd").is_dir()
+    {
+        given.set("data-dir", "/bitnami/etcd/data")?;
+    }
+    let has_data = |dir| std::fs::read_dir(dir).is_ok_and(|mut files| files.next().is_some());
+    if env.get("ETCD_START_FROM_SNAPSHOT").is_some_and(|word| is_yes(word))
+        && !given.text("data-dir").is_some_and(has_data)
+    {
+        return Err(refused(
+            "ETCD_START_FROM_SNAPSHOT is read only by the scripts of Bitnami's image, so the store \
+             would be empty: restore the snapshot into the data directory first",
+        ));
+    }
+    Ok(())
+}

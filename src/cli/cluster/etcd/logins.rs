@@ -1,0 +1,43 @@
+//! Translates the flags that say when logins expire (`etcd:server/auth/options.go`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::given::{Given, duration};
+use super::refused;
+use crate::cli::shared::output::Failed;
+
+const JWT_TTL: Duration = Duration::from_secs(300);
+
+/// How long a login lasts without use. etcd reads that flag only for simple tokens.
+pub(super) fn idle(given: &Given) -> Option<Duration> {
+    let seconds = given.number("auth-token-ttl").filter(|_| !is_jwt(given));
+    seconds.map(Duration::from_secs)
+}
+
+fn is_jwt(given: &Given) -> bool {
+    given.list("auth-token").first() == Some(&"jwt")
+}
+
+/// How long a login lasts, however much it is used.
+pub(super) fn ttl(given: &Given, notes: &mut Vec<String>) -> Result<Option<Duration>, Failed> {
+    let options: Option<BTreeMap<_, _>> = match given.list("auth-token")[..] {
+        [] | ["simple", ..] => return Ok(None),
+        ["jwt", ref options @ ..] => options.iter().map(|it| it.split_once('=')).collect(),
+        _ => None,
+    };
+    let options =
+        options.ok_or_else(|| refused("--auth-token takes simple, or jwt,NAME=VALUE,.."))?;
+    let option = |name| options.get(name).copied().filter(|value| !value.is_empty());
+    if option("priv-key").is_none() {
+        return Err(refused(
+            "--auth-token=jwt is refused without priv-key: tokens that others sign are not accepted",
+        ));
+    }
+    notes.push(
+        "--auth-token: logins expire, but their tokens are not JWTs, and the keys are not read"
+            .to_owned(),
+    );
+    let ttl = option("ttl").map_or(Some(JWT_TTL), duration).filter(|ttl| ttl.as_millis() > 0);
+    ttl.map(Some).ok_or_else(|| refused("the ttl of --auth-token takes a time such as 10m"))
+}
