@@ -118,7 +118,8 @@ fn coordination_calls() -> Vec<Row> {
     ]
 }
 
-pub(crate) const FOR_ANYBODY: [&str; 2] = ["/cluster/member/list", "/maintenance/status"];
+pub(crate) const FOR_ANYBODY: [&str; 3] =
+    ["/auth/status", "/cluster/member/list", "/maintenance/status"];
 const FOR_READERS: &str =
     "/auth/status /cluster/member/list /maintenance/status /maintenance/alarm";
 const FOR_OPERATORS: &str = "

@@ -187,6 +187,11 @@ impl Method {
         self.grpc_path == WATCH_PATH || services.iter().any(|it| self.grpc_path.starts_with(it))
     }
 
+    /// Whether etcd's Go client never repeats the call, although it only reads.
+    pub(super) fn is_never_repeated(&self) -> bool {
+        self.grpc_path == "/etcdserverpb.KV/RangeStream"
+    }
+
     /// Refuses an `Idempotency-Key` that the call cannot honor, and a retry that lacks one.
     fn check_key(&self, has_key: bool) -> Result<(), Error> {
         let is_retry = self.grpc_path.starts_with("/quorate.Retry/");

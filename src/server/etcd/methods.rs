@@ -104,7 +104,7 @@ pub(super) static METHODS: &[Method] = &[
         .counted("hello")
         .waiting()
         .open(),
-    unary!("/auth/status", "/etcdserverpb.Auth/AuthStatus", auth::status).counted("status"),
+    unary!("/auth/status", "/etcdserverpb.Auth/AuthStatus", auth::status).counted("status").open(),
     unary!("/auth/user/list", "/etcdserverpb.Auth/UserList", auth::users).counted("tokens"),
     unary!("/auth/user/get", "/etcdserverpb.Auth/UserGet", auth::user).counted("tokens"),
     unary!("/auth/role/list", "/etcdserverpb.Auth/RoleList", auth::roles).counted("tokens"),

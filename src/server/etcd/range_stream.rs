@@ -41,7 +41,9 @@ pub(super) fn range_stream(call: Call, encoding: Encoding, requests: Messages) -
 fn check(request: &RangeRequest) -> Result<(), Error> {
     let refuse =
         |what| Err(Error::new(Code::Unimplemented, format!("RangeStream does not support {what}")));
-    if request.sort_target() != SortTarget::Key || request.sort_order() == SortOrder::Descend {
+    let is_by_key =
+        request.sort_target() == SortTarget::Key && request.sort_order() == SortOrder::Ascend;
+    if !is_by_key && request.sort_order() != SortOrder::None {
         return refuse("custom sort orders");
     }
     let RangeRequest { min_mod_revision, max_mod_revision, .. } = *request;
@@ -79,6 +81,10 @@ impl Pages {
     }
 
     async fn next(&mut self) -> Result<RangeResponse, Error> {
+        // Pages follow the order of the keys, so any other order takes one message.
+        if self.request.sort_target() != SortTarget::Key {
+            return kv::range(&self.open.call, self.request.clone()).await;
+        }
         let limit = self.entries.min(self.left);
         let page = RangeRequest { limit, ..self.request.clone() };
         let mut page = cut(kv::list(&self.open.call, page).await?).await?;

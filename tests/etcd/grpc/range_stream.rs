@@ -4,6 +4,7 @@ use prost::Message;
 use quorate_etcd::messages::{RangeRequest, RangeResponse, RangeStreamResponse};
 
 use super::client::{Call, Grpc, RANGE, all_keys};
+use crate::etcd::bad_days::{faulty_cluster, follower_and_others, wait_for_refusal};
 use crate::etcd::start;
 
 const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
@@ -44,6 +45,7 @@ async fn the_messages_add_up_to_the_range() {
         (all_keys(), 6),
         (RangeRequest { limit: 130, ..all_keys() }, 3),
         (RangeRequest { limit: 300, revision: 200, keys_only: true, ..all_keys() }, 2),
+        (RangeRequest { sort_target: 4, limit: 3, ..all_keys() }, 1),
         (RangeRequest { count_only: true, ..all_keys() }, 1),
         (RangeRequest { key: "k/007".into(), ..RangeRequest::default() }, 1),
         (RangeRequest { key: "none".into(), ..RangeRequest::default() }, 1),
@@ -55,6 +57,7 @@ async fn the_messages_add_up_to_the_range() {
     }
     for (request, code) in [
         (RangeRequest { sort_order: 2, ..all_keys() }, 12),
+        (RangeRequest { sort_order: 1, sort_target: 4, ..all_keys() }, 12),
         (RangeRequest { min_mod_revision: 2, ..all_keys() }, 12),
         (RangeRequest { revision: 9_999, ..all_keys() }, 11),
         (RangeRequest::default(), 3),
@@ -88,4 +91,21 @@ async fn streams_without_a_request_hold_no_slot() {
         std::mem::forget(silent);
     }
     node.put("key", 1).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_node_that_is_cut_off_refuses_the_stream_so_that_go_repeats_it_elsewhere() {
+    let cluster = faulty_cluster();
+    let (cut_off, others) = follower_and_others(&cluster).await;
+    cluster.net().split(&[cut_off], &others);
+    wait_for_refusal(&cluster, cut_off);
+    let node = Grpc::at(&cluster.addresses_of(cut_off).1).await.with("user-agent", "grpc-go/1");
+    let (_, error) = node.start(RANGE_STREAM, &all_keys()).try_next::<()>().await.unwrap_err();
+    assert!(error.contains("refused stream"), "{error}");
+    let stale = RangeRequest { serializable: true, ..all_keys() };
+    assert_eq!(
+        merge(&mut node.start(RANGE_STREAM, &stale), &mut RangeResponse::default()).await,
+        1
+    );
 }

@@ -24,7 +24,6 @@ pub(in crate::etcd) async fn status(
     _: AuthStatusRequest,
 ) -> Result<AuthStatusResponse, Error> {
     let (access, revision) = newest(call).await?;
-    call.client.may(&Op::Status).await?;
     Ok(AuthStatusResponse {
         header: Some(call.header(revision)),
         enabled: access.mode() == Mode::Require,

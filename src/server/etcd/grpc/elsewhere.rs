@@ -5,6 +5,9 @@
 //! a watch up after `no leader`. Closing the connection would also send the client to another node.
 //! But that would block `status` and serializable reads, which are needed most at a node in
 //! trouble.
+//!
+//! That client never repeats `RangeStream`. But gRPC itself repeats a call once if its stream is
+//! refused before any response (`shouldRetry` in grpc-go).
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -15,7 +18,7 @@ use quorate_actors::view::View;
 use quorate_etcd::{Code, Error};
 use tokio::time::{Instant, sleep};
 
-const TRY_ANOTHER: Error =
+pub(super) const TRY_ANOTHER: Error =
     Error { code: Code::Unavailable, message: Cow::Borrowed("there is no connection available") };
 
 /// The client tries 100 times, 25 ms apart. With this extra pause, a client that has no other

@@ -16,7 +16,7 @@ use quorate_etcd::{Code, Error};
 use tokio::time::{Instant, timeout_at};
 
 use super::backlog::Backlog;
-use super::elsewhere::Elsewhere;
+use super::elsewhere::{Elsewhere, TRY_ANOTHER};
 use super::metadata::{Metadata, is_grpc};
 use super::requests::{Intake, Requests};
 use super::responses::{Piece, Responses};
@@ -109,6 +109,9 @@ pub(super) async fn exchange(
                 let view = &client.api.gateway.view;
                 let is_stream = matches!(method.handler, Handler::Stream(_));
                 *error = Box::pin(client.elsewhere.refusal(view, requires_leader, is_stream)).await;
+                if *error == TRY_ANOTHER && method.is_never_repeated() {
+                    exchange.responses.refuse_stream();
+                }
             }
             handled.set(result.as_ref().err());
             result
@@ -135,7 +138,7 @@ pub(super) async fn exchange(
 
 impl Exchange<'_> {
     async fn answer(&mut self, metadata: Metadata, body: RecvStream) -> Result<(), Error> {
-        let Metadata { method, credentials, takes_gzip, .. } = metadata;
+        let Metadata { method, credentials, takes_gzip, is_from_go, .. } = metadata;
         let api = &self.client.api;
         self.timer = Some(method.start(api));
         let mut requests = Requests::new(&self.client.intake, method, takes_gzip, body);
@@ -152,9 +155,10 @@ impl Exchange<'_> {
         let handler = match method.handler {
             Handler::Unary(handler) => handler,
             Handler::Stream(handler) => {
+                let may_be_refused = is_from_go && method.is_never_repeated();
                 // Boxed, so that this large future does not enlarge that of the far more frequent
                 // unary calls.
-                return Box::pin(self.stream(call, handler, requests)).await;
+                return Box::pin(self.stream(call, handler, requests, may_be_refused)).await;
             }
         };
         let request = if method.is_open {
@@ -188,10 +192,13 @@ impl Exchange<'_> {
         call: Call,
         handler: Streaming,
         requests: Requests,
+        may_be_refused: bool,
     ) -> Result<(), Error> {
         self.responses.unless_canceled(call.client.take_slot().err_into()).await?;
         let mut messages = handler(call, Encoding::Protobuf, requests.all());
-        self.responses.start()?;
+        if !may_be_refused {
+            self.responses.start()?;
+        }
         self.stop_timer(None);
         while let Some(message) = self.responses.unless_canceled(messages.try_next()).await? {
             // A client may stop reading for ever, but not while the message holds a turn that other

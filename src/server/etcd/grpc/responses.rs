@@ -119,6 +119,13 @@ impl<'a> Responses<'a> {
         UnlessCanceled { responses: self, work }
     }
 
+    /// Tells the client that the call was not processed, unless its response has begun.
+    pub(super) fn refuse_stream(&mut self) {
+        if self.stream.is_none() {
+            self.respond.send_reset(Reason::REFUSED_STREAM);
+        }
+    }
+
     /// Ends the call with its status. Sending fails only if the client is gone.
     pub(super) fn finish(mut self, result: Result<(), Error>) {
         match &mut self.stream {
