@@ -1,6 +1,6 @@
 //! etcd's lists of URLs: which address a node listens on first, and which one it advertises.
 
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 
 use tokio::net::TcpSocket;
 
@@ -35,6 +35,9 @@ impl Url {
         let (host, port) =
             address.trim_end_matches('/').rsplit_once(':').ok_or_else(|| wrong("has no port"))?;
         let host = if host.is_empty() { "0.0.0.0" } else { host };
+        // Templates put brackets around an address that may be of either family.
+        let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+        let host = inner.filter(|inner| inner.parse::<Ipv4Addr>().is_ok()).unwrap_or(host);
         address_of(&format!("{host}:1")).map_err(wrong)?;
         let port = port.parse().map_err(|_| wrong("has no valid port, or has a path"))?;
         Ok(Self { has_tls, host: host.to_ascii_lowercase(), port })
@@ -92,6 +95,17 @@ pub(super) fn preferred(urls: &[Url]) -> Option<&Url> {
     urls.iter().min_by_key(|url| (!url.has_tls, url.is_local()))
 }
 
+/// A probe of `localhost` may use IPv6, where etcd's `0.0.0.0` listens too.
+fn add_ipv6_loopback(urls: &mut Vec<Url>) {
+    let has_ipv6 = |port| urls.iter().any(|url| url.port == port && url.host.starts_with('['));
+    let wildcards = urls.iter().filter(|url| url.host == "0.0.0.0" && !has_ipv6(url.port));
+    let more: Vec<_> =
+        wildcards.map(|url| Url { host: "[::1]".to_owned(), ..url.clone() }).collect();
+    if !more.is_empty() && TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
+        urls.extend(more);
+    }
+}
+
 /// The URLs on which a node listens for clients, or for peers. The first is its main address, and
 /// has TLS if any of them has.
 pub(super) struct Listening {
@@ -119,6 +133,7 @@ impl Listening {
                 );
             }
         }
+        add_ipv6_loopback(&mut urls);
         urls.sort_by_key(|url| (!url.has_tls, url.is_local(), url.clone()));
         urls.dedup();
         Ok(Self { urls, _reserved: reserved })

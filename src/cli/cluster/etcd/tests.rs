@@ -70,12 +70,42 @@ fn a_file_is_read_as_people_save_it() {
     for wrong in [
         "a: [",
         "- name",
-        "name: a\nname: b",
+        "{[a]: 1, [a]: 2}",
+        "quota-backend-bytes: 1.5",
         "debug: [true]",
         "<<: {debug: true}",
         "client-transport-security: {allowed-cn: a}",
     ] {
         assert!(yaml::parse(wrong).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn a_file_may_repeat_a_key_and_write_a_number_with_an_exponent() {
+    let text =
+        "name: a\ncors: []\nquota-backend-bytes: 8.589934592e+09\nname: b\nauth-token-ttl: 300";
+    let config = translated(&yaml::parse(text).unwrap()).unwrap();
+    assert_eq!((&*config.etcd.name, config.storage.quota_bytes), ("b", 8 << 30));
+}
+
+#[test]
+fn the_wildcard_address_covers_ipv6s_loopback_if_the_machine_has_it() {
+    let further = config("--listen-client-urls http://0.0.0.0:1").unwrap().listen.clients;
+    assert_eq!(further == ["http://[::1]:1"], std::net::TcpListener::bind("[::1]:0").is_ok());
+}
+
+#[test]
+fn the_installers_lines_are_accepted() {
+    let lines: toml::Table = include_str!("installers.toml").parse().unwrap();
+    assert_eq!(lines.len(), 22);
+    for (installer, line) in &lines {
+        let line = line.as_str().unwrap();
+        let (env, flags): (Vec<_>, Vec<_>) =
+            line.split_whitespace().partition(|it| it.starts_with("ETCD_"));
+        let env: Vec<_> = env.iter().map(|it| it.split_once('=').unwrap()).collect();
+        let given =
+            if line.contains(": ") { yaml::parse(line) } else { given(&flags.join(" "), &env) };
+        assert_eq!(given.and_then(|it| translated(&it)).err(), None, "{installer}");
     }
 }
 

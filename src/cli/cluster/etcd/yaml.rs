@@ -1,7 +1,10 @@
 //! Reads etcd's configuration file, whose keys are the flags' names, apart from a few sections.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use yaml_rust2::parser::{Event, MarkedEventReceiver, Parser};
+use yaml_rust2::scanner::Marker;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::given::Given;
@@ -24,10 +27,42 @@ pub(super) fn read(path: &Path) -> Result<Given, Failed> {
     parse(text).map_err(|why| refused(format!("{name}: {why}")))
 }
 
+/// Appends a NUL and the position to each key, because the loader refuses a repeated key.
+#[derive(Default)]
+struct UniqueKeys {
+    loader: YamlLoader,
+    /// For each open mapping, whether a key comes next; `None` for a list.
+    open: Vec<Option<bool>>,
+    has_keys: bool,
+}
+
+impl MarkedEventReceiver for UniqueKeys {
+    fn on_event(&mut self, mut event: Event, mark: Marker) {
+        if let Some(Some(is_key)) = self.open.last_mut() {
+            if let (Event::Scalar(key, ..), true) = (&mut event, *is_key) {
+                *key = format!("{key}\0{}", mark.index());
+            }
+            self.has_keys = true;
+            *is_key = !*is_key;
+        }
+        match event {
+            Event::MappingStart(..) => self.open.push(Some(true)),
+            Event::SequenceStart(..) => self.open.push(None),
+            Event::MappingEnd | Event::SequenceEnd => _ = self.open.pop(),
+            _ => {}
+        }
+        self.loader.on_event(event, mark);
+    }
+}
+
 pub(super) fn parse(text: &str) -> Result<Given, String> {
-    let documents = YamlLoader::load_from_str(text.trim_start_matches('\u{feff}'));
-    let documents = documents
-        .map_err(|error| format!("line {} is not YAML, or repeats a key", error.marker().line()))?;
+    let mut keys = UniqueKeys::default();
+    let parsed = Parser::new_from_str(text.trim_start_matches('\u{feff}')).load(&mut keys, true);
+    parsed.map_err(|error| format!("line {} is not YAML", error.marker().line()))?;
+    let documents = keys.loader.documents();
+    if keys.has_keys && documents.is_empty() {
+        return Err("every key must be a word".to_owned());
+    }
     let mut given = Given::default();
     match documents.first() {
         None | Some(Yaml::Null) => {}
@@ -38,9 +73,16 @@ pub(super) fn parse(text: &str) -> Result<Given, String> {
 
 fn add(given: &mut Given, section: &str, keys: &Yaml) -> Result<(), String> {
     let keys = keys.as_hash().ok_or("it must have keys with values, such as `name: default`")?;
-    for (key, value) in keys.iter().filter(|(_, value)| !value.is_null()) {
+    let mut last = BTreeMap::new();
+    for (key, value) in keys {
         // Go matches the keys in any case.
-        let key = key.as_str().unwrap_or_default().to_ascii_lowercase();
+        let key = key.as_str().and_then(|key| key.split('\0').next()).unwrap_or_default();
+        if last.insert(key.to_ascii_lowercase(), value).is_some() {
+            let key = escape(key.as_bytes());
+            given.notes.push(format!("the key {key} is repeated: as in etcd, the last one counts"));
+        }
+    }
+    for (key, value) in last.into_iter().filter(|(_, value)| !value.is_null()) {
         let name = flag_of(section, &key);
         if key == "<<" {
             return Err("merge keys (<<) are not read: write the keys out".to_owned());
@@ -85,6 +127,8 @@ fn flag_of(section: &str, key: &str) -> String {
 fn word(value: &Yaml, kind: Value) -> Option<String> {
     Some(match (value, kind) {
         (Yaml::Integer(nanoseconds), Value::Time) => format!("{nanoseconds}ns"),
+        // Helm writes large numbers with an exponent.
+        (Yaml::Real(_), Value::Number) => value.as_f64()?.to_string(),
         // etcd reads YAML 1.1.
         (Yaml::String(word), Value::Switch) => match word.to_ascii_lowercase().as_str() {
             "y" | "yes" | "on" => "true".to_owned(),
