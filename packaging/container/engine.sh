@@ -1,7 +1,7 @@
-# What both tests of the image share. They source this file with their arguments, and go on in
+# What the tests of the image share. They source this file with their arguments, and go on in
 # namespaces of their own, which no container outlives. /run is their working directory.
 set -euo pipefail
-here=$(dirname "$(realpath "$0")")
+here=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
 
 if [ "${2:-}" != --isolated ]; then
     if ! hash buildah podman runc yq ip curl || ! unshare --net true; then
@@ -11,7 +11,8 @@ if [ "${2:-}" != --isolated ]; then
     # A volume in memory would count towards its container's limit.
     disk=$(mktemp -d --tmpdir=/var/tmp)
     trap 'rm -rf "$disk"' EXIT
-    timeout --signal=KILL 600 unshare --net --pid --kill-child --mount-proc "$0" "$(realpath "$1")" --isolated "$disk"
+    timeout --foreground --signal=KILL "${time_limit:-600}" unshare --net --uts --pid --kill-child --mount-proc \
+        "$0" "$(realpath "$1")" --isolated "$disk"
     exit
 fi
 
@@ -34,9 +35,15 @@ podman() { command podman --storage-driver vfs --runtime runc --cgroup-manager c
 
 # build_image NAME OPTION..: follows the Containerfile, with the given binary in place of its first stage.
 build_image() {
-    "$here/files" "$binary" built/files
+    [ -d built ] || "$here/files" "$binary" built/files
     buildah --storage-driver vfs build --quiet --format docker --isolation chroot --pull-never \
         --build-context build=built --file "$here/Containerfile" --tag "$@" built >/dev/null
+}
+
+# shadow FOLDER: hides all later changes to a folder from the machine.
+shadow() {
+    mkdir -p "shadows$1"/{upper,work}
+    mount -t overlay -o "lowerdir=$1,upperdir=shadows$1/upper,workdir=shadows$1/work" none "$1"
 }
 
 # add_host NAME NUMBER: a network namespace with the address 192.0.2.NUMBER.
@@ -56,9 +63,9 @@ run_on() {
 }
 
 eventually() {
-    local end=$((SECONDS + 120))
+    local end=$((SECONDS + ${patience:-120}))
     until "$@" >eventually.log 2>&1; do
         if ((SECONDS > end)); then echo "never true: $*" >&2 && return 1; fi
-        sleep 0.2
+        sleep "${interval:-0.2}"
     done
 }
