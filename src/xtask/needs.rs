@@ -101,6 +101,11 @@ pub(crate) const ENGINE: Need = Need {
     probe: "hash buildah podman runc strip; [ -e /etc/ssl/certs/ca-certificates.crt ]",
     remedy: Remedy::Apt("buildah podman runc binutils ca-certificates"),
 };
+pub(crate) const POD_RUNTIME: Need = Need {
+    name: "containerd, its network plugins and BusyBox",
+    probe: "hash containerd ctr busybox; [ -x /usr/lib/cni/bridge ]",
+    remedy: Remedy::Apt("containerd containernetworking-plugins busybox-static"),
+};
 pub(crate) const MICROMAMBA: Need = Need {
     name: "micromamba",
     probe: "hash micromamba",
@@ -118,8 +123,10 @@ pub(crate) const ARCHIVE_TOOLS: Need = Need {
 };
 pub(crate) const KUBERNETES: Need = Need {
     name: "Kubernetes and Helm, in target/",
-    probe: "cd target/kubernetes/conda-meta; ls kubernetes-server-1.34.3-* kubernetes-helm-4.2.0-*",
-    remedy: Remedy::Run(".ci/conda kubernetes kubernetes-server=1.34.3 kubernetes-helm=4.2.0"),
+    probe: "cd target/kubernetes/conda-meta; ls kubernetes-{server,client}-1.34.3-* kubernetes-helm-4.2.0-*",
+    remedy: Remedy::Run(
+        ".ci/conda kubernetes kubernetes-{server,client}=1.34.3 kubernetes-helm=4.2.0",
+    ),
 };
 
 impl Need {

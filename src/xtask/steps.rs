@@ -138,12 +138,27 @@ const PACKAGING: &[Need] = &[
 ];
 
 /// A release runs the first of these, then all of [`CI`], then the others.
-pub(crate) static RELEASE: [Step; 6] = [
+pub(crate) static RELEASE: [Step; 7] = [
     Step {
         name: "versions",
         summary: "everything is committed, and the packages, the changelog and the tag agree",
         needs: &[],
         work: Work::Function(versions::check),
+    },
+    Step {
+        name: "pods",
+        summary: "a kubeadm cluster moves from etcd, is restored and upgraded, and its pods keep running",
+        needs: &[
+            needs::ROOT,
+            needs::C,
+            needs::ETCD,
+            needs::SYSTEM_TOOLS,
+            needs::ENGINE,
+            needs::POD_RUNTIME,
+            needs::MICROMAMBA,
+            needs::KUBERNETES,
+        ],
+        work: Work::Last("cargo build --quiet; examples/kubernetes/pods/run target/debug/quorate"),
     },
     Step {
         name: "costs",
