@@ -75,6 +75,16 @@ fn advice_without_data(dial: &Dial, Refused { why, reason }: &Refused) -> Option
     let own = members.member(id)?;
     let join = format!("quorate node --id {id} --join {}", members.member(peer)?.client);
     match why {
+        RefusedWhy::Cluster | RefusedWhy::Incarnation
+            if !dial.settings.web.etcd_name.is_empty() =>
+        {
+            Some(format!(
+                "this node has no data, and its cluster has begun without this directory or with \
+                 other members. Run `etcdctl member remove` and `member add`, and start it with \
+                 --initial-cluster-state existing. If all members are new, give them the same \
+                 --initial-cluster and --initial-cluster-token. The refusal was: {reason}"
+            ))
+        }
         RefusedWhy::Cluster => Some(format!(
             "{reason}. This node has no data, and does not begin a second cluster. To add it to \
              the cluster of node {peer}: `quorate member add {id} --peer {} --client {}` (or \

@@ -39,6 +39,8 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         close_wait: std::time::Duration::from_secs(1),
         playground: None,
         outlived_file: None,
+        founded: None,
+        former_cluster: None,
         process: Default::default,
     }
 }

@@ -121,6 +121,13 @@ impl Snapshot {
         Ok((Self { file, scan, keys_hash: outline.keys_hash(), longest }, outline))
     }
 
+    /// The hash of the keys and leases, the revision, and the last compaction.
+    #[must_use]
+    pub fn hash(&self) -> u64 {
+        let rest = format!("{} {} {:?}", self.scan.revision, self.file.compacted, self.file.leases);
+        xxhash_rust::xxh3::xxh3_64_with_seed(rest.as_bytes(), self.keys_hash)
+    }
+
     /// Frees the list of keys.
     #[must_use]
     pub fn into_file(self) -> EtcdFile<Input> {

@@ -18,6 +18,7 @@ pub mod dated;
 pub mod encryption;
 mod error;
 pub mod etcd;
+pub mod etcd_directory;
 mod input;
 mod observer;
 pub mod packed;

@@ -29,7 +29,7 @@ enum Contents {
     Backup(File),
     /// The plain bytes of a backup from a pipe, or of an encrypted one.
     Copy(Spool),
-    /// A moment of an archive.
+    /// A moment of an archive, or what a data directory holds.
     State(Box<StateMachine>),
     Etcd(Box<Snapshot>),
 }
@@ -46,21 +46,14 @@ impl<'a> Verified<'a> {
         history_bytes: u64,
     ) -> Result<(Self, Outline), Error> {
         let path = source.path;
-        let verified = |head, contents| Self { head, observer, path, contents };
         if archive::is_archive(path) {
             let (head, state) = archive::replay::read(observer, source)?;
-            let outline = Outline::of(&state).map_err(|error| damaged(path, &error.to_string()))?;
-            return Ok((verified(head, Contents::State(state.into())), outline));
+            return Self::of_state(observer, path, head, state);
         }
         let Opened { from, file, is_etcds } = open(source)?;
         let dir = data_dir.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."));
         if is_etcds {
-            let input = Input::of(path, file, from, dir)?;
-            let (snapshot, outline) = Snapshot::read(observer, path, input, history_bytes)?;
-            return Ok((
-                verified(snapshot.head(&outline), Contents::Etcd(snapshot.into())),
-                outline,
-            ));
+            return Self::of_etcds(observer, path, (file, from), dir, history_bytes);
         }
         let mut contents = file.map_or_else(|| Contents::Copy(Spool::new(dir)), Contents::Backup);
         let copied = match &mut contents {
@@ -68,7 +61,38 @@ impl<'a> Verified<'a> {
             _ => copy_verified(observer, from, io::sink()),
         };
         let (head, outline) = copied.map_err(|error| not_read(path, error))?;
-        Ok((verified(head, contents), outline))
+        Ok((Self { head, observer, path, contents }, outline))
+    }
+
+    /// Verifies one of etcd's files. Without `file`, the bytes of `from` are copied to `dir`.
+    ///
+    /// # Errors
+    /// If it cannot be read, or is damaged.
+    pub fn of_etcds(
+        observer: &'a dyn Observer,
+        path: &'a Path,
+        (file, from): (Option<File>, impl Read),
+        dir: &Path,
+        history_bytes: u64,
+    ) -> Result<(Self, Outline), Error> {
+        let input = Input::of(path, file, from, dir)?;
+        let (snapshot, outline) = Snapshot::read(observer, path, input, history_bytes)?;
+        let head = snapshot.head(&outline);
+        Ok((Self { head, observer, path, contents: Contents::Etcd(snapshot.into()) }, outline))
+    }
+
+    /// Verifies a state that was read from `path`.
+    ///
+    /// # Errors
+    /// If the state does not match its hash.
+    pub fn of_state(
+        observer: &'a dyn Observer,
+        path: &'a Path,
+        head: Head,
+        state: StateMachine,
+    ) -> Result<(Self, Outline), Error> {
+        let outline = Outline::of(&state).map_err(|error| damaged(path, &error.to_string()))?;
+        Ok((Self { head, observer, path, contents: Contents::State(state.into()) }, outline))
     }
 
     /// The old cluster's members, given the `state` that was read. It is empty if they are unknown.

@@ -70,9 +70,7 @@ fn load(
         node: node.id,
         joins: joins.is_some(),
     };
-    if DataDir::is_new(&node.data_dir) {
-        crate::founding::refuse_etcds_data(&node.data_dir)?;
-    }
+    crate::founding::refuse_etcds_data(&node.data_dir)?;
     if !wanted.joins && DataDir::is_new(&node.data_dir) {
         refuse_beside_a_restore(config)?;
     }

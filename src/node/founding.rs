@@ -4,7 +4,7 @@
 use std::fs::DirEntry;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quorate_actors::board::first_start::FirstStart;
 use quorate_actors::lifecycle::Start;
@@ -12,33 +12,17 @@ use quorate_config::{Config, Node};
 use quorate_core::founding::{FIRST_TERM, Founding, founders};
 use quorate_core::wal::Keep;
 use quorate_protocol::types::Index;
-use quorate_store::data_dir::DataDir;
+use quorate_store::data_dir::{DataDir, FIRST_FILES};
 use quorate_store::evidence::Examiner;
 use quorate_store::first_start::FirstStartFile;
+use quorate_store::marker::{self, Member};
+use quorate_store::replacing;
 
 use crate::settings::{cluster_id, membership};
 use crate::{Error, ErrorKind};
 
-/// What a volume holds after a first start.
-const OWN_FILES: [&str; 17] = [
-    "applied",
-    "fixtures",
-    "last-heard",
-    "last-heard.new",
-    "events",
-    "events.new",
-    "LOCK",
-    "first-start",
-    "identity.toml",
-    "level",
-    "log",
-    "lost+found",
-    "peers.toml",
-    "reserve",
-    "reserve-inodes",
-    "state",
-    "trial",
-];
+/// What a volume may hold after a first start, besides the store.
+const OTHER_FILES: [&str; 4] = ["events.new", "fixtures", "last-heard.new", "lost+found"];
 
 /// The first line of the `config.toml` that a node with etcd's flags saves in its directory.
 pub const FROM_FLAGS: &str =
@@ -71,23 +55,18 @@ pub fn discard_unused(config: &Config, node: &Node, join: &[String]) -> Result<(
     Ok(())
 }
 
-/// Keeps a node from starting empty beside the data of an etcd.
-///
-/// # Errors
-/// If the directory has etcd's files. The message has the commands that move them.
-pub fn refuse_etcds_data(dir: &Path) -> Result<(), Error> {
-    if !["member/snap", "member/wal"].iter().any(|name| dir.join(name).exists()) {
+/// Keeps a node from starting empty beside the data of an etcd, or in the middle of a takeover.
+pub(crate) fn refuse_etcds_data(dir: &Path) -> Result<(), Error> {
+    let is_etcds = DataDir::is_new(dir)
+        && dir.join("member").is_dir()
+        && marker::find(dir).ok() != Some(Member::Usual);
+    if !is_etcds && !replacing::is_unfinished(dir) {
         return Ok(());
     }
-    let dir = dir.display();
     let text = format!(
-        "{dir} holds etcd's data, which Quorate cannot use as it is. Nothing was changed. To move it, \
-         save a snapshot with etcd and stop all its members. Then, with the same file on each:\n\
-         \x20 etcdctl snapshot save etcd.db       # once; or copy one member's {dir}/member/snap/db\n\
-         \x20 mkdir etcd-old && mv {dir}/* etcd-old\n\
-         \x20 quorate etcd FLAGS --print-config > quorate.toml    # --initial-cluster lists all members, as new\n\
-         \x20 quorate restore etcd.db --after-loss --config quorate.toml\n\
-         and start again. `quorate migrate` copies a running etcd instead"
+        "{} holds etcd's data. Nothing was changed. To take it over, start `quorate etcd` with \
+         etcd's flags. To copy it to a node with a config.toml, see `quorate migrate --help`",
+        dir.display()
     );
     Err(Error::new(ErrorKind::WrongData, "data_directory", text))
 }
@@ -98,6 +77,12 @@ pub fn refuse_etcds_data(dir: &Path) -> Result<(), Error> {
 #[must_use]
 pub fn outlived_file(dir: &Path) -> PathBuf {
     dir.join("outlived")
+}
+
+/// When a node founded its cluster without data; `None` if it has joined or was restored.
+pub(crate) fn founded(config: &Config, data: &DataDir) -> Option<SystemTime> {
+    let is_founder = data.cluster_id() == cluster_id(&config.cluster.name, &membership(config));
+    is_founder.then(|| data.path().join("log").metadata().ok()?.created().ok()).flatten()
 }
 
 /// Keeps a node that has found its cluster running elsewhere from serving again.
@@ -127,7 +112,7 @@ pub fn lock_if_unused(node: &Node) -> Option<DataDir> {
     }
     let data = DataDir::look(&node.data_dir).ok()?;
     let is_ours = |entry: DirEntry| {
-        OWN_FILES.iter().any(|name| entry.file_name() == *name)
+        FIRST_FILES.iter().chain(&OTHER_FILES).any(|name| entry.file_name() == *name)
             || entry.file_name() == "config.toml" && is_from_flags(&entry.path())
     };
     let has_only_ours = node.data_dir.read_dir().ok()?.all(|entry| entry.is_ok_and(is_ours));

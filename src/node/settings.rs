@@ -61,6 +61,7 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         cluster: config.cluster.name.clone(),
         cluster_id: data.cluster_id(),
         restored_history: data.restored_history(),
+        former_cluster: data.former_cluster(),
         incarnation: data.incarnation(),
         directory_level: data.required_level(),
         joined: data.joined(),
@@ -88,6 +89,7 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         playground: None,
         outlived_file: (!config.etcd.name.is_empty())
             .then(|| crate::founding::outlived_file(&node.data_dir)),
+        founded: crate::founding::founded(config, data),
         process: crate::process::used,
     }
 }

@@ -1,5 +1,7 @@
 //! Checks that a member still has the disk that it had on first contact.
 
+use std::time::Duration;
+
 use quorate_core::wire::peer::{PeerHello, Refused, RefusedWhy};
 use quorate_protocol::store::KnownDisks;
 use quorate_protocol::types::{Index, Membership, NodeId};
@@ -8,6 +10,10 @@ use super::refused;
 use crate::board::directory::Write;
 use crate::board::{Board, Standing};
 use crate::settings::Settings;
+
+/// A restore or a takeover gives a cluster a new id, so the id does not show whether a peer is a
+/// fellow member. An older node is not stopped for what may be a mistyped address.
+const YOUNG: Duration = Duration::from_secs(3_600);
 
 /// The identity of a peer's disk.
 #[derive(Clone, Copy, Debug)]
@@ -104,24 +110,34 @@ pub fn judge_founder(membership: &Membership, node: NodeId) -> Result<(), Refuse
     Err(refused(RefusedWhy::Cluster, format!("node {node} is no longer a member of this cluster")))
 }
 
-/// Stops this node if it believes that it has always been its cluster's only member, but a peer was
-/// added to that cluster. This node has then lost its disk, and would serve an empty store next to
-/// the real one.
-pub async fn stop_if_outlived(settings: &Settings, board: &Board, peer: Disk) {
+/// Stops this node if it believes that it has always been its cluster's only member, but a peer with
+/// data takes it for a fellow member. This node has then lost its disk, and would serve an empty
+/// store next to the real one.
+pub async fn stop_if_outlived(settings: &Settings, board: &Board, peer: &PeerHello) {
     let Some(file) = &settings.outlived_file else { return };
     let (_, membership) = board.membership();
     let was_always_alone = membership.removed.is_empty()
         && matches!(&membership.members[..], [only] if only.id == settings.id && only.added == Index(0));
-    if was_always_alone && peer.added > Some(Index(0)) {
-        let text = format!(
-            "node {} belongs to this cluster, but this node has founded it again with an empty \
-             data directory. Run `etcdctl member remove` and `member add` on another member, empty \
-             this directory, and start this node with --initial-cluster-state existing",
-            peer.node
-        );
-        board.directory.write(Write::Halt { why: text, file: Some(file.clone()) });
+    let is_fellow = if peer.cluster_id == settings.cluster_id {
+        peer.added > Some(Index(0))
+    } else {
+        settings.founded.is_some_and(|at| at.elapsed().is_ok_and(|age| age < YOUNG))
+    };
+    if was_always_alone && is_fellow {
+        let why = outlived(&format!("node {}", peer.from));
+        board.directory.write(Write::Halt { why, file: Some(file.clone()) });
         std::future::pending::<()>().await;
     }
+}
+
+/// The error for a node without data that `peer` takes for a member of its cluster.
+#[must_use]
+pub fn outlived(peer: &str) -> String {
+    format!(
+        "{peer} belongs to this cluster, but this node has founded it again with an empty data \
+         directory. Run `etcdctl member remove` and `member add` on another member, empty this \
+         directory, and start this node with --initial-cluster-state existing"
+    )
 }
 
 fn former_disk(node: NodeId) -> Refused {

@@ -16,7 +16,7 @@ use crate::settings::Settings;
 
 mod disks;
 
-pub use disks::{Disk, judge_disk, judge_founder, stop_if_outlived};
+pub use disks::{Disk, judge_disk, judge_founder, outlived, stop_if_outlived};
 
 /// The header in which a dialler sends [`Settings::restored_history`]. Older versions ignore it.
 pub const RESTORED_HEADER: &str = "x-quorate-restored-history";
@@ -94,6 +94,14 @@ pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused
                 "node {from} speaks peer protocol {theirs}, node {own} speaks {PROTOCOL_VERSION}: run one version"
             ),
         ));
+    }
+    if Some(hello.cluster_id) == settings.former_cluster {
+        let text = format!(
+            "node {own} has removed all other members with --force-new-cluster. Run `etcdctl member \
+             add` there, and start node {from} with an empty data directory and \
+             --initial-cluster-state existing"
+        );
+        return Err(refused(RefusedWhy::Removed, text));
     }
     if hello.cluster != settings.cluster {
         let theirs = &hello.cluster;

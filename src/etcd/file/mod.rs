@@ -7,12 +7,14 @@
 //! |---|---|---|
 //! | `key` | a revision, and `t` for a removal | a `KeyValue` |
 //! | `meta` | `scheduledCompactRev`, `finishedCompactRev` | a revision |
+//! | `meta` | `consistent_index` | the last entry of the [`log`] that is known to be applied |
 //! | `lease` | the id | the id and the time to live |
 //! | `members` | the id | a member, as JSON |
 //! | `auth`, `authUsers`, `authRoles` | a setting or a name | see `users.rs` |
 //! | `quorate` | `own` | what a node adds for `quorate restore`; etcd ignores it |
 
 mod bolt;
+pub mod log;
 mod members;
 mod read;
 mod scan;
@@ -23,6 +25,7 @@ mod users;
 mod write;
 
 pub use bolt::{ReadAt, is_etcds};
+pub use members::StoredMember;
 pub use read::{EtcdFile, ttl_ms};
 pub use scan::Scan;
 pub use stored::{Own, version_of};

@@ -3,6 +3,7 @@
 //! values.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
 
 use bytes::Bytes;
 use prost::Message;
@@ -43,6 +44,16 @@ impl Scan {
     #[must_use]
     pub fn count(&self) -> u64 {
         self.keys.len() as u64
+    }
+
+    /// Whether there is a key in the range of a request.
+    pub(super) fn has_any(&self, key: &[u8], range_end: &[u8]) -> bool {
+        let mut later = self.keys.range::<[u8], _>((Bound::Included(key), Bound::Unbounded));
+        later.next().is_some_and(|(first, _)| match range_end {
+            [] => **first == *key,
+            [0] => true,
+            end => **first < *end,
+        })
     }
 }
 

@@ -12,7 +12,7 @@ use quorate_state::kv::{Command, StateMachine, WriteOp};
 use super::bolt::{self, Bolt, Rows};
 use super::{EtcdFile, snapshot};
 
-fn apply(state: &mut StateMachine, command: &Command) {
+pub(super) fn apply(state: &mut StateMachine, command: &Command) {
     let index = state.position().index.next();
     state.apply(&Entry { term: Term(1), index, payload: Payload::Command(command.encode()) });
 }
@@ -42,7 +42,7 @@ fn random_state(random: &mut Random) -> StateMachine {
     state
 }
 
-fn file_of(state: &StateMachine) -> Vec<u8> {
+pub(super) fn file_of(state: &StateMachine) -> Vec<u8> {
     let (size, pieces) = snapshot(state.clone(), Head::of(state, "test", ClusterId(1), "0"));
     let bytes = pieces.collect::<Vec<_>>().concat();
     assert_eq!(size, bytes.len() as u64);

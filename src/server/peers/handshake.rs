@@ -35,6 +35,11 @@ impl Acceptor {
         };
         let source = self.judge_source(shown, from, Some(&hello.address)).await;
         source.map_err(|why| refused(RefusedWhy::Node, format!("node {}: {why}", hello.from)))?;
+        // This check runs only without a secret. It cannot wait for the proof, because a peer of
+        // the real cluster would refuse this node's disk before sending one.
+        if self.settings.secrets.own().is_none() && !is_empty {
+            stop_if_outlived(&self.settings, &self.board, &hello).await;
+        }
         let judged = judge_hello(&self.settings, &hello);
         judged.and_then(|()| judge_restore(&self.settings, hello.from, restored)).inspect_err(
             |refused| {
@@ -46,11 +51,6 @@ impl Acceptor {
                 }
             },
         )?;
-        // This check runs only without a secret. It cannot wait for the proof, because a peer of
-        // the real cluster would refuse this node's disk before sending one.
-        if self.settings.secrets.own().is_none() {
-            stop_if_outlived(&self.settings, &self.board, Disk::of(&hello)).await;
-        }
         if let Some(PeerCertificate(certificate)) = shown {
             judge_certificate(
                 &self.settings,

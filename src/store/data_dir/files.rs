@@ -38,7 +38,10 @@ pub(super) fn toml_of<T: Serialize>(value: &T) -> String {
 }
 
 /// Replaces a small file atomically: a crash leaves either the old or the new content.
-pub(crate) fn write(dir: &Path, name: &str, text: &str) -> io::Result<()> {
+///
+/// # Errors
+/// Any I/O error.
+pub fn write(dir: &Path, name: &str, text: &str) -> io::Result<()> {
     let new = dir.join(format!("{name}.new"));
     let path = dir.join(name);
     let mut options = OpenOptions::new();

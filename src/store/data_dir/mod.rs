@@ -25,11 +25,13 @@ use quorate_core::wal;
 use quorate_protocol::types::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use self::files::{parse, read, toml_of, write};
+pub use self::files::write;
+use self::files::{parse, read, toml_of};
 use self::peers::read_peers;
 pub use super::dir_error::DataDirError;
 use super::dir_error::failed;
 use super::locks::{self, lock_to_read, take};
+use super::marker;
 use super::restoring::{self, Restoring};
 
 /// The format of a new directory, which every version reads.
@@ -41,6 +43,29 @@ const FORMAT: u64 = quorate_state::levels::LEVEL;
 const MOST: u64 = (1 << 53) - 1;
 const UNKNOWN_OWNER: wal::Identity =
     wal::Identity { cluster: ClusterId(0), node: NodeId(0), incarnation: 0 };
+
+/// What a node writes at its first start.
+pub const FIRST_FILES: [&str; 16] = [
+    "applied",
+    "events",
+    "first-start",
+    FORCE_FLAG_SEEN,
+    "identity.toml",
+    "last-heard",
+    "level",
+    "LOCK",
+    "log",
+    marker::NAME,
+    marker::TWIN,
+    "peers.toml",
+    "reserve",
+    "reserve-inodes",
+    "state",
+    "trial",
+];
+
+/// Exists while every start has etcd's `--force-new-cluster`.
+pub const FORCE_FLAG_SEEN: &str = "force-new-cluster-seen";
 
 /// The node that wants to open a directory.
 #[derive(Clone, Debug)]
@@ -80,6 +105,9 @@ struct Identity {
     /// See [`DataDir::restored_history`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restored_history: Option<u64>,
+    /// See [`DataDir::former_cluster`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    former_cluster: Option<ClusterId>,
 }
 
 impl DataDir {
@@ -172,6 +200,25 @@ impl DataDir {
         }
         self.identity.restored_history = Some(hash & MOST);
         self.save_identity()
+    }
+
+    /// The cluster that this node has left by etcd's `--force-new-cluster`.
+    #[must_use]
+    pub fn former_cluster(&self) -> Option<ClusterId> {
+        self.identity.former_cluster
+    }
+
+    /// Durably records that cluster.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn set_former_cluster(&mut self, cluster: ClusterId) -> Result<(), DataDirError> {
+        self.identity.former_cluster = Some(cluster);
+        self.save_identity()
+    }
+
+    pub(crate) fn into_lock(self) -> File {
+        self._lock
     }
 
     fn save_identity(&self) -> Result<(), DataDirError> {
@@ -278,6 +325,7 @@ impl DataDir {
             initialized: true,
             joined: false,
             restored_history: None,
+            former_cluster: None,
         };
         Self::locked_to_read(path, identity).map(Some)
     }
@@ -341,6 +389,15 @@ impl DataDir {
     }
 }
 
+/// Whether a name in a data directory belongs to the node's store.
+#[must_use]
+pub fn is_nodes_file(name: &str) -> bool {
+    let name = name.strip_suffix(".new").unwrap_or(name);
+    FIRST_FILES.contains(&name)
+        || ["origin.json", "outlived", "quarantine.toml", "restored", "restoring"].contains(&name)
+        || ["state.damaged-", "state.wrong"].iter().any(|prefix| name.starts_with(prefix))
+}
+
 /// Keeps a node from starting on the partial state of an interrupted restore.
 ///
 /// # Errors
@@ -378,6 +435,7 @@ fn first_identity(path: &Path, wanted: &Wanted) -> Result<Identity, DataDirError
         initialized: false,
         joined: wanted.joins,
         restored_history: None,
+        former_cluster: None,
     };
     let written = write(path, "identity.toml", &toml_of(&identity));
     written.map_err(|error| failed("write", &path.join("identity.toml"), error))?;

@@ -164,31 +164,6 @@ fn members_found_a_cluster_by_name_and_a_learner_joins_it_but_not_again_without_
 }
 
 #[test]
-fn etcds_data_are_left_alone_and_the_printed_commands_move_them() {
-    let machine = Machine::new();
-    let addresses = free_addresses(4);
-    let source = machine.serve("source", &machine.flags("http", &addresses[0], &addresses[1]));
-    machine.quorate("put key value").success();
-    machine.quorate("backup save --format etcd etcd.db").success();
-    drop(source);
-    fs::create_dir_all(machine.path("data/member/snap")).unwrap();
-    fs::copy(machine.path("etcd.db"), machine.path("data/member/snap/db")).unwrap();
-
-    let flags = format!("--data-dir data {}", machine.flags("http", &addresses[2], &addresses[3]));
-    let refused = run(machine.etcd(&flags));
-    assert_eq!(refused.code, Some(65), "{refused:?}");
-    assert_eq!(fs::read_dir(machine.path("data")).unwrap().count(), 1);
-    let steps: Vec<&str> =
-        refused.err.lines().filter(|line| line.starts_with("  ")).skip(1).collect();
-    let script = steps.join("\n").replace("FLAGS", &flags);
-    let path = format!("{}:/usr/bin:/bin", quorate().parent().unwrap().display());
-    run(machine.command("/bin/sh".into(), "-ec").arg(script).env("PATH", path)).success();
-
-    let _node = machine.serve("default", &flags);
-    assert_eq!(value_at(&Gateway::at(&addresses[2])), b64("value"));
-}
-
-#[test]
 fn a_first_member_that_has_lost_its_disk_does_not_go_on_as_a_second_cluster() {
     let machine = Machine::new();
     let [client, peer, second_client, second_peer] = free_addresses(4).try_into().unwrap();

@@ -10,6 +10,11 @@ use tempfile::TempDir;
 
 use crate::etcd::Gateway;
 
+/// etcd 3.4 has no `etcdutl`.
+pub(super) fn restore_tool() -> &'static str {
+    if Command::new("etcdutl").arg("version").output().is_ok() { "etcdutl" } else { "etcdctl" }
+}
+
 pub(super) struct Etcd {
     pub(super) dir: TempDir,
     pub(super) addresses: Vec<String>,
@@ -36,8 +41,7 @@ impl Etcd {
 
     pub(super) fn restored_only(snapshot: &Path) -> Self {
         let etcd = Self::prepare(1);
-        let has_etcdutl = Command::new("etcdutl").arg("version").output().is_ok();
-        let tool = || Command::new(if has_etcdutl { "etcdutl" } else { "etcdctl" });
+        let tool = || Command::new(restore_tool());
         run(tool().args(["snapshot", "status"]).arg(snapshot)).success();
         run(tool().args(["snapshot", "restore"]).arg(snapshot).args(etcd.identity(0))).success();
         etcd

@@ -7,10 +7,14 @@ use crate::etcd::{Gateway, b64, quorate};
 
 mod etcd;
 mod files;
+mod hosts;
 mod import;
 mod logins;
 mod migrate;
+mod operator;
+mod runbooks;
 mod second_try;
+mod takeover;
 
 fn number(value: &Value) -> u64 {
     value.as_str().map_or(0, |digits| digits.parse().unwrap())

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_actors::lifecycle::is_announced;
-use quorate_protocol::types::{ClusterId, Membership, NodeId};
+use quorate_node::settings::cluster_id;
+use quorate_protocol::types::{ClusterId, Member, Membership, NodeId};
 use quorate_protocol::wire::client::MemberInfo;
 use serde::Deserialize;
 use ureq::Agent;
@@ -33,6 +34,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(super) struct Place {
     pub(super) cluster: String,
     pub(super) id: NodeId,
+    /// The peer address that the node had at its last start.
+    pub(super) address: Option<String>,
     /// `cluster.peers`: the other nodes that found a cluster with this one.
     pub(super) peers: Vec<String>,
     /// The id and the client addresses of the cluster that a new node joins.
@@ -57,8 +60,8 @@ pub(super) fn listed(given: &Given) -> Result<BTreeMap<String, Url>, Failed> {
 }
 
 impl Place {
-    fn new(cluster: String, id: NodeId) -> Self {
-        Self { cluster, id, peers: Vec::new(), joins: None, join: Vec::new() }
+    pub(super) fn new(cluster: String, id: NodeId) -> Self {
+        Self { cluster, id, address: None, peers: Vec::new(), joins: None, join: Vec::new() }
     }
 
     /// The place of a node that has already been in a cluster. As in etcd, it overrides the flags.
@@ -76,7 +79,8 @@ impl Place {
             ["peers", "join"].map(|key| list(key).unwrap_or_default());
         // A member that was added with a malformed address must not keep this node from starting.
         peers.retain(|entry| peer_in(entry).is_some_and(|(other, _)| other != id));
-        Ok(Some(Self { peers, join, ..Self::new(cluster, id) }))
+        let address = saved.get("node").and_then(|it| it.get(0)?.get("peer_advertise")?.as_str());
+        Ok(Some(Self { address: address.map(Into::into), peers, join, ..Self::new(cluster, id) }))
     }
 
     /// This node's place among these members. If a restore would leave it out, it can only join.
@@ -117,7 +121,12 @@ impl Place {
     }
 
     /// Asks the other members for the id of the member that was added with the URL `own`.
-    pub(super) fn joining(agent: &Agent, own: &Url, others: &[&Url]) -> Result<Self, Failed> {
+    pub(super) fn joining(
+        agent: &Agent,
+        own: &Url,
+        others: &[&Url],
+        listed: &BTreeMap<String, Url>,
+    ) -> Result<Self, Failed> {
         if others.is_empty() {
             return Err(refused(
                 "--initial-cluster-state is existing, but --initial-cluster names no other member, and the data directory is empty",
@@ -127,7 +136,7 @@ impl Place {
         loop {
             let answers: Vec<_> = others.iter().map(|url| ask(agent, url)).collect();
             let mut lists = answers.iter().flatten();
-            if let Some(place) = lists.find_map(|list| list.place_of(own)) {
+            if let Some(place) = lists.find_map(|list| list.place_of(own, listed)) {
                 return place;
             }
             if answers.iter().any(Result::is_ok) && began.elapsed() > NEWS_TIME {
@@ -185,18 +194,20 @@ fn ask(agent: &Agent, url: &Url) -> Result<List, String> {
 }
 
 impl List {
-    fn place_of(&self, own: &Url) -> Option<Result<Place, Failed>> {
+    fn place_of(&self, own: &Url, listed: &BTreeMap<String, Url>) -> Option<Result<Place, Failed>> {
         let named = self.members.iter().find(|it| it.peer.eq_ignore_ascii_case(&own.address()));
         let member = named.or_else(|| self.members.iter().find(|it| own.leads_to(&it.peer)))?;
-        if member.role == "voter" && is_announced(member) {
-            return Some(Err(Failed::new(
+        if member.role == "voter" {
+            let founder = self.late_founder(member, listed).filter(|_| !is_announced(member));
+            let text = format!(
+                "the member at {} has run before or was restored, but this data directory is empty, so \
+                 its votes are lost: run `etcdctl member remove` and `etcdctl member add`, and start again",
+                own.address()
+            );
+            return Some(founder.ok_or(Failed::new(
                 exit::WRONG_DATA_DIRECTORY,
                 "data_directory",
-                format!(
-                    "the member at {} has run before, but this data directory is empty, so its votes are \
-                 lost: run `etcdctl member remove` and `etcdctl member add`, and start again",
-                    own.address()
-                ),
+                text,
             )));
         }
         let others = self.members.iter().filter(|it| it.id != member.id);
@@ -206,5 +217,20 @@ impl List {
             join,
             ..Place::new(self.cluster.clone(), member.id)
         }))
+    }
+
+    /// The place of a founder that starts after the others. A leader ignores a voter with an empty
+    /// log, so it needs the founders' first entry. The cluster's id shows which list that had.
+    fn late_founder(&self, own: &MemberInfo, listed: &BTreeMap<String, Url>) -> Option<Place> {
+        let founder = |id, peer: &str| Member::voter(id, peer, peer);
+        let of_flags =
+            listed.values().zip(1..).map(|(url, id)| founder(NodeId(id), &url.address()));
+        let current: Vec<_> = self.members.iter().map(|it| founder(it.id, &it.peer)).collect();
+        let lists =
+            (1..=current.len()).map(|size| current[..size].to_vec()).chain([of_flags.collect()]);
+        let first = lists
+            .map(Membership::of)
+            .find(|it| cluster_id(&self.cluster, it) == self.cluster_id)?;
+        first.votes(own.id).then(|| Place::new(self.cluster.clone(), own.id).among(&first))
     }
 }

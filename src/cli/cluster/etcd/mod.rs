@@ -17,6 +17,7 @@ pub(crate) mod saved;
 mod security;
 mod settings;
 mod table;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod translation;
@@ -28,13 +29,13 @@ use std::path::Path;
 use self::given::Given;
 pub(crate) use self::members::cluster_at;
 pub(super) use self::saved::FromFlags;
+use self::takeover::Work;
 use self::translation::Translation;
 use super::node::{self, Launch, NodeLog};
 use crate::cli::args::{Common, NodeArgs};
 use crate::cli::shared::config_file::LOCAL_CONFIG;
 use crate::cli::shared::output::{Failed, exit, print_bytes, print_line, warn};
 use crate::config::{Config, Warning, keys};
-use crate::store::data_dir::refuse_unfinished;
 
 /// Rewrites the arguments of a program named `etcd`, or of `quorate etcd`, to
 /// `quorate etcd -- FLAGS`. None of the flags is Quorate's own option, although some have the same
@@ -68,14 +69,10 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     let signals = (!prints).then(node::listen).transpose()?;
     let given = line.with_environment(&given::environment()?)?;
     let mut notes = table::judge(&given)?;
-    if !prints {
-        refuse_etcds_data(&given)?;
-        // Otherwise a member that once joined would first try to join again.
-        refuse_unfinished(&translation::data_dir(&given)?).map_err(quorate_node::Error::from)?;
-    }
-    let translation = Translation::of(&given, prints, &mut notes)?;
+    let work = if prints { Work::Nothing } else { Work::find(common, &given)? };
+    let mut translation = Translation::of(&given, work.place(), prints, &mut notes)?;
     let text = translation.text();
-    let (config, warnings) = parse(common, &text, &translation)?;
+    let (mut config, warnings) = parse(common, &text, &translation)?;
     let Some(signals) = signals else {
         notes.iter().for_each(|note| warn(false, note));
         return print_bytes(text.as_bytes(), true);
@@ -84,10 +81,15 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     log::info!("node: Quorate {} runs in place of etcd", env!("CARGO_PKG_VERSION"));
     notes.iter().for_each(|note| log::info!("flags: {note}"));
     node::log_warnings(&warnings);
+    if work.run(common, &translation, &config)? {
+        translation = Translation::of(&given, None, false, &mut Vec::new())?;
+        (config, _) = parse(common, &translation.text(), &translation)?;
+    }
     // A reload reads the saved file.
     let common = Common { config: Some(translation.data_dir.join(LOCAL_CONFIG)), ..common.clone() };
     let id = translation.place.id;
-    let launch = Launch { config, id, log, signals, etcd: Some(FromFlags::new(translation)) };
+    let etcd = Some(FromFlags::new(translation, given.is_on("force-new-cluster")));
+    let launch = Launch { config, id, log, signals, etcd };
     node::serve(&common, &NodeArgs::default(), launch)
 }
 
@@ -115,27 +117,4 @@ fn parse(
 
 fn refused(text: impl Into<String>) -> Failed {
     Failed::new(exit::CONFIG, "config", text)
-}
-
-/// Refuses directories with etcd's data. That includes a node's own directory, if one of etcd's
-/// restores has put its files there.
-fn refuse_etcds_data(given: &Given) -> Result<(), Failed> {
-    let data_dir = translation::data_dir(given)?;
-    quorate_node::founding::refuse_etcds_data(&data_dir)?;
-    quorate_node::founding::refuse_outlived(&data_dir)?;
-    let wal =
-        given.text("wal-dir").map(std::fs::read_dir).into_iter().flatten().flatten().flatten();
-    match wal.map(|entry| entry.path()).find(|file| file.extension().is_some_and(|it| it == "wal"))
-    {
-        None => Ok(()),
-        Some(file) => Err(Failed::new(
-            exit::WRONG_DATA_DIRECTORY,
-            "data_directory",
-            format!(
-                "{} is a log of etcd. Nothing was changed. Check --data-dir, or leave out --wal-dir \
-                 once the data is moved",
-                file.display()
-            ),
-        )),
-    }
 }

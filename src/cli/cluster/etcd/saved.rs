@@ -11,9 +11,12 @@ use quorate_node::founding::{FROM_FLAGS, is_from_flags};
 use quorate_protocol::types::{ClusterId, Index, Member, MemberRole, Membership};
 use quorate_server::run::Probe;
 
+use super::takeover::forcing;
 use super::translation::Translation;
 use crate::cli::shared::config_file::LOCAL_CONFIG;
 use crate::cli::shared::out_file::OutFile;
+use crate::cli::shared::output::Failed;
+use crate::store::marker;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -101,13 +104,14 @@ pub(crate) fn describe(members: &[Member]) -> String {
 /// What a node gets from etcd's flags, in addition to its configuration.
 pub(in crate::cli::cluster) struct FromFlags {
     translation: Translation,
+    has_force_flag: bool,
     /// The membership in the file; `None` until the node knows one.
     saved: Option<Membership>,
 }
 
 impl FromFlags {
-    pub(super) fn new(translation: Translation) -> Self {
-        Self { translation, saved: None }
+    pub(super) fn new(translation: Translation, has_force_flag: bool) -> Self {
+        Self { translation, has_force_flag, saved: None }
     }
 
     /// The cluster that a new member joins.
@@ -115,9 +119,18 @@ impl FromFlags {
         self.translation.place.joins
     }
 
-    /// Saves the configuration that the node starts with.
-    pub(in crate::cli::cluster) fn save(&self) {
+    /// Saves the configuration that the node starts with, and closes the directory to etcd.
+    pub(in crate::cli::cluster) fn save(&self) -> Result<(), Failed> {
+        let dir = &self.translation.data_dir;
         self.write(&self.translation.text());
+        if let Err(error) = marker::put(dir) {
+            log::warn!(
+                "node: cannot write {}/member, so etcd could start here: {error}",
+                dir.display()
+            );
+        }
+        forcing::remember(dir, self.has_force_flag)
+            .map_err(|error| Failed::file(&dir.to_string_lossy(), &error))
     }
 
     /// Runs a node, and saves each change of its cluster's members.
@@ -146,7 +159,8 @@ impl FromFlags {
         if membership.members.is_empty() || self.saved.as_ref() == Some(&membership) {
             return true;
         }
-        let is_done = self.write(&self.translation.text_with(cluster, index, &membership));
+        let place = &self.translation.place;
+        let is_done = self.write(&self.translation.text_with(place, cluster, index, &membership));
         self.saved = is_done.then_some(membership);
         is_done
     }

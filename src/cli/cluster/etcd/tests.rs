@@ -17,7 +17,7 @@ fn given(line: &str, env: &[(&str, &str)]) -> Result<Given, String> {
 
 fn translated(given: &Given) -> Result<Config, String> {
     let mut notes = table::judge(given).map_err(|it| it.message)?;
-    let text = Translation::of(given, true, &mut notes).map_err(|it| it.message)?.text();
+    let text = Translation::of(given, None, true, &mut notes).map_err(|it| it.message)?.text();
     let parsed = Config::parse("flags", &text, Path::new(""), &BTreeMap::new(), &[], None);
     parsed.map(|(config, _)| config).map_err(|errors| errors.to_string())
 }

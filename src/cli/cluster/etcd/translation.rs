@@ -1,6 +1,7 @@
 //! Puts a node's configuration together from etcd's flags.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use quorate_net::tls::{Files, Keyring, Pair, Role};
@@ -85,6 +86,21 @@ impl Addresses {
     }
 }
 
+/// The peer URL of the node's last start, if it still listens there. As in etcd, only a first start
+/// needs `--initial-advertise-peer-urls`.
+fn last_advertised(given: &Given, address: &str) -> Option<Url> {
+    let (host, port) = address.rsplit_once(':')?;
+    let is_name = host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
+    let covers = |url: &&Url| {
+        let own = url.address();
+        let may_be_named = is_name && (host != "localhost" || url.is_local());
+        own.strip_suffix(&format!(":{port}"))
+            .is_some_and(|own| may_be_named || [host, "0.0.0.0", "[::]"].contains(&own))
+    };
+    let has_tls = urls(given, "listen-peer-urls").ok()?.iter().find(covers)?.has_tls;
+    Url::parse("", &format!("{}://{address}", if has_tls { "https" } else { "http" })).ok()
+}
+
 /// Catches a unit file that was copied with `--name` unchanged: the node would act as another member.
 fn check_own_entry(given: &Given, listed: Option<&Url>) -> Result<(), Failed> {
     let name = escape(name(given).as_bytes());
@@ -108,15 +124,23 @@ fn mixed_peers() -> Failed {
 
 impl Translation {
     /// If `prints` is set, nothing is written. A new member still asks the others for its id.
-    pub(super) fn of(given: &Given, prints: bool, notes: &mut Vec<String>) -> Result<Self, Failed> {
+    /// `taken` is the place of a member whose directory is still etcd's.
+    pub(super) fn of(
+        given: &Given,
+        taken: Option<Place>,
+        prints: bool,
+        notes: &mut Vec<String>,
+    ) -> Result<Self, Failed> {
         let (name, data_dir) = (name(given), data_dir(given)?);
-        let stored = Place::stored(&data_dir)?;
+        let stored = taken.map_or_else(|| Place::stored(&data_dir), |place| Ok(Some(place)))?;
         let listed = members::listed(given)?;
         if stored.is_none() && !listed.is_empty() {
             check_own_entry(given, listed.get(name))?;
         }
         let is_moved = stored.is_some() && given.text("initial-advertise-peer-urls").is_some();
-        let addresses = Addresses::of(given, listed.get(name).filter(|_| !is_moved))?;
+        let known = stored.as_ref().and_then(|it| last_advertised(given, it.address.as_ref()?));
+        let own = listed.get(name).or(known.as_ref());
+        let addresses = Addresses::of(given, own.filter(|_| !is_moved))?;
         let side = |url: &Url, prefix| {
             url.has_tls.then(|| security::side(given, prefix, &data_dir)).transpose()
         };
@@ -164,8 +188,14 @@ impl Translation {
     }
 
     /// The configuration with the members that the node knew when its log ended at `index`.
-    pub(super) fn text_with(&self, cluster: ClusterId, index: Index, all: &Membership) -> String {
-        let place = self.place.among(all);
+    pub(super) fn text_with(
+        &self,
+        place: &Place,
+        cluster: ClusterId,
+        index: Index,
+        all: &Membership,
+    ) -> String {
+        let place = place.among(all);
         // The members' files give one cluster only if they spell each address the same way.
         let own = all.member(place.id).filter(|_| !place.peers.is_empty());
         let peer = own.map_or_else(|| self.addresses.peer.address(), |own| own.peer.clone());
@@ -215,7 +245,8 @@ fn first_place(
         "new" => Place::founding(given, name(given), listed),
         "existing" => {
             let others = listed.iter().filter(|(other, _)| *other != name(given));
-            Place::joining(&agent(tls, own)?, own, &others.map(|(_, url)| url).collect::<Vec<_>>())
+            let others: Vec<_> = others.map(|(_, url)| url).collect();
+            Place::joining(&agent(tls, own)?, own, &others, listed)
         }
         _ => Err(refused("--initial-cluster-state takes new or existing")),
     }

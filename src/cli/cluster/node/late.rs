@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// Returns once nothing is missing. It writes nothing, and leaves errors that waiting cannot cure
 /// to the code that opens the sockets and files.
-pub(super) fn wait(node: &Node) -> Result<(), Failed> {
+pub(in crate::cli::cluster) fn wait(node: &Node) -> Result<(), Failed> {
     retry(WAIT, || {
         check_address("node.client", &node.client)?;
         check_address("node.peer", &node.peer)?;

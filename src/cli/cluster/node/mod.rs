@@ -26,12 +26,12 @@ use reload::Reloads;
 
 mod allocator;
 mod check;
-mod late;
+pub(super) mod late;
 mod libraries;
 mod logging;
 mod reload;
 pub mod staged;
-mod systemd;
+pub(super) mod systemd;
 
 /// Runs `quorate node`.
 ///
@@ -109,7 +109,7 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     raise_open_files_limit();
     allocator::begin();
     let mut start = boot::prepare(&config, node, joins, Share::All, reread)?;
-    etcd.iter().for_each(FromFlags::save);
+    etcd.iter().try_for_each(FromFlags::save)?;
     allocator::fit(start.settings.room.memory_bytes);
     reloads.serve(common.clone(), config.clone(), id, log, tls.clone()).map_err(no_signals)?;
     start.settings.tls = tls;

@@ -19,7 +19,7 @@ pub(super) fn supervises() -> bool {
 }
 
 /// Sets the line that `systemctl status` shows.
-pub(super) fn status(text: &str) {
+pub(in crate::cli::cluster) fn status(text: &str) {
     notify(NotifyState::Status(&text.replace('\n', " ")));
 }
 

@@ -31,9 +31,7 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
         longest::require(common, args, &data, &found.best)?;
     }
     damage(&found.verdict).inspect(|damage| warn(common.json(), damage));
-    let mut missing = missing(&found);
-    missing.extend(quarantine::objection(&args.from));
-    let missing = missing.join(", and ");
+    let missing = missing(&args.from, &found);
     let Rebuilt { state, from, to, lost_keys } = found.best;
     for key in lost_keys {
         let name = str::from_utf8(&key).map_or_else(|_| format!("{key:?}"), |it| format!("{it:?}"));
@@ -77,7 +75,7 @@ fn open(common: &Common, dir: &Path) -> Result<DataDir, DataDirError> {
     }
 }
 
-fn require_state(dir: &Path, found: &Salvage) -> Result<(), Failed> {
+pub(crate) fn require_state(dir: &Path, found: &Salvage) -> Result<(), Failed> {
     let not_found = |text| Failed::new(exit::NO, "not_found", text);
     if found.best.to.index > Index(0) {
         return found.best.state.require_keys().map_err(|failure| not_found(failure.message));
@@ -101,7 +99,7 @@ fn damage(verdict: &Verdict) -> Option<String> {
 }
 
 /// What the node had, and the backup lacks.
-fn missing(found: &Salvage) -> Vec<String> {
+pub(crate) fn missing(dir: &Path, found: &Salvage) -> String {
     let Rebuilt { state, to, lost_keys, .. } = &found.best;
     let revision = state.revision().saturating_sub(lost_keys.len() as u64);
     let mut missing = Vec::new();
@@ -119,7 +117,8 @@ fn missing(found: &Salvage) -> Vec<String> {
     if !lost_keys.is_empty() {
         missing.push(format!("the keys named above are missing ({} in all)", lost_keys.len()));
     }
-    missing
+    missing.extend(quarantine::objection(dir));
+    missing.join(", and ")
 }
 
 fn damaged(text: String) -> Failed {

@@ -5,32 +5,26 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_backup::etcd::Snapshot;
 use quorate_backup::verified::Verified;
-use quorate_core::wal::Keep;
 use quorate_node::founding::lock_if_unused;
-use quorate_node::settings::{cluster_id, membership, quota_bytes};
-use quorate_protocol::store::StoreError;
-use quorate_protocol::types::{ClusterId, HardState, NodeId};
-use quorate_state::kv::backup::Head;
-use quorate_state::kv::{Jump, Outline, Record, first_revision, longest_jump};
-use quorate_state::levels::{V0_4, V0_5};
+use quorate_node::settings::{membership, quota_bytes};
+use quorate_protocol::types::{ClusterId, NodeId};
+use quorate_state::kv::{Jump, Outline, first_revision, longest_jump};
 
+use self::fill::{fill, new_cluster_id, nothing_restored};
 use self::members::Evidence;
 use crate::cli::args::{Common, RestoreArgs};
 use crate::cli::cluster::etcd::saved::describe;
 use crate::cli::repair::backup;
 use crate::cli::repair::backup::fits::check_fits;
+use crate::cli::repair::doctor::unusable;
 use crate::cli::shared::config_file::load;
 use crate::cli::shared::output::{Failed, exit, print_line, warn};
 use crate::config::{Config, Node};
-use crate::store::checkpoint::SledCheckpoints;
 use crate::store::data_dir::{DataDir, DataDirError, Wanted};
-use crate::store::logs;
 use crate::store::restoring::{self, Restoring};
 
+pub(crate) mod fill;
 mod members;
-
-/// The size of sled's cache. A restore never reads what it has written.
-const CACHE_BYTES: u64 = 8 << 20;
 
 /// Runs `quorate restore`.
 ///
@@ -61,7 +55,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let keys = state.summary().keys;
     let revision = state.summary().revision;
     let history = (backup.has_history() && jump == Jump::By(0)).then_some(history_bytes);
-    let cluster = new_cluster_id(&config, &backup.head, &state, history);
+    let cluster = new_cluster_id(&config.cluster.name, &backup.head, &state, history);
     let all_nodes = nodes.clone();
     if again {
         // Skip directories that the interrupted restore finished: a node may be using them by now.
@@ -198,29 +192,9 @@ fn must_be_free(node: &Node) -> Result<(), Failed> {
     match restoring::is_free(dir) {
         Ok(true) => Ok(()),
         Ok(false) if lock_if_unused(node).is_some() => Ok(()),
-        Ok(false) => Err(refused(&DataDirError::NotEmpty { path: dir.display().to_string() })),
+        Ok(false) => Err(unusable(&DataDirError::NotEmpty { path: dir.display().to_string() })),
         Err(error) => Err(Failed::file(&dir.to_string_lossy(), &error)),
     }
-}
-
-fn refused(error: &DataDirError) -> Failed {
-    Failed::new(error.exit_code(), "data_directory", error.to_string())
-}
-
-/// Derives an id that differs from the original cluster's, and from that of any restore with a
-/// different state or configuration. The state's hash does not cover a kept history. Only that
-/// history's size limit, `history`, goes into the id, as in every version. The nodes compare the
-/// rest when they connect.
-fn new_cluster_id(
-    config: &Config,
-    head: &Head,
-    state: &Outline,
-    history: Option<u64>,
-) -> ClusterId {
-    let summary = state.summary();
-    let salt = format!("{} {:x} {:x} {}", head.position, head.hash, summary.hash, summary.revision);
-    let salt = xxhash_rust::xxh3::xxh3_64_with_seed(salt.as_bytes(), history.unwrap_or(0));
-    ClusterId(cluster_id(&config.cluster.name, &membership(config)).0 ^ (salt >> 11))
 }
 
 fn wanted(config: &Config, node: &Node, cluster_id: ClusterId) -> Wanted {
@@ -242,47 +216,13 @@ fn fill_all(
         }
     }
     let dirs: Vec<&Path> = nodes.iter().map(|node| node.data_dir.as_path()).collect();
-    let restoring = Restoring::begin(&dirs).map_err(|error| refused(&error))?;
+    let restoring = Restoring::begin(&dirs).map_err(|error| unusable(&error))?;
     for node in nodes {
         let data = DataDir::open_for(&restoring, &node.data_dir, &wanted(config, node, cluster));
-        fill(config, node, data.map_err(|error| refused(&error))?, &backup, state)?;
+        fill(config, &mut data.map_err(|error| unusable(&error))?, &backup, state)?;
     }
     // Freeing a large spool is slow. Do it first, so that the command exits right after it finishes
     // the restore and an interruption leaves no doubt.
     drop(backup);
     restoring.finish().map_err(|error| nothing_restored(&error))
-}
-
-fn nothing_restored(error: &dyn std::fmt::Display) -> Failed {
-    Failed::new(exit::DISK, "disk", format!("disk error: {error}. Nothing was restored: try again"))
-}
-
-/// Fills a node's directory as if the node had just installed this state as a snapshot.
-fn fill(
-    config: &Config,
-    node: &Node,
-    mut data: DataDir,
-    backup: &Verified<'_>,
-    state: &Outline,
-) -> Result<(), Failed> {
-    let dir = &node.data_dir;
-    let disk = |error: StoreError| nothing_restored(&error);
-    let (checkpoints, _) = SledCheckpoints::open(&dir.join("state"), CACHE_BYTES)
-        .map_err(|error| nothing_restored(&error))?;
-    let state_bytes = state.summary().state_bytes;
-    backup.with_keys(|keys: &mut dyn Iterator<Item = Record>| {
-        checkpoints.fill(state.records(keys), state_bytes).map_err(disk)
-    })?;
-    let options = config.storage.log_options(data.log_owner());
-    let begin = || {
-        let (mut log, _) = logs::open(dir, &config.storage.log, options, Keep::ALL)?;
-        log.reset(state.position())?;
-        log.save_hard_state(HardState { term: state.position().term, vote: None })?;
-        log.sync()
-    };
-    begin().map_err(disk)?;
-    // Older versions could see this checkpoint as damaged. The level also turns on recording of times.
-    let level = if state.has_quotas() { V0_5 } else { V0_4 };
-    data.require_level(level).map_err(|error| nothing_restored(&error))?;
-    data.set_initialized().map_err(|error| refused(&error))
 }

@@ -1,0 +1,147 @@
+//! Chooses the database that all members take over. Equal reports give every member the same choice.
+//!
+//! **The chosen database has every write that etcd may have acknowledged.** Such a write is in the
+//! logs of a majority. Just after a change of members, that can be exactly half of the new voters.
+//! So a database will do if fewer than half of the voters have a write that it does not reflect.
+
+use quorate_etcd::file::StoredMember;
+use quorate_etcd::file::log::Account;
+use serde::{Deserialize, Serialize};
+
+use crate::cli::shared::output::escape;
+
+/// What a member says about its directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) account: Account,
+    pub(super) keys_hash: u64,
+    /// Covers the leases and the compaction too.
+    pub(super) hash: u64,
+    /// The member's `storage.history_bytes`. All members use that of the chosen one.
+    pub(super) history_bytes: u64,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Choice<'a> {
+    Take(&'a Report),
+    /// These members must report first.
+    Wait(Vec<&'a StoredMember>),
+    Refuse(String),
+}
+
+/// The report with the newest database. `reports` is not empty.
+pub(super) fn newest<'a>(reports: &[&'a Report]) -> &'a Report {
+    let order = |report: &&&Report| {
+        let it = &report.account;
+        (it.settled, it.covered.term, it.covered.index, it.member)
+    };
+    reports.iter().max_by_key(order).expect("a member has its own report")
+}
+
+/// The members that need the data: the voters, and the learners that have started.
+pub(super) fn needed(account: &Account) -> impl Iterator<Item = &StoredMember> {
+    account.members.iter().filter(|it| !it.is_learner || !it.client_urls.is_empty())
+}
+
+/// `reports` begins with this member's own, and all are from one cluster.
+pub(super) fn choose<'a>(reports: &[&'a Report]) -> Choice<'a> {
+    let best = newest(reports);
+    let of = |member: &StoredMember| reports.iter().find(|it| it.account.member == member.id);
+    if let Some(why) = conflict(best, reports) {
+        return Choice::Refuse(why);
+    }
+    // Restored members have equal databases, so each can prepare its own before the others report.
+    if reports.iter().all(|it| it.account.is_restored) {
+        return Choice::Take(reports[0]);
+    }
+    let missing: Vec<_> = needed(&best.account).filter(|it| of(it).is_none()).collect();
+    if !missing.is_empty() {
+        return Choice::Wait(missing);
+    }
+    let voters: Vec<_> =
+        best.account.members.iter().filter(|it| !it.is_learner).filter_map(of).collect();
+    let ahead = voters.iter().filter(|it| !best.account.covers(&it.account)).count();
+    if 2 * ahead >= voters.len() {
+        return Choice::Refuse(format!(
+            "etcd's log may hold writes that its database lacks (after entry {}), as when etcd was \
+             killed. Start etcd again on all members, stop its clients, put or delete any key, and \
+             stop etcd with SIGTERM. Then start Quorate",
+            best.account.settled
+        ));
+    }
+    Choice::Take(best)
+}
+
+/// Why no further report would help.
+fn conflict(best: &Report, reports: &[&Report]) -> Option<String> {
+    let account = &best.account;
+    let differs = |other: &&Report| {
+        let it = &other.account;
+        it.revision > account.revision
+            || it.revision == account.revision && other.keys_hash != best.keys_hash
+            || it.settled == account.settled && it.revision != account.revision
+            || it.is_restored && account.is_restored && other.hash != best.hash
+    };
+    if reports.iter().any(differs) {
+        let text = "the members have different data. Restore one and the same snapshot on all";
+        return Some(text.to_owned());
+    }
+    if account.is_corrupt {
+        let text = "etcd has the alarm CORRUPT: its members differ, or `quorate migrate --freeze` \
+                    has moved its data elsewhere. If this data is right, start etcd and run \
+                    `etcdctl alarm disarm`";
+        return Some(text.to_owned());
+    }
+    account.old_key.as_ref().map(|key| {
+        format!(
+            "etcd may have keys in version 2 of its API, such as \"/{}\", and Quorate would drop \
+             them. To go on without them, start etcd, and save and restore a snapshot",
+            escape(key.as_bytes())
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::types::{Index, Position, Term};
+
+    use super::*;
+
+    /// Each member has applied the first number of writes, and logged the second. Returns the chosen
+    /// member, or 0 for a refusal.
+    fn chosen(logs: &[(u64, u64)]) -> u64 {
+        let ids = 1..=logs.len() as u64;
+        let members: Vec<_> =
+            ids.map(|id| StoredMember { id, ..StoredMember::default() }).collect();
+        let report = |(&(applied, logged), member): (&(u64, u64), u64)| {
+            let last = Position { term: Term(2), index: Index(logged) };
+            let account = Account {
+                member,
+                members: members.clone(),
+                last,
+                last_write: last,
+                settled: Index(applied),
+                revision: applied,
+                ..Account::default()
+            };
+            Report { account, ..Report::default() }
+        };
+        let reports: Vec<_> = logs.iter().zip(1..).map(report).collect();
+        let mut reports: Vec<_> = reports.iter().collect();
+        assert!(reports.len() == 1 || matches!(choose(&reports[1..]), Choice::Wait(_)));
+        let choice = choose(&reports);
+        reports.reverse();
+        assert_eq!(choose(&reports), choice);
+        if let Choice::Take(best) = choice { best.account.member } else { 0 }
+    }
+
+    #[test]
+    fn a_database_is_chosen_only_if_no_quorum_can_have_stored_a_later_write() {
+        assert_eq!(chosen(&[(5, 5)]), 1);
+        assert_eq!(chosen(&[(5, 6)]), 0);
+        assert_eq!(chosen(&[(1, 5), (5, 5), (4, 5)]), 2);
+        assert_eq!(chosen(&[(5, 9), (4, 5), (1, 1)]), 1);
+        assert_eq!(chosen(&[(5, 5), (4, 6), (1, 6)]), 0);
+        assert_eq!(chosen(&[(5, 6), (5, 5)]), 0);
+    }
+}

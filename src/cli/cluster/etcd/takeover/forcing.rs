@@ -1,0 +1,127 @@
+//! etcd's `--force-new-cluster`: `recover` and `restore --single-node`, in the node's own directory.
+//!
+//! It acts only at the first start that has it. etcd removes the other members at every such start,
+//! which splits a cluster that has grown again.
+
+use std::io;
+use std::path::Path;
+use std::thread::sleep;
+
+use quorate_backup::verified::Verified;
+use quorate_protocol::types::{ClusterId, Membership, NodeId};
+use quorate_state::kv::Jump;
+use quorate_state::kv::backup::Head;
+
+use super::lobby::Lobby;
+use super::new_store::NewStore;
+use super::peers::Stage;
+use super::{LINGER, Site, not_changed};
+use crate::cli::repair::doctor::{offline, unusable};
+use crate::cli::repair::recover::{missing, require_state};
+use crate::cli::shared::output::Failed;
+use crate::store::data_dir::{DataDir, FORCE_FLAG_SEEN, write};
+use crate::store::replacing::Replacing;
+use crate::store::salvage::salvage;
+
+/// Records in a locked directory whether this start has the flag.
+pub(in crate::cli::cluster::etcd) fn remember(dir: &Path, has_flag: bool) -> io::Result<()> {
+    match (has_flag, dir.join(FORCE_FLAG_SEEN).try_exists()?) {
+        (true, false) => write(dir, FORCE_FLAG_SEEN, ""),
+        (false, true) => std::fs::remove_file(dir.join(FORCE_FLAG_SEEN)),
+        _ => Ok(()),
+    }
+}
+
+/// Makes a node with data the only member of a new cluster.
+pub(super) fn force(site: &Site<'_>) -> Result<(), Failed> {
+    let dir = &site.node.data_dir;
+    if dir.join(FORCE_FLAG_SEEN).exists() {
+        log::warn!(
+            "flags: --force-new-cluster is ignored, because the last start had it too. To use it \
+             again, start once without it"
+        );
+        return Ok(());
+    }
+    let data = DataDir::look(dir).map_err(|error| unusable(&error))?;
+    let found = offline(&data, salvage)?;
+    let old = found.best.state.membership().cloned().unwrap_or_default();
+    let id = data.node();
+    if old.ids().eq([id]) {
+        return Ok(());
+    }
+    require_state(dir, &found)?;
+    if !missing(dir, &found).is_empty() {
+        return Err(not_changed(&format!(
+            "--force-new-cluster is refused, because this node's data is damaged. Use another \
+             member, or save what is left: `quorate recover --from {} --out FILE`",
+            dir.display()
+        )));
+    }
+    let former = data.cluster_id();
+    let peers = old.members.iter().map(|it| it.peer.clone()).collect();
+    let lobby = Lobby::open(site, peers, Stage::Leaving(former))?;
+    check(site, &lobby, former, &old, id)?;
+    let name = data.cluster().to_owned();
+    let state = found.best.state.nameless();
+    let head = Head::of(&state, &name, former, env!("CARGO_PKG_VERSION"));
+    let (backup, state) = Verified::of_state(site.common, dir, head, state)?;
+    let state = state.restored(site.alone(id), Jump::ToClock);
+    let replacing = Replacing::of(data);
+    NewStore { name, id, backup, state, history_bytes: None, former: Some(former) }
+        .write(site, &replacing)?;
+    let kept = replacing.set_prepared("{}").and_then(|()| replacing.switch());
+    log::warn!(
+        "node: this is now the only member of a new cluster, which lacks any writes that this node \
+         had not received. The old files are kept in {}",
+        kept.map_err(|error| unusable(&error))?.display()
+    );
+    Ok(())
+}
+
+/// Refuses if the other members would go on as a second store.
+pub(super) fn check(
+    site: &Site<'_>,
+    lobby: &Lobby,
+    old: ClusterId,
+    members: &Membership,
+    own: NodeId,
+) -> Result<(), Failed> {
+    // Of two members that start together, at least one sees the other.
+    lobby.show(Stage::Leaving(old));
+    let others = members.members.iter().filter(|it| it.id != own);
+    let others: Vec<_> =
+        others.map(|it| it.peer.clone()).filter(|it| *it != site.node.peer_advertise).collect();
+    let mut running = Vec::new();
+    for (address, stage) in site.peers.stages(&others) {
+        match stage {
+            Stage::Running { former, .. } if former == Some(old) => {
+                return Err(removed_by(&address));
+            }
+            Stage::Leaving(cluster) if cluster == old => {
+                sleep(LINGER);
+                return Err(not_changed(&format!(
+                    "{address} was started with --force-new-cluster too. Give that flag to only one member"
+                )));
+            }
+            Stage::Running { cluster, .. } if cluster == old => running.push(address),
+            Stage::Etcd => running.push(address),
+            _ => {}
+        }
+    }
+    running.retain(|at| members.members.iter().any(|it| it.peer == *at && members.votes(it.id)));
+    if 2 * running.len() > members.voters().count() {
+        return Err(not_changed(&format!(
+            "--force-new-cluster would make a second cluster, because a majority still runs at {}. \
+             Remove the flag, or stop those members",
+            running.join(", ")
+        )));
+    }
+    Ok(())
+}
+
+pub(super) fn removed_by(address: &str) -> Failed {
+    not_changed(&format!(
+        "{address} has removed all other members with --force-new-cluster. Run `etcdctl member add` \
+         there, and start this member with an empty data directory and --initial-cluster-state existing"
+    ))
+}

@@ -1,0 +1,174 @@
+//! Answers the other members at the peer addresses, before the node itself runs.
+
+use std::convert::Infallible;
+use std::fs::File;
+use std::future::ready;
+use std::io::{self, Read};
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use actix_http::body::{BoxBody, SizedStream};
+use actix_http::{HttpMessage, HttpService, KeepAlive, Request, Response, StatusCode};
+use actix_service::{Service, ServiceFactory, fn_service};
+use bytes::Bytes;
+use quorate_actors::board::first_start;
+use quorate_actors::sockets::tls::Tls;
+use quorate_backup::etcd_directory::DATABASE;
+use quorate_core::wire::peer::RAFT_PATH;
+use quorate_net::Stream;
+use quorate_net::tls::certificate::names_host;
+use quorate_net::tls::{accept, names_source};
+use quorate_server::run::Listeners;
+use quorate_sync::Published;
+use subtle::ConstantTimeEq;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use super::Site;
+use super::peers::{DATABASE_PATH, PASS_HEADER, STAGE_PATH, Stage, pass};
+use crate::cli::cluster::etcd::refused;
+use crate::cli::shared::output::Failed;
+
+const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+/// The pause after a connection could not be accepted.
+const PAUSE: Duration = Duration::from_millis(100);
+const CHUNK_BYTES: u64 = 1 << 20;
+
+/// Listens until it is dropped.
+pub(super) struct Lobby {
+    shared: Arc<Shared>,
+    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+}
+
+struct Shared {
+    stage: Published<Stage>,
+    caller: Published<Option<IpAddr>>,
+    tls: Tls,
+    members: Vec<String>,
+    database: PathBuf,
+    pass: String,
+}
+
+impl Lobby {
+    /// `members` has the known peer addresses. This also shows that the client address is free.
+    pub(super) fn open(
+        site: &Site<'_>,
+        members: Vec<String>,
+        stage: Stage,
+    ) -> Result<Self, Failed> {
+        let Site { config, node, .. } = site;
+        let main = Listeners::bind(&node.client, &node.peer).map_err(quorate_node::Error::from)?;
+        let mut sockets = vec![main.peers];
+        for address in &config.listen.peers {
+            let socket = std::net::TcpListener::bind(address)
+                .and_then(|socket| socket.set_nonblocking(true).map(|()| socket));
+            sockets
+                .push(socket.map_err(|it| refused(format!("cannot listen on {address}: {it}")))?);
+        }
+        let shared = Arc::new(Shared {
+            stage: Published::new(stage),
+            caller: Published::new(None),
+            tls: site.tls.clone(),
+            members,
+            database: node.data_dir.join(DATABASE),
+            pass: pass(config),
+        });
+        let (stop, stopped) = oneshot::channel();
+        let for_thread = Arc::clone(&shared);
+        let thread = std::thread::spawn(move || {
+            actix_rt::System::new().block_on(async {
+                for socket in sockets {
+                    actix_rt::spawn(listen(socket, Arc::clone(&for_thread)));
+                }
+                drop(stopped.await);
+            });
+        });
+        Ok(Self { shared, running: Some((stop, thread)) })
+    }
+
+    pub(super) fn show(&self, stage: Stage) {
+        self.shared.stage.set(stage);
+    }
+
+    /// The address of a member with data that has connected, be it etcd or Quorate.
+    pub(super) fn caller(&self) -> Option<IpAddr> {
+        self.shared.caller.copy()
+    }
+}
+
+impl Drop for Lobby {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.running.take() {
+            drop(stop);
+            drop(thread.join());
+        }
+    }
+}
+
+async fn listen(socket: std::net::TcpListener, shared: Arc<Shared>) -> io::Result<()> {
+    let socket = TcpListener::from_std(socket)?;
+    loop {
+        match socket.accept().await {
+            Ok((tcp, from)) => drop(actix_rt::spawn(serve(tcp, from, Arc::clone(&shared)))),
+            Err(_) => sleep(PAUSE).await,
+        }
+    }
+}
+
+async fn serve(tcp: TcpStream, from: SocketAddr, shared: Arc<Shared>) -> Option<()> {
+    let stream = timeout(HANDSHAKE_TIME, shared.admit(tcp, from.ip())).await.ok()??;
+    let answer =
+        fn_service(move |it: Request| ready(Ok::<_, Infallible>(shared.answer(&it, from.ip()))));
+    let http = HttpService::<Stream, _, _>::build().keep_alive(KeepAlive::Disabled).h1(answer);
+    http.new_service(()).await.ok()?.call((stream, Some(from))).await.ok()
+}
+
+impl Shared {
+    /// Asks as much of a certificate as the running node does.
+    async fn admit(&self, tcp: TcpStream, from: IpAddr) -> Option<Stream> {
+        let Some((tls, keyring)) = self.tls.as_ref().and_then(|it| Some((it, it.peers.as_ref()?)))
+        else {
+            return Some(Stream::Clear(tcp));
+        };
+        let stream = accept(tcp, keyring, false).await.ok()?;
+        let shown = stream.certificate()?;
+        let is_welcome = !tls.checks_source
+            || self.members.iter().any(|member| names_host(shown, member))
+            || names_source(shown, from, &self.members).await;
+        is_welcome.then_some(stream)
+    }
+
+    fn answer(&self, request: &Request, from: IpAddr) -> Response<BoxBody> {
+        let path = request.path();
+        let is_of_member = [STAGE_PATH, RAFT_PATH].contains(&path) || path.starts_with("/raft/");
+        if is_of_member && !request.headers().contains_key(first_start::HEADER) {
+            self.caller.set(Some(from));
+        }
+        let shown = request.headers().get(PASS_HEADER);
+        let is_allowed = shown.is_some_and(|it| it.as_bytes().ct_eq(self.pass.as_bytes()).into());
+        let body = match path {
+            STAGE_PATH | DATABASE_PATH if !is_allowed => {
+                return Response::new(StatusCode::FORBIDDEN);
+            }
+            STAGE_PATH => serde_json::to_vec(&self.stage.copy()).ok().map(BoxBody::new),
+            DATABASE_PATH => File::open(&self.database).and_then(contents).ok(),
+            _ => None,
+        };
+        // etcd would take 403 for its own removal (`etcd:server/etcdserver/api/rafthttp/util.go`).
+        let status = if body.is_some() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        Response::with_body(status, body.unwrap_or_else(|| BoxBody::new(())))
+    }
+}
+
+fn contents(file: File) -> io::Result<BoxBody> {
+    let size = file.metadata()?.len();
+    let chunks = (0..size.div_ceil(CHUNK_BYTES)).map(move |_| {
+        let mut chunk = Vec::new();
+        (&file).take(CHUNK_BYTES).read_to_end(&mut chunk).map(|_| Bytes::from(chunk))
+    });
+    Ok(BoxBody::new(SizedStream::new(size, futures_util::stream::iter(chunks))))
+}

@@ -1,0 +1,108 @@
+//! Asks the other members how far they are, and copies a database from one.
+
+use std::io::Read;
+use std::time::Duration;
+
+use quorate_actors::board::first_start;
+use quorate_actors::sockets::tls::Tls;
+use quorate_protocol::types::ClusterId;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use ureq::tls::TlsConfig;
+use ureq::{Agent, Body};
+
+use super::choice::Report;
+use crate::cli::shared::access::http_tls_of;
+use crate::cli::shared::connect::agent_with;
+use crate::cli::shared::connect::refusal::plain;
+use crate::config::Config;
+
+pub(super) const STAGE_PATH: &str = "/v1/takeover";
+pub(super) const DATABASE_PATH: &str = "/v1/takeover/database";
+pub(super) const PASS_HEADER: &str = "x-quorate-takeover";
+
+const ANSWER_TIME: Duration = Duration::from_secs(3);
+/// Enough for etcd's largest advised database, 8 GiB, at 40 Mbit/s.
+const COPY_TIME: Duration = Duration::from_secs(1_800);
+
+/// What a member is doing.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Stage {
+    /// It has no data, and is about to found a cluster.
+    Empty,
+    /// It has etcd's directory, and may have prepared the store of a new cluster.
+    Waiting { report: Box<Report>, prepared: Option<ClusterId> },
+    /// It is about to leave this cluster by `--force-new-cluster`.
+    Leaving(ClusterId),
+    /// The answer of a node. `former` is the cluster that it has left.
+    Running { cluster: ClusterId, former: Option<ClusterId> },
+    /// It is etcd.
+    #[serde(skip)]
+    Etcd,
+    /// It does not answer, for this reason.
+    #[serde(skip)]
+    Silent(String),
+}
+
+/// Shows that a member knows `cluster.secret_file`, if there is one. No web page can send it.
+pub(super) fn pass(config: &Config) -> String {
+    let secret = config.secret.as_deref().unwrap_or_default();
+    format!("{:x}", Sha256::new_with_prefix(PASS_HEADER).chain_update(secret).finalize())
+}
+
+pub(super) struct Peers {
+    agent: Agent,
+    scheme: &'static str,
+    pass: String,
+    /// Whether the node that asks has no data.
+    is_empty: bool,
+}
+
+impl Peers {
+    pub(super) fn new(config: &Config, tls: &Tls, is_empty: bool) -> Self {
+        let (scheme, agent) = match tls.as_ref().and_then(|it| it.peers.as_ref()) {
+            Some(keyring) => ("https", agent_with(http_tls_of(keyring.files()), true)),
+            None => ("http", agent_with(TlsConfig::default(), false)),
+        };
+        Self { agent, scheme, pass: pass(config), is_empty }
+    }
+
+    /// Asks at all these peer addresses at once.
+    pub(super) fn stages(&self, addresses: &[String]) -> Vec<(String, Stage)> {
+        std::thread::scope(|scope| {
+            let asked: Vec<_> =
+                addresses.iter().map(|it| scope.spawn(|| (it.clone(), self.stage(it)))).collect();
+            asked.into_iter().filter_map(|thread| thread.join().ok()).collect()
+        })
+    }
+
+    fn stage(&self, address: &str) -> Stage {
+        let text = |path| self.get(address, path, ANSWER_TIME)?.read_to_string();
+        match text(STAGE_PATH) {
+            Ok(text) => {
+                serde_json::from_str(&text).unwrap_or_else(|it| Stage::Silent(it.to_string()))
+            }
+            Err(ureq::Error::StatusCode(404))
+                if text("/version").is_ok_and(|it| it.contains("etcdserver")) =>
+            {
+                Stage::Etcd
+            }
+            Err(error) => Stage::Silent(plain(&error)),
+        }
+    }
+
+    pub(super) fn database(&self, address: &str) -> Result<impl Read, String> {
+        self.get(address, DATABASE_PATH, COPY_TIME).map(Body::into_reader).map_err(|it| plain(&it))
+    }
+
+    fn get(&self, address: &str, path: &str, time: Duration) -> Result<Body, ureq::Error> {
+        let mut request = self.agent.get(format!("{}://{address}{path}", self.scheme));
+        if self.is_empty {
+            request = request.header(first_start::HEADER, "1");
+        }
+        let request = request.header(PASS_HEADER, &self.pass).config().max_redirects(0);
+        let request = request.timeout_connect(Some(ANSWER_TIME)).timeout_global(Some(time));
+        Ok(request.build().call()?.into_body())
+    }
+}

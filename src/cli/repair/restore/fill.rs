@@ -1,0 +1,73 @@
+//! Writes the first state of a new cluster into a data directory.
+
+use quorate_backup::verified::Verified;
+use quorate_core::wal::Keep;
+use quorate_node::settings::cluster_id;
+use quorate_protocol::store::StoreError;
+use quorate_protocol::types::{ClusterId, HardState};
+use quorate_state::kv::backup::Head;
+use quorate_state::kv::{Outline, Record};
+use quorate_state::levels::{V0_4, V0_5};
+
+use crate::cli::repair::doctor::unusable;
+use crate::cli::shared::output::{Failed, exit};
+use crate::config::Config;
+use crate::store::checkpoint::SledCheckpoints;
+use crate::store::data_dir::DataDir;
+use crate::store::{logs, marker};
+
+/// The size of sled's cache. A restore never reads what it has written.
+const CACHE_BYTES: u64 = 8 << 20;
+
+/// Derives an id that differs from the original cluster's, and from that of any restore with a
+/// different state or configuration. The state's hash does not cover a kept history. Only that
+/// history's size limit, `history`, goes into the id, as in every version. The nodes compare the
+/// rest when they connect.
+pub(crate) fn new_cluster_id(
+    name: &str,
+    head: &Head,
+    state: &Outline,
+    history: Option<u64>,
+) -> ClusterId {
+    let summary = state.summary();
+    let salt = format!("{} {:x} {:x} {}", head.position, head.hash, summary.hash, summary.revision);
+    let salt = xxhash_rust::xxh3::xxh3_64_with_seed(salt.as_bytes(), history.unwrap_or(0));
+    let members = state.membership().cloned().unwrap_or_default();
+    ClusterId(cluster_id(name, &members).0 ^ (salt >> 11))
+}
+
+pub(crate) fn nothing_restored(error: &dyn std::fmt::Display) -> Failed {
+    Failed::new(exit::DISK, "disk", format!("disk error: {error}. Nothing was restored: try again"))
+}
+
+/// Fills a node's directory as if the node had just installed this state as a snapshot.
+pub(crate) fn fill(
+    config: &Config,
+    data: &mut DataDir,
+    backup: &Verified<'_>,
+    state: &Outline,
+) -> Result<(), Failed> {
+    let dir = data.path();
+    let disk = |error: StoreError| nothing_restored(&error);
+    let (checkpoints, _) = SledCheckpoints::open(&dir.join("state"), CACHE_BYTES)
+        .map_err(|error| nothing_restored(&error))?;
+    let state_bytes = state.summary().state_bytes;
+    backup.with_keys(|keys: &mut dyn Iterator<Item = Record>| {
+        checkpoints.fill(state.records(keys), state_bytes).map_err(disk)
+    })?;
+    let options = config.storage.log_options(data.log_owner());
+    let begin = || {
+        let (mut log, _) = logs::open(dir, &config.storage.log, options, Keep::ALL)?;
+        log.reset(state.position())?;
+        log.save_hard_state(HardState { term: state.position().term, vote: None })?;
+        log.sync()
+    };
+    begin().map_err(disk)?;
+    if !config.etcd.name.is_empty() {
+        marker::put(dir).map_err(|error| nothing_restored(&error))?;
+    }
+    // Older versions could see this checkpoint as damaged. The level also turns on recording of times.
+    let level = if state.has_quotas() { V0_5 } else { V0_4 };
+    data.require_level(level).map_err(|error| nothing_restored(&error))?;
+    data.set_initialized().map_err(|error| unusable(&error))
+}

@@ -1,0 +1,122 @@
+//! etcd's runbooks, and the usual mistakes in them, on a cluster of Quorate.
+
+use quorate_harness::wait_until;
+
+use super::hosts::Binary::{Etcd, Quorate};
+use super::hosts::{Host, WHOLE, add, founders, restore, serve, stop, wait_for_members};
+
+const FORCE: &str = "--force-new-cluster";
+
+fn cluster(size: usize, more: &str) -> Vec<Host> {
+    let mut hosts = founders(size, more);
+    serve(&mut hosts, Quorate);
+    hosts[0].create("first");
+    assert!(hosts.iter().all(|host| host.entries().len() == 1));
+    hosts
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+fn a_founder_that_starts_late_as_existing_joins_and_votes() {
+    let mut hosts = founders(3, "");
+    serve(&mut hosts[..2], Quorate);
+    hosts[0].create("first");
+    hosts[2].initial += " --initial-cluster-state existing";
+    serve(&mut hosts, Quorate);
+    hosts[0].kill();
+    hosts[2].create("second");
+    assert_eq!(hosts[2].entries().len(), 2);
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+fn members_restart_without_their_initial_flags() {
+    // Their certificates must name the host that the other member knows.
+    let mut hosts = founders(2, "--peer-auto-tls");
+    for host in &mut hosts {
+        host.initial = host.initial.replace("127.0.0.1", "localhost");
+    }
+    serve(&mut hosts, Quorate);
+    stop(&mut hosts);
+    hosts.iter_mut().for_each(|host| host.initial.clear());
+    serve(&mut hosts, Quorate);
+    hosts[1].create("first");
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+fn forcing_a_new_cluster_gives_one_store_whichever_members_have_the_flag() {
+    let mut hosts = cluster(3, "");
+    hosts[0].more = FORCE.to_owned();
+    hosts[0].start(Quorate);
+    hosts[0].refuses("a majority still runs");
+    let mut lost = hosts.split_off(1);
+    lost.iter_mut().for_each(Host::kill);
+    serve(&mut hosts, Quorate);
+    lost[0].more = FORCE.to_owned();
+    for host in &mut lost {
+        host.start(Quorate);
+        host.refuses("has removed all other members");
+        host.shell("rm -rf data/member");
+    }
+    add(&mut hosts, lost.remove(0), Quorate);
+    stop(&mut hosts);
+    serve(&mut hosts, Quorate);
+    hosts[0].create("second");
+    wait_for_members(&hosts);
+    assert_eq!(hosts[1].entries().len(), 2);
+
+    // After one start without it, the flag acts again.
+    hosts[1].more.clear();
+    hosts[1].kill();
+    serve(&mut hosts, Quorate);
+    drop(hosts.remove(0));
+    hosts[0].more = FORCE.to_owned();
+    hosts[0].start(Quorate);
+    assert_eq!(hosts[0].entries().len(), 2);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn removing_the_marker_deletes_no_data() {
+    let mut hosts = cluster(1, "");
+    let host = &mut hosts[0];
+    host.kill();
+    host.shell("mv data/member member.old");
+    host.start(Quorate);
+    assert!(host.entries().is_empty());
+    host.kill();
+    host.shell("mv member.old data/member");
+    host.start(Quorate);
+    host.refuses("Put that whole directory back");
+    host.shell("mv data other; mv other/replaced-1 data; rm data/member");
+    host.start(Etcd);
+    assert!(host.serves());
+    host.start(Quorate);
+    host.refuses("move `member` and `in-place-of-etcd` away");
+    host.shell("mv data/member data/in-place-of-etcd .");
+    host.start(Quorate);
+    assert_eq!(host.entries().len(), 1);
+}
+
+#[test]
+#[ignore = "needs etcd and etcdctl"]
+fn a_wiped_first_member_of_a_restored_cluster_stops_whenever_it_meets_another() {
+    let mut hosts = cluster(1, "");
+    let snapshot = hosts[0].path("saved.db");
+    hosts[0].save(&snapshot);
+    hosts.push(Host::new("other"));
+    restore(&mut hosts, &[&snapshot], WHOLE);
+    serve(&mut hosts, Quorate);
+    hosts.iter_mut().for_each(Host::kill);
+    hosts[0].shell("rm -r data");
+    serve(&mut hosts[..1], Quorate);
+    hosts[1].start(Quorate);
+    hosts[0].refuses("founded it again");
+    wait_until("a refusal before it serves", || {
+        hosts[0].shell("rm -r data");
+        hosts[0].start(Quorate);
+        hosts[0].refuses("founded it again");
+        !hosts[0].path("data/log").exists()
+    });
+}

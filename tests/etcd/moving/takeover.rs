@@ -1,0 +1,166 @@
+//! Quorate starts on the directories of a real etcd.
+
+use std::process::Command;
+
+use quorate_harness::wait_until;
+use serde_json::json;
+
+use super::hosts::Binary::{Etcd, Quorate};
+use super::hosts::{Host, WHOLE, founders, restore, serve, stop, wait_for_members};
+use super::{add_users, assert_same, contents, everything, fill, log_in};
+use crate::etcd::quorate;
+
+/// Makes etcd commit its database only when it stops.
+const LATE_COMMITS: &str = "--backend-batch-interval 1h";
+
+fn etcd(size: usize, more: &str) -> Vec<Host> {
+    let mut hosts = founders(size, more);
+    serve(&mut hosts, Etcd);
+    hosts[0].create("first");
+    hosts
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_member_keeps_its_history_leases_and_users_and_etcd_starts_only_by_the_way_back() {
+    let mut hosts = etcd(1, "--wal-dir wal");
+    let store = hosts[0].gateway();
+    let first = fill(&store);
+    add_users(&store);
+    log_in(&store, "root").ok("/lease/grant", &json!({"ID": 10, "TTL": 600}));
+    let seen = || contents(&log_in(&store, "root"), first + 1);
+    let before = seen();
+    for _ in 0..2 {
+        stop(&mut hosts);
+        serve(&mut hosts, Quorate);
+        assert_same(&before, &seen());
+        assert_ne!(store.post("/kv/range", &everything(0)).0, 200);
+        hosts[0].start(Etcd);
+        assert!(!hosts[0].serves());
+    }
+    let (_, page) =
+        include_str!("../../../docs/coming-from.md").split_once("**To undo a takeover**").unwrap();
+    let steps = page.split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
+    hosts[0].shell(&steps.replace("/var/lib/etcd", "data"));
+    serve(&mut hosts, Etcd);
+    assert_same(&before, &seen());
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn writes_that_only_etcds_log_holds_are_never_dropped() {
+    for size in [1, 3] {
+        let mut hosts = etcd(size, LATE_COMMITS);
+        wait_for_members(&hosts);
+        hosts[0].create("only in the log");
+        hosts.iter_mut().for_each(Host::kill);
+        hosts.iter_mut().for_each(|host| host.start(Quorate));
+        wait_until("refusal", || !hosts.iter_mut().all(Host::runs));
+        let refused = hosts.iter_mut().position(|host| !host.runs()).unwrap();
+        hosts[refused].refuses("Start etcd again on all members");
+        stop(&mut hosts);
+        serve(&mut hosts, Etcd);
+        hosts[0].create("any key");
+        stop(&mut hosts);
+        serve(&mut hosts, Quorate);
+        assert!(hosts.iter().all(|host| host.entries().len() == 3));
+    }
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_rolling_update_can_stall_and_go_back_and_a_member_that_lags_gets_the_newest_data() {
+    let mut hosts = etcd(3, "--peer-auto-tls --snapshot-count 10");
+    for (key, back) in [("second", true), ("third", false)] {
+        hosts[0].start(Quorate);
+        wait_until("stall", || hosts[0].log().contains("takeover: waiting for"));
+        hosts[1].create(key);
+        if back {
+            hosts[0].start(Etcd);
+            assert_eq!(hosts[0].entries().len(), 2);
+        }
+    }
+    (0..20).for_each(|key| hosts[1].create(&key.to_string()));
+    let before = contents(&hosts[1].gateway(), 2);
+    stop(&mut hosts[1..]);
+    hosts[2].initial.clear();
+    serve(&mut hosts, Quorate);
+    wait_for_members(&hosts);
+    hosts[1].kill();
+    hosts[0].entries();
+    assert_same(&before, &contents(&hosts[0].gateway(), 2));
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn emptied_members_found_no_cluster_beside_etcds_data() {
+    let mut hosts = etcd(3, "");
+    for is_etcd_down in [false, true] {
+        if is_etcd_down {
+            hosts[2].kill();
+        }
+        for host in &mut hosts[..2] {
+            host.kill();
+            host.shell("rm -rf data/member");
+            host.start(Quorate);
+            host.refuses("has etcd's data, and this one has none");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs etcd and etcdctl"]
+fn restored_members_need_the_same_snapshot_and_a_majority() {
+    let mut source = etcd(1, "");
+    let [old, new] = ["old.db", "new.db"].map(|name| source[0].path(name));
+    source[0].save(&old);
+    source[0].create("second");
+    source[0].save(&new);
+    source[0].kill();
+    let mut hosts = founders(3, "");
+    hosts.iter_mut().for_each(|host| host.initial.clear());
+    restore(&mut hosts, &[&old, &new], WHOLE);
+    hosts[..2].iter_mut().for_each(|host| host.start(Quorate));
+    wait_until("refusal", || hosts.iter().any(|it| it.log().contains("one and the same snapshot")));
+    restore(&mut hosts, &[&new], WHOLE);
+    serve(&mut hosts[..2], Quorate);
+    hosts[0].create("third");
+    serve(&mut hosts, Quorate);
+    wait_for_members(&hosts);
+    assert_eq!(hosts[2].entries().len(), 3);
+}
+
+#[test]
+#[ignore = "needs etcd and strace"]
+fn a_takeover_can_be_killed_before_each_rename_and_etcd_either_serves_all_or_fails() {
+    let mut hosts = etcd(1, "");
+    stop(&mut hosts);
+    let host = &mut hosts[0];
+    host.shell("cp -a data original");
+    let mut outcomes = Vec::new();
+    loop {
+        host.shell("rm -r data; cp -a original data");
+        let fault = format!("inject=/^rename:signal=KILL:when={}", outcomes.len() + 1);
+        host.start_as(
+            Command::new("strace")
+                .args(["-D", "-o", "trace", "-e", &fault])
+                .arg(quorate())
+                .arg("etcd"),
+        );
+        if host.serves() || host.log().contains("takeover: done") {
+            break;
+        }
+        host.start(Etcd);
+        let is_etcds = host.serves();
+        if is_etcds {
+            host.create("second");
+            host.stop();
+        }
+        host.start(Quorate);
+        assert_eq!(host.entries().len(), 1 + usize::from(is_etcds), "{fault}");
+        assert!(host.path("data/replaced-1/member/snap/db").exists(), "{fault}");
+        host.kill();
+        outcomes.push(is_etcds);
+    }
+    assert!(outcomes.contains(&true) && outcomes.contains(&false), "{outcomes:?}");
+}
