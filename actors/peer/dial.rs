@@ -94,9 +94,12 @@ impl Dial {
 
     /// Whether no leader seems to treat this node as a member.
     pub(crate) fn stands_alone(&self) -> bool {
-        let hears = self.board.contact_age().is_some_and(|age| age < HEARD);
         let waits = self.settings.joined && self.since.elapsed() < WELCOME;
-        !hears && !waits
+        !self.hears_leader() && !waits
+    }
+
+    pub(super) fn hears_leader(&self) -> bool {
+        self.board.contact_age().is_some_and(|age| age < HEARD)
     }
 
     /// Switches to the peer's address in the current membership.
@@ -142,8 +145,7 @@ impl Dial {
     /// verifies the peer's id and disk in any case.
     fn moved_to(&self) -> Option<String> {
         let configured = self.settings.configured.get(&self.peer)?;
-        let hears = self.board.contact_age().is_some_and(|age| age < HEARD);
-        if hears || self.settings.dial.contains_key(&self.peer) {
+        if self.hears_leader() || self.settings.dial.contains_key(&self.peer) {
             return None;
         }
         let (_, membership) = self.board.membership();

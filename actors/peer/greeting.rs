@@ -11,7 +11,8 @@ use tokio_tungstenite::tungstenite::Message;
 
 use super::complaints::NoConnection;
 use super::dial::{Dial, Socket};
-use super::handshake::{Disk, compare_timeouts, hello, judge_challenge, judge_disk};
+use super::handshake::{Disk, FORCED, compare_timeouts, hello, judge_challenge, judge_disk};
+use crate::board::directory::Write;
 use crate::runtime::fatal::{exit, fatal};
 
 pub(super) async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<(), NoConnection> {
@@ -50,6 +51,16 @@ fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {
         return NoConnection { why, answer: Answer::Refused, is_late: false };
     }
     dial.board.peers.conflicts.refused_by(dial.peer, refused.why);
+    // Otherwise the old members could elect a leader once the node that has left them is down.
+    if let Some(file) = dial.settings.outlived_file.clone()
+        && refused.reason.contains(FORCED)
+        && !dial.hears_leader()
+    {
+        let why =
+            format!("{}. To use this data after all, remove {}", refused.reason, file.display());
+        dial.board.directory.write(Write::Halt { why, file: Some(file) });
+        return NoConnection::unverified(refused.reason);
+    }
     let code = match refused.why {
         RefusedWhy::Incarnation => Some(exit::WRONG_DATA_DIRECTORY),
         RefusedWhy::Removed => Some(exit::REMOVED),

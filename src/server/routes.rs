@@ -132,7 +132,8 @@ impl HttpServiceFactory for Routes {
                 .route(PICTURE_PATH, peers::lane(Lane::Picture))
                 .route(FORWARD_PATH, peers::lane(Lane::Forward))
                 .route("/v1/members", web::get().to(peers::members::list))
-                .route("/v1/takeover", web::get().to(peers::members::stage))
+                .route("/v1/takeover", web::get().to(peers::takeover::stage))
+                .route("/raft/stream/{kind}/{member}", web::get().to(peers::takeover::of_etcd))
                 .route("/v1/threads", web::get().to(stuck_threads))
                 .default_service(web::to(not_for_clients));
             return peers.wrap(from_fn(no_pages)).register(config);

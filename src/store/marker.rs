@@ -39,6 +39,10 @@ pub fn find(dir: &Path) -> Result<Member, DataDirError> {
 }
 
 fn look(dir: &Path) -> io::Result<Member> {
+    // A link may lead to a disk that is not mounted yet.
+    if dir.join(NAME).is_symlink() {
+        dir.join(NAME).metadata()?;
+    }
     if dir.join(NAME).is_dir() && has_files(&dir.join(NAME))? {
         return Ok(Member::Etcd);
     }

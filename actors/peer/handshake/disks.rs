@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_core::wire::peer::{PeerHello, Refused, RefusedWhy};
 use quorate_protocol::store::KnownDisks;
-use quorate_protocol::types::{Index, Membership, NodeId};
+use quorate_protocol::types::{Index, Member, Membership, NodeId};
 
 use super::refused;
 use crate::board::directory::Write;
@@ -32,6 +32,13 @@ impl Disk {
     #[must_use]
     pub fn of(hello: &PeerHello) -> Self {
         Self { node: hello.from, incarnation: hello.incarnation, added: hello.added }
+    }
+}
+
+impl Board {
+    /// Whether this node has recorded a disk of that member.
+    pub fn has_met(&self, member: &Member) -> bool {
+        self.directory.disks.get().contains_key(&(member.id, member.added))
     }
 }
 
@@ -112,19 +119,21 @@ pub fn judge_founder(membership: &Membership, node: NodeId) -> Result<(), Refuse
 
 /// Stops this node if it believes that it has always been its cluster's only member, but a peer with
 /// data takes it for a fellow member. This node has then lost its disk, and would serve an empty
-/// store next to the real one.
-pub async fn stop_if_outlived(settings: &Settings, board: &Board, peer: &PeerHello) {
+/// store next to the real one. A peer that still has etcd's files sends no hello.
+pub async fn stop_if_outlived(settings: &Settings, board: &Board, hello: Option<&PeerHello>) {
     let Some(file) = &settings.outlived_file else { return };
     let (_, membership) = board.membership();
     let was_always_alone = membership.removed.is_empty()
         && matches!(&membership.members[..], [only] if only.id == settings.id && only.added == Index(0));
-    let is_fellow = if peer.cluster_id == settings.cluster_id {
+    let is_fellow = if let Some(peer) = hello.filter(|it| it.cluster_id == settings.cluster_id) {
         peer.added > Some(Index(0))
     } else {
         settings.founded.is_some_and(|at| at.elapsed().is_ok_and(|age| age < YOUNG))
     };
     if was_always_alone && is_fellow {
-        let why = outlived(&format!("node {}", peer.from));
+        let why = outlived(
+            &hello.map_or("a member of etcd".to_owned(), |it| format!("node {}", it.from)),
+        );
         board.directory.write(Write::Halt { why, file: Some(file.clone()) });
         std::future::pending::<()>().await;
     }

@@ -24,6 +24,9 @@ pub const RESTORED_HEADER: &str = "x-quorate-restored-history";
 /// The header in which a dialler sends its [name](quorate_core::names).
 pub const NAME_HEADER: &str = "x-quorate-name";
 
+/// In a refusal, marks one that the dialler must remember.
+pub(super) const FORCED: &str = "has removed all other members with --force-new-cluster";
+
 /// The largest id that a configuration may give a node.
 const LARGEST_ID: u64 = 65_535;
 
@@ -97,7 +100,7 @@ pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused
     }
     if Some(hello.cluster_id) == settings.former_cluster {
         let text = format!(
-            "node {own} has removed all other members with --force-new-cluster. Run `etcdctl member \
+            "node {own} {FORCED}. Run `etcdctl member \
              add` there, and start node {from} with an empty data directory and \
              --initial-cluster-state existing"
         );

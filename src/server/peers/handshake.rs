@@ -38,7 +38,7 @@ impl Acceptor {
         // This check runs only without a secret. It cannot wait for the proof, because a peer of
         // the real cluster would refuse this node's disk before sending one.
         if self.settings.secrets.own().is_none() && !is_empty {
-            stop_if_outlived(&self.settings, &self.board, &hello).await;
+            stop_if_outlived(&self.settings, &self.board, Some(&hello)).await;
         }
         let judged = judge_hello(&self.settings, &hello);
         judged.and_then(|()| judge_restore(&self.settings, hello.from, restored)).inspect_err(

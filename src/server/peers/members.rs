@@ -29,11 +29,3 @@ pub(crate) async fn list(request: HttpRequest, acceptor: web::Data<Acceptor>) ->
         "cluster": board.cluster(), "cluster_id": board.cluster_id(), "members": board.members(),
     }))
 }
-
-/// Answers a member that is about to replace its store. A refused handshake reveals as much.
-pub(crate) async fn stage(acceptor: web::Data<Acceptor>) -> HttpResponse {
-    let settings = &acceptor.settings;
-    HttpResponse::Ok().json(json!({
-        "running": {"cluster": settings.cluster_id, "former": settings.former_cluster},
-    }))
-}

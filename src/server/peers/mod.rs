@@ -35,6 +35,7 @@ mod handshake;
 pub(crate) mod members;
 mod snapshots;
 mod source;
+pub(crate) mod takeover;
 
 /// The context shared by all incoming peer connections.
 #[derive(Clone)]

@@ -129,7 +129,12 @@ impl Host {
     }
 
     fn attempt(&self, path: &str, request: &Value) -> Option<Value> {
-        let answer = self.gateway().send("POST", &format!("/v3{path}"), &request.to_string());
+        // Without a deadline, etcd waits forever for a change of members that was dropped.
+        let answer = self.gateway().with("Grpc-Timeout", "3S").send(
+            "POST",
+            &format!("/v3{path}"),
+            &request.to_string(),
+        );
         answer.ok().filter(|(status, _)| *status == 200).map(|(_, body)| body)
     }
 

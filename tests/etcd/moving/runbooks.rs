@@ -57,8 +57,12 @@ fn forcing_a_new_cluster_gives_one_store_whichever_members_have_the_flag() {
     for host in &mut lost {
         host.start(Quorate);
         host.refuses("has removed all other members");
-        host.shell("rm -rf data/member");
     }
+    hosts[0].kill();
+    lost[1].start(Quorate);
+    lost[1].refuses("has removed all other members");
+    serve(&mut hosts, Quorate);
+    lost[0].shell("rm -rf data/member");
     add(&mut hosts, lost.remove(0), Quorate);
     stop(&mut hosts);
     serve(&mut hosts, Quorate);

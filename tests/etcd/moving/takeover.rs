@@ -5,6 +5,7 @@ use std::process::Command;
 use quorate_harness::wait_until;
 use serde_json::json;
 
+use super::etcd::restore_tool;
 use super::hosts::Binary::{Etcd, Quorate};
 use super::hosts::{Host, WHOLE, founders, restore, serve, stop, wait_for_members};
 use super::{add_users, assert_same, contents, everything, fill, log_in};
@@ -23,7 +24,7 @@ fn etcd(size: usize, more: &str) -> Vec<Host> {
 #[test]
 #[ignore = "needs etcd"]
 fn a_member_keeps_its_history_leases_and_users_and_etcd_starts_only_by_the_way_back() {
-    let mut hosts = etcd(1, "--wal-dir wal");
+    let mut hosts = etcd(1, "--wal-dir data/wal");
     let store = hosts[0].gateway();
     let first = fill(&store);
     add_users(&store);
@@ -94,7 +95,7 @@ fn a_rolling_update_can_stall_and_go_back_and_a_member_that_lags_gets_the_newest
 #[test]
 #[ignore = "needs etcd"]
 fn emptied_members_found_no_cluster_beside_etcds_data() {
-    let mut hosts = etcd(3, "");
+    let mut hosts = etcd(3, "--peer-auto-tls");
     for is_etcd_down in [false, true] {
         if is_etcd_down {
             hosts[2].kill();
@@ -128,6 +129,73 @@ fn restored_members_need_the_same_snapshot_and_a_majority() {
     serve(&mut hosts, Quorate);
     wait_for_members(&hosts);
     assert_eq!(hosts[2].entries().len(), 3);
+}
+
+#[test]
+#[ignore = "needs etcd and etcdctl"]
+fn a_second_restore_of_a_snapshot_is_another_cluster_also_host_by_host() {
+    let mut hosts = etcd(3, "");
+    let snapshot = hosts[0].path("saved.db");
+    hosts[0].save(&snapshot);
+    restore(&mut hosts, &[&snapshot], "rm -r data; cp -a restored data");
+    serve(&mut hosts, Quorate);
+    hosts.iter().for_each(|host| host.create("to be undone"));
+    for at in 0..3 {
+        hosts[at].kill();
+        hosts[at].shell(WHOLE);
+        hosts[at].start(Quorate);
+        match at {
+            0 => wait_until("stall", || hosts[0].log().contains("runs Quorate with another store")),
+            _ => assert_eq!(hosts[at].entries().len(), 1),
+        }
+    }
+    for host in &mut hosts[..2] {
+        host.kill();
+        let tool = restore_tool();
+        host.shell(&format!(
+            "rm -r data; {tool} snapshot restore {} --data-dir data",
+            snapshot.display()
+        ));
+    }
+    serve(&mut hosts[..1], Quorate);
+    hosts[1].start(Quorate);
+    hosts[1].refuses("restored as a cluster of its own");
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn an_empty_first_member_stops_when_a_member_with_etcds_files_starts() {
+    let mut hosts = etcd(2, "");
+    hosts[1].entries();
+    stop(&mut hosts);
+    hosts[0].initial.clear();
+    for binary in [Quorate, Etcd] {
+        hosts[1].kill();
+        hosts[0].shell("rm -r data");
+        serve(&mut hosts[..1], Quorate);
+        hosts[1].start(binary);
+        hosts[0].refuses("founded it again");
+    }
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_missing_or_full_disk_leaves_the_directory_to_etcd() {
+    let mut hosts = etcd(1, "");
+    let host = &mut hosts[0];
+    host.stop();
+    host.shell("mv data/member away; ln -s $PWD/disk data/member");
+    host.start(Quorate);
+    assert!(!host.serves());
+    host.shell("mv away disk");
+    host.start_as(
+        Command::new(quorate())
+            .arg("etcd")
+            .env("QUORATE__STORAGE__MIN_FREE_BYTES", (1_u64 << 50).to_string()),
+    );
+    assert!(!host.serves() && host.log().contains("Free some space"));
+    host.start(Etcd);
+    assert_eq!(host.entries().len(), 1);
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub(super) struct Translation {
     addresses: Addresses,
     origin: Origin,
     /// The peer addresses of the other members in `--initial-cluster`.
-    named: Vec<String>,
+    pub(super) named: Vec<String>,
 }
 
 struct Addresses {

@@ -14,6 +14,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use quorate_actors::board::levels::draw;
 use quorate_backup::etcd_directory::{DATABASE, EtcdDirectory};
 use quorate_backup::verified::Verified;
 use quorate_etcd::file::StoredMember;
@@ -25,6 +26,7 @@ use super::choice::{Choice, Report, choose, needed, newest};
 use super::lobby::Lobby;
 use super::new_store::NewStore;
 use super::peers::Stage;
+use super::restored::{awaiting, refuse_twins, salted};
 use super::roster::{address, cluster_name, former_id, membership_of};
 use super::{LINGER, PAUSE, Site, forcing, not_changed};
 use crate::cli::cluster::node::systemd;
@@ -65,9 +67,13 @@ pub(super) fn take_over(
 ) -> Result<(), Failed> {
     let history_bytes = site.config.storage.history_bytes;
     let EtcdDirectory { keys_hash, hash, .. } = *found;
-    let mut own = Report { account: found.account.clone(), keys_hash, hash, history_bytes };
+    let salt = if found.account.is_restored { draw() } else { 0 };
+    let mut own = Report { account: found.account.clone(), keys_hash, hash, history_bytes, salt };
     let mut others = others_in(&own, own.account.member)?;
     let lobby = Lobby::open(site, others.iter().cloned().collect(), waiting(&own, None))?;
+    if own.account.is_restored && others.is_empty() {
+        refuse_twins(site, &own.account)?;
+    }
     if is_forced {
         let (members, id) = membership_of(&own.account, own.account.member)?;
         forcing::check(site, &lobby, former_id(&own.account), &members, id)?;
@@ -145,9 +151,12 @@ impl Takeover<'_> {
             Choice::Wait(missing) => return self.waiting_for(&missing, &stages).map(Some),
             Choice::Take(source) => source,
         };
-        if self.prepared.as_ref().is_none_or(|it| it.source != *source) {
+        let salt = if source.account.is_restored { self.salt(&reports, &stages) } else { 0 };
+        let is_current =
+            |it: &Prepared| it.source == *source && salted(it.cluster, salt) == it.cluster;
+        if !self.prepared.as_ref().is_some_and(is_current) {
             // The answers are old by the time that the store is prepared.
-            return self.prepare(source)?.map_or_else(|| self.advance(), |why| Ok(Some(why)));
+            return self.prepare(source, salt)?.map_or_else(|| self.advance(), |why| Ok(Some(why)));
         }
         self.await_others(source, &stages)
     }
@@ -174,6 +183,11 @@ impl Takeover<'_> {
         self.waiting_for(&late, stages).map(Some)
     }
 
+    fn salt(&self, reports: &[&Report], stages: &[(String, Stage)]) -> u64 {
+        let running = self.cluster().and_then(|it| awaiting(&self.own.account, it, stages));
+        running.map(|it| it.0).or(reports.iter().map(|it| it.salt).max()).unwrap_or(0)
+    }
+
     fn cluster(&self) -> Option<ClusterId> {
         self.prepared.as_ref().map(|it| it.cluster)
     }
@@ -185,12 +199,17 @@ impl Takeover<'_> {
     }
 
     /// Returns why the source's database could not be copied, if that is worth another attempt.
-    fn prepare(&mut self, source: &Report) -> Result<Option<String>, Failed> {
+    fn prepare(&mut self, source: &Report, salt: u64) -> Result<Option<String>, Failed> {
         let Site { common, config, node, peers, .. } = self.site;
         let &Report { ref account, history_bytes, .. } = source;
         let (members, id) = membership_of(account, self.own.account.member)?;
         let members = if members.members.len() == 1 { self.site.alone(id) } else { members };
         log::info!("takeover: converting etcd's database at revision {}", account.revision);
+        if self.own.account.is_restored && !account.is_restored {
+            log::warn!(
+                "takeover: only a minority was restored, so the other members' data is used"
+            );
+        }
         let dir = &node.data_dir;
         let path = dir.join(DATABASE);
         let holder = account.members.iter().find(|it| it.id == account.member);
@@ -227,6 +246,7 @@ impl Takeover<'_> {
             backup,
             state: state.continued(members),
             history_bytes: Some(history_bytes),
+            salt,
             former: self.is_forced.then(|| former_id(account)),
         };
         let cluster = store.write(self.site, &self.replacing)?;
@@ -266,8 +286,8 @@ impl Takeover<'_> {
             Stage::Empty => "has no data: replace that member in etcd first",
             Stage::Leaving(_) => "was started with --force-new-cluster",
             Stage::Running { .. } => {
-                "runs Quorate with other data: if that cluster serves, replace this member in it, \
-                 and otherwise put etcd's files back there"
+                "runs Quorate with another store: restore there too, or undo its takeover. Only if \
+                 it serves all your data, replace this member instead"
             }
             Stage::Waiting { report, .. } if report.account.cluster != self.own.account.cluster => {
                 "belongs to another cluster: restore with the same --initial-cluster and token on all"

@@ -19,6 +19,8 @@ pub(super) struct Report {
     pub(super) hash: u64,
     /// The member's `storage.history_bytes`. All members use that of the chosen one.
     pub(super) history_bytes: u64,
+    /// A random number if the member was restored, and otherwise 0.
+    pub(super) salt: u64,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -45,13 +47,24 @@ pub(super) fn needed(account: &Account) -> impl Iterator<Item = &StoredMember> {
 
 /// `reports` begins with this member's own, and all are from one cluster.
 pub(super) fn choose<'a>(reports: &[&'a Report]) -> Choice<'a> {
+    let restored: Vec<_> = reports.iter().copied().filter(|it| it.account.is_restored).collect();
+    if restored.len() < reports.len()
+        && restored.first().is_some_and(|it| 2 * restored.len() > it.account.members.len())
+    {
+        let text = "a majority of the members was restored: restore the same snapshot here";
+        return if reports[0].account.is_restored {
+            choose(&restored)
+        } else {
+            Choice::Refuse(text.to_owned())
+        };
+    }
     let best = newest(reports);
     let of = |member: &StoredMember| reports.iter().find(|it| it.account.member == member.id);
     if let Some(why) = conflict(best, reports) {
         return Choice::Refuse(why);
     }
     // Restored members have equal databases, so each can prepare its own before the others report.
-    if reports.iter().all(|it| it.account.is_restored) {
+    if restored.len() == reports.len() {
         return Choice::Take(reports[0]);
     }
     let missing: Vec<_> = needed(&best.account).filter(|it| of(it).is_none()).collect();
@@ -64,8 +77,8 @@ pub(super) fn choose<'a>(reports: &[&'a Report]) -> Choice<'a> {
     if 2 * ahead >= voters.len() {
         return Choice::Refuse(format!(
             "etcd's log may hold writes that its database lacks (after entry {}), as when etcd was \
-             killed. Start etcd again on all members, stop its clients, put or delete any key, and \
-             stop etcd with SIGTERM. Then start Quorate",
+             killed. Start etcd again on all members that are left, with the same flags. Stop its \
+             clients, put or delete any key, and stop etcd with SIGTERM. Then start Quorate",
             best.account.settled
         ));
     }
@@ -133,6 +146,23 @@ mod tests {
         reports.reverse();
         assert_eq!(choose(&reports), choice);
         if let Choice::Take(best) = choice { best.account.member } else { 0 }
+    }
+
+    #[test]
+    fn a_member_that_was_not_restored_does_not_undo_the_restore_of_a_majority() {
+        let members: Vec<_> =
+            (1..=3).map(|id| StoredMember { id, ..StoredMember::default() }).collect();
+        let [a, b, old] = [1, 2, 3].map(|member| {
+            let account = Account {
+                member,
+                members: members.clone(),
+                is_restored: member < 3,
+                ..Account::default()
+            };
+            Report { account, ..Report::default() }
+        });
+        assert_eq!(choose(&[&a, &b, &old]), Choice::Take(&a));
+        assert!(matches!(choose(&[&old, &a, &b]), Choice::Refuse(_)));
     }
 
     #[test]

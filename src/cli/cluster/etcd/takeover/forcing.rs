@@ -7,6 +7,7 @@ use std::io;
 use std::path::Path;
 use std::thread::sleep;
 
+use quorate_actors::board::levels::draw;
 use quorate_backup::verified::Verified;
 use quorate_protocol::types::{ClusterId, Membership, NodeId};
 use quorate_state::kv::Jump;
@@ -46,7 +47,8 @@ pub(super) fn force(site: &Site<'_>) -> Result<(), Failed> {
     let found = offline(&data, salvage)?;
     let old = found.best.state.membership().cloned().unwrap_or_default();
     let id = data.node();
-    if old.ids().eq([id]) {
+    if matches!(&old.members[..], [only] if only.id == id && only.peer == site.node.peer_advertise)
+    {
         return Ok(());
     }
     require_state(dir, &found)?;
@@ -67,7 +69,7 @@ pub(super) fn force(site: &Site<'_>) -> Result<(), Failed> {
     let (backup, state) = Verified::of_state(site.common, dir, head, state)?;
     let state = state.restored(site.alone(id), Jump::ToClock);
     let replacing = Replacing::of(data);
-    NewStore { name, id, backup, state, history_bytes: None, former: Some(former) }
+    NewStore { name, id, backup, state, history_bytes: None, salt: draw(), former: Some(former) }
         .write(site, &replacing)?;
     let kept = replacing.set_prepared("{}").and_then(|()| replacing.switch());
     log::warn!(

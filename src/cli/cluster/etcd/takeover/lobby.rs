@@ -29,7 +29,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::Site;
-use super::peers::{DATABASE_PATH, PASS_HEADER, STAGE_PATH, Stage, pass};
+use super::peers::{DATABASE_PATH, PASS_HEADER, STAGE_PATH, Stage, has_auto_tls, is_of_etcd, pass};
 use crate::cli::cluster::etcd::refused;
 use crate::cli::shared::output::Failed;
 
@@ -48,6 +48,7 @@ struct Shared {
     stage: Published<Stage>,
     caller: Published<Option<IpAddr>>,
     tls: Tls,
+    has_auto_tls: bool,
     members: Vec<String>,
     database: PathBuf,
     pass: String,
@@ -73,6 +74,7 @@ impl Lobby {
             stage: Published::new(stage),
             caller: Published::new(None),
             tls: site.tls.clone(),
+            has_auto_tls: has_auto_tls(config),
             members,
             database: node.data_dir.join(DATABASE),
             pass: pass(config),
@@ -134,7 +136,11 @@ impl Shared {
         else {
             return Some(Stream::Clear(tcp));
         };
-        let stream = accept(tcp, keyring, false).await.ok()?;
+        let stream = accept(tcp, keyring, false).await;
+        if self.has_auto_tls && stream.as_ref().is_err_and(is_of_etcd) {
+            self.caller.set(Some(from));
+        }
+        let stream = stream.ok()?;
         let shown = stream.certificate()?;
         let is_welcome = !tls.checks_source
             || self.members.iter().any(|member| names_host(shown, member))

@@ -14,6 +14,7 @@ pub(super) mod forcing;
 mod lobby;
 mod new_store;
 mod peers;
+mod restored;
 mod roster;
 
 use std::path::{Path, PathBuf};
@@ -178,7 +179,7 @@ fn read(common: &Common, given: &Given, dir: &Path) -> Result<EtcdDirectory, Fai
     if Place::stored(dir)?.is_some() && !found.account.is_restored {
         return Err(not_changed(&format!(
             "{name} has a store of Quorate, and etcd has run in {name}/member. To keep etcd's store, \
-             move all other files away. To keep Quorate's, move `member` and `in-place-of-etcd` away"
+             move `identity.toml` away. To keep Quorate's, move `member` and `in-place-of-etcd` away"
         )));
     }
     Ok(found)

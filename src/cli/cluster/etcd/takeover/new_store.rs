@@ -2,17 +2,21 @@
 
 use quorate_backup::verified::Verified;
 use quorate_protocol::types::{ClusterId, NodeId};
-use quorate_state::kv::Outline;
+use quorate_state::kv::{Outline, in_words};
 
 use super::Site;
+use super::restored::salted;
 use crate::cli::cluster::etcd::members::Place;
 use crate::cli::repair::doctor::unusable;
 use crate::cli::repair::restore::fill::{fill, new_cluster_id, nothing_restored};
 use crate::cli::shared::config_file::LOCAL_CONFIG;
-use crate::cli::shared::output::Failed;
+use crate::cli::shared::output::{Failed, exit};
 use crate::store::data_dir::{DataDir, FORCE_FLAG_SEEN, Wanted, write};
 use crate::store::replacing::Replacing;
 use crate::store::restoring::Restoring;
+
+/// Room for the files that a node creates when it starts.
+const START_BYTES: u64 = 32 << 20;
 
 /// One node's part of a new cluster.
 pub(super) struct NewStore<'a> {
@@ -24,6 +28,7 @@ pub(super) struct NewStore<'a> {
     pub(super) state: Outline,
     /// The limit of the history, if that is kept.
     pub(super) history_bytes: Option<u64>,
+    pub(super) salt: u64,
     /// The cluster that the node leaves by `--force-new-cluster`.
     pub(super) former: Option<ClusterId>,
 }
@@ -31,8 +36,8 @@ pub(super) struct NewStore<'a> {
 impl NewStore<'_> {
     /// Returns the new cluster's id.
     pub(super) fn write(self, site: &Site<'_>, replacing: &Replacing) -> Result<ClusterId, Failed> {
-        let Self { name, id, backup, state, history_bytes, former } = self;
-        let cluster_id = new_cluster_id(&name, &backup.head, &state, history_bytes);
+        let Self { name, id, backup, state, history_bytes, salt, former } = self;
+        let cluster_id = salted(new_cluster_id(&name, &backup.head, &state, history_bytes), salt);
         let members = state.membership().cloned().unwrap_or_default();
         let place = Place::new(name.clone(), id);
         let saved =
@@ -43,6 +48,7 @@ impl NewStore<'_> {
         let restoring = Restoring::begin(&[&dir]).map_err(failed)?;
         let mut data = DataDir::open_for(&restoring, &dir, &wanted).map_err(failed)?;
         fill(site.config, &mut data, &backup, &state)?;
+        check_space(site)?;
         if let Some(former) = former {
             data.set_former_cluster(former).map_err(failed)?;
             write(&dir, FORCE_FLAG_SEEN, "").map_err(|error| nothing_restored(&error))?;
@@ -50,4 +56,21 @@ impl NewStore<'_> {
         let finished = write(&dir, LOCAL_CONFIG, &saved).and_then(|()| restoring.finish());
         finished.map(|()| cluster_id).map_err(|error| nothing_restored(&error))
     }
+}
+
+/// The old store stays in use if the new one would refuse every write.
+fn check_space(site: &Site<'_>) -> Result<(), Failed> {
+    let Ok(disk) = rustix::fs::statvfs(&site.node.data_dir) else { return Ok(()) };
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    let needed = site.config.storage.min_free_bytes.saturating_add(START_BYTES);
+    if free >= needed {
+        return Ok(());
+    }
+    let text = format!(
+        "the new store would leave {} of the disk free, and needs {}. Free some space, or lower \
+         QUORATE__STORAGE__MIN_FREE_BYTES. No data was changed",
+        in_words(free),
+        in_words(needed)
+    );
+    Err(Failed::new(exit::DISK, "disk", text))
 }

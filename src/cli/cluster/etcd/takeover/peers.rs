@@ -1,17 +1,19 @@
 //! Asks the other members how far they are, and copies a database from one.
 
-use std::io::Read;
+use std::io::{self, Read};
 use std::time::Duration;
 
 use quorate_actors::board::first_start;
 use quorate_actors::sockets::tls::Tls;
 use quorate_protocol::types::ClusterId;
+use rustls::{AlertDescription, CertificateError};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use ureq::tls::TlsConfig;
 use ureq::{Agent, Body};
 
 use super::choice::Report;
+use crate::cli::cluster::etcd::fixtures;
 use crate::cli::shared::access::http_tls_of;
 use crate::cli::shared::connect::agent_with;
 use crate::cli::shared::connect::refusal::plain;
@@ -35,8 +37,9 @@ pub(super) enum Stage {
     Waiting { report: Box<Report>, prepared: Option<ClusterId> },
     /// It is about to leave this cluster by `--force-new-cluster`.
     Leaving(ClusterId),
-    /// The answer of a node. `former` is the cluster that it has left.
-    Running { cluster: ClusterId, former: Option<ClusterId> },
+    /// The answer of a node. `former` is the cluster that it has left, and `awaited` has the peer
+    /// addresses of the founders that it has never met.
+    Running { name: String, cluster: ClusterId, former: Option<ClusterId>, awaited: Vec<String> },
     /// It is etcd.
     #[serde(skip)]
     Etcd,
@@ -51,10 +54,27 @@ pub(super) fn pass(config: &Config) -> String {
     format!("{:x}", Sha256::new_with_prefix(PASS_HEADER).chain_update(secret).finalize())
 }
 
+pub(super) fn has_auto_tls(config: &Config) -> bool {
+    fixtures::paths(&config.nodes[0].data_dir, "peer").contains(&config.tls.peer_ca.clone().into())
+}
+
+/// With `--peer-auto-tls`, nodes accept each other, but not the P-521 certificate that etcd makes.
+pub(super) fn is_of_etcd(handshake: &io::Error) -> bool {
+    matches!(
+        handshake.get_ref().and_then(|it| it.downcast_ref()),
+        Some(
+            rustls::Error::AlertReceived(AlertDescription::HandshakeFailure)
+                | rustls::Error::NoCertificatesPresented
+                | rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)
+        )
+    )
+}
+
 pub(super) struct Peers {
     agent: Agent,
     scheme: &'static str,
     pass: String,
+    has_auto_tls: bool,
     /// Whether the node that asks has no data.
     is_empty: bool,
 }
@@ -65,7 +85,7 @@ impl Peers {
             Some(keyring) => ("https", agent_with(http_tls_of(keyring.files()), true)),
             None => ("http", agent_with(TlsConfig::default(), false)),
         };
-        Self { agent, scheme, pass: pass(config), is_empty }
+        Self { agent, scheme, pass: pass(config), has_auto_tls: has_auto_tls(config), is_empty }
     }
 
     /// Asks at all these peer addresses at once.
@@ -88,6 +108,7 @@ impl Peers {
             {
                 Stage::Etcd
             }
+            Err(ureq::Error::Io(error)) if self.has_auto_tls && is_of_etcd(&error) => Stage::Etcd,
             Err(error) => Stage::Silent(plain(&error)),
         }
     }
