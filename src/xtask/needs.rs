@@ -93,8 +93,8 @@ pub(crate) const PATRONI: Need = Need {
 };
 pub(crate) const SYSTEM_TOOLS: Need = Need {
     name: "systemd and other tools for the tests in namespaces",
-    probe: "hash systemd-nspawn dbus-daemon dpkg-shlibdeps ip pgrep yq openssl curl",
-    remedy: Remedy::Apt("systemd-container dbus dpkg-dev iproute2 procps yq openssl curl"),
+    probe: "hash systemd-nspawn dbus-daemon dpkg-shlibdeps ip pgrep yq openssl curl strace",
+    remedy: Remedy::Apt("systemd-container dbus dpkg-dev iproute2 procps yq openssl curl strace"),
 };
 pub(crate) const ENGINE: Need = Need {
     name: "programs that build and run images",

@@ -80,6 +80,9 @@ pub fn etcd(common: &Common, flags: &[String]) -> Result<(), Failed> {
     let log = NodeLog::install(&config, common.verbose);
     log::info!("node: Quorate {} runs in place of etcd", env!("CARGO_PKG_VERSION"));
     notes.iter().for_each(|note| log::info!("flags: {note}"));
+    if given.is_on("enable-v2") {
+        log::warn!("flags: despite --enable-v2, clients of version 2 of the API will fail");
+    }
     node::log_warnings(&warnings);
     if work.run(common, &translation, &config)? {
         translation = Translation::of(&given, None, false, &mut Vec::new())?;

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_backup::Observer;
 use quorate_backup::etcd::Snapshot;
 use quorate_backup::verified::Verified;
 use quorate_node::founding::lock_if_unused;
@@ -82,6 +83,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     }
     if jump == Jump::ToClock {
         print_line("the first new leader raises the revision to the Unix time in microseconds")?;
+        common.note("APISIX and other Lua clients round such revisions: they need --revision-jump");
         warn_of_wrong_clock(common, revision);
     }
     print_line("start the nodes: they are a new cluster, and the old one's sessions are gone")
