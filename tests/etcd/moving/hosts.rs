@@ -59,10 +59,11 @@ impl Host {
 
     pub(super) fn start(&mut self, binary: Binary) {
         match binary {
-            // Otherwise each start takes a second, and each change of members five.
-            Binary::Etcd => self.start_as(Command::new("etcd").args(split(
-                "--heartbeat-interval 30 --election-timeout 300 --pre-vote --bcrypt-cost 4 --strict-reconfig-check=false",
-            ))),
+            // Otherwise each change of members waits for five seconds.
+            Binary::Etcd => self.start_as(
+                Command::new("etcd")
+                    .args(split("--pre-vote --bcrypt-cost 4 --strict-reconfig-check=false")),
+            ),
             Binary::Quorate => self.start_as(Command::new(quorate()).arg("etcd")),
         }
     }

@@ -96,6 +96,17 @@ fn a_rolling_update_can_stall_and_go_back_and_a_member_that_lags_gets_the_newest
 #[ignore = "needs etcd"]
 fn emptied_members_found_no_cluster_beside_etcds_data() {
     let mut hosts = etcd(3, "--peer-auto-tls");
+    let alone = &mut hosts[0];
+    let listed = std::mem::take(&mut alone.initial);
+    wait_until("refusal of a member that lists nobody", || {
+        alone.kill();
+        alone.shell("rm -r data");
+        alone.start(Quorate);
+        !alone.serves()
+    });
+    alone.refuses("founded it again");
+    alone.shell("rm -r data");
+    alone.initial = listed;
     for is_etcd_down in [false, true] {
         if is_etcd_down {
             hosts[2].kill();
@@ -126,6 +137,10 @@ fn restored_members_need_the_same_snapshot_and_a_majority() {
     restore(&mut hosts, &[&new], WHOLE);
     serve(&mut hosts[..2], Quorate);
     hosts[0].create("third");
+    hosts[2].more = "--force-new-cluster".to_owned();
+    hosts[2].start(Quorate);
+    hosts[2].refuses("a majority still runs");
+    hosts[2].more.clear();
     serve(&mut hosts, Quorate);
     wait_for_members(&hosts);
     assert_eq!(hosts[2].entries().len(), 3);

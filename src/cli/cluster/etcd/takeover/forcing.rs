@@ -105,9 +105,8 @@ pub(super) fn check(
                     "{address} was started with --force-new-cluster too. Give that flag to only one member"
                 )));
             }
-            Stage::Running { cluster, .. } if cluster == old => running.push(address),
-            Stage::Etcd => running.push(address),
-            _ => {}
+            Stage::Running { .. } | Stage::Waiting { .. } | Stage::Etcd => running.push(address),
+            Stage::Empty | Stage::Leaving(_) | Stage::Silent(_) => {}
         }
     }
     running.retain(|at| members.members.iter().any(|it| it.peer == *at && members.votes(it.id)));

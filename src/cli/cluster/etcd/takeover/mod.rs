@@ -35,7 +35,7 @@ use crate::cli::cluster::node::late;
 use crate::cli::repair::doctor::unusable;
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::config::{Config, Node};
-use crate::store::data_dir::{DataDir, refuse_unfinished};
+use crate::store::data_dir::{DataDir, FORCE_FLAG_SEEN, refuse_unfinished};
 use crate::store::marker;
 use crate::store::replacing::{self, Replacing};
 
@@ -79,6 +79,7 @@ impl Work {
         let dir = &data_dir(given)?;
         let is_forced = given.is_on("force-new-cluster");
         if has_etcds_files(dir)? {
+            let is_forced = is_forced && !dir.join(FORCE_FLAG_SEEN).exists();
             return Ok(Self::TakeOver { found: read(common, given, dir)?.into(), is_forced });
         }
         // Otherwise a member that once joined would first try to join again.

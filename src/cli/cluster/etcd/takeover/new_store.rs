@@ -51,6 +51,8 @@ impl NewStore<'_> {
         check_space(site)?;
         if let Some(former) = former {
             data.set_former_cluster(former).map_err(failed)?;
+        }
+        if former.is_some() || site.node.data_dir.join(FORCE_FLAG_SEEN).exists() {
             write(&dir, FORCE_FLAG_SEEN, "").map_err(|error| nothing_restored(&error))?;
         }
         let finished = write(&dir, LOCAL_CONFIG, &saved).and_then(|()| restoring.finish());

@@ -60,14 +60,14 @@ pub(super) fn has_auto_tls(config: &Config) -> bool {
 
 /// With `--peer-auto-tls`, nodes accept each other, but not the P-521 certificate that etcd makes.
 pub(super) fn is_of_etcd(handshake: &io::Error) -> bool {
-    matches!(
-        handshake.get_ref().and_then(|it| it.downcast_ref()),
-        Some(
-            rustls::Error::AlertReceived(AlertDescription::HandshakeFailure)
-                | rustls::Error::NoCertificatesPresented
-                | rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)
-        )
-    )
+    use CertificateError::NotValidForNameContext;
+    match handshake.get_ref().and_then(|it| it.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(why)) => {
+            !matches!(why, NotValidForNameContext { .. })
+        }
+        Some(rustls::Error::AlertReceived(alert)) => *alert == AlertDescription::HandshakeFailure,
+        _ => false,
+    }
 }
 
 pub(super) struct Peers {
