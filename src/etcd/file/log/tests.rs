@@ -39,7 +39,7 @@ impl Writer {
         self.bytes.extend((record.len() as u64).to_le_bytes().into_iter().chain(record));
     }
 
-    /// The database has the key `k` and the lease 7, and no applied index.
+    /// The database has the key `k` and the lease 7. No entry counts as applied.
     fn account(&self) -> Result<Account, String> {
         let mut state = StateMachine::new();
         let put =
@@ -48,7 +48,7 @@ impl Writer {
             apply(&mut state, &Command::Write { session: 0, id: 0, acked: 0, value_bytes: 0, op });
         }
         let file = EtcdFile::open(Bytes::from(file_of(&state)), |_| ())?;
-        let mut log = Log::of(&file)?;
+        let mut log = Log::default();
         log.read(&self.bytes[..], true)?;
         log.account(&file, &file.scan(u64::MAX, 0, |_| ())?, std::iter::empty())
     }
