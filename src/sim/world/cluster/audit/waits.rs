@@ -5,7 +5,7 @@
 //! is [well and at rest](super::well). That is equally strict for fast and slow plans. Each attempt
 //! counts by itself, so a client's retry hides nothing.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_core::replica::Outcome;
@@ -60,15 +60,13 @@ struct Wait {
 #[derive(Default)]
 pub(crate) struct Waits {
     open: Vec<Wait>,
-    /// The commands that have no final answer, by connection and id.
-    unsettled: BTreeSet<(u64, u64)>,
+    /// The commands that have no final answer, by connection and request, each with its client's id.
+    /// The two numbers differ in a tunnel, which numbers the requests of all its connections.
+    unsettled: BTreeMap<(u64, u64), u64>,
 }
 
 impl Waits {
     pub(crate) fn begin(&mut self, now: u64, request: Request) {
-        if let Request::Command(conn, id) = request {
-            self.unsettled.insert((conn, id));
-        }
         self.open.push(Wait { request, arrived: now, rested_us: 0, well_since: 0 });
     }
 
@@ -78,6 +76,11 @@ impl Waits {
         match input {
             Input::Propose(all) => {
                 all.iter().filter_map(|it| Request::of(&it.reply)).for_each(begin);
+                for it in all {
+                    if let Some(Request::Command(conn, id)) = Request::of(&it.reply) {
+                        self.unsettled.insert((conn, id), it.place.map_or(id, |place| place.id));
+                    }
+                }
             }
             Input::Read { questions, .. } => {
                 questions.iter().map(|it| Request::Read(it.conn, it.id)).for_each(begin);
@@ -98,7 +101,9 @@ impl Waits {
 
     /// Whether the connection has a write in `(acked, id)` that its client may have to resend.
     pub(crate) fn may_hold_up(&self, conn: u64, (acked, id): (u64, u64)) -> bool {
-        self.unsettled.range((conn, 0)..(conn, id)).any(|(_, earlier)| *earlier > acked)
+        self.unsettled
+            .range((conn, 0)..(conn, id))
+            .any(|(_, earlier)| (acked + 1..id).contains(earlier))
     }
 
     /// The oldest request that waits for this node itself.
