@@ -82,7 +82,9 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
 /// Opens and closes a session. That is committed and applied like any write, but changes no key
 /// and no revision, and any token may do it.
 async fn try_request(common: &Common, survey: &Survey) -> Result<(), String> {
-    let answered = survey.answers.iter().filter(|answer| answer.status.is_ok());
+    // A distant follower answers from its own state, which proves nothing about the leader's.
+    let is_asked = |it: &Status| survey.leader().is_none_or(|leader| leader.node == it.node);
+    let answered = survey.answers.iter().filter(|it| it.status.as_deref().is_ok_and(is_asked));
     let builder = client().endpoints(answered.map(|answer| &answer.address)).short_lived(true);
     let opened = builder.deadline(Duration::from_millis(common.timeout_ms)).connect().await;
     let session = opened.map_err(|error| {
