@@ -60,10 +60,7 @@ pub(crate) static CI: [Step; 11] = [
             needs::MICROMAMBA,
             needs::ARCHIVE_TOOLS,
         ],
-        work: Work::Line(
-            "tests/released/build; PATH=$PWD/target/clients/bin:$PATH:$PWD/target/archive/bin \
-             .ci/timed slow cargo nextest run --run-ignored only",
-        ),
+        work: Work::Line(".ci/slow"),
     },
     Step {
         name: "simulate",

@@ -74,11 +74,15 @@ async fn freeze_in_turn(threads: &[&str], of_leader: bool) {
         let leader = cluster.leader().await;
         let id = if of_leader { leader } else { leader % 3 + 1 };
         let frozen = freezer.freeze(cluster.pid(id), thread);
+        if UPKEEP.contains(thread) {
+            load.slow_down();
+        }
         let began = std::time::Instant::now();
         cluster.leader_of(&[id % 3 + 1, (id + 1) % 3 + 1]).await;
         load.next_ack().await;
         println!("{thread}: a write at another leader after {:?}", began.elapsed());
         wait_for_diagnosis(&cluster, id, thread);
+        load.speed_up();
         load.next_ack().await;
         drop(frozen);
         wait_until("recovery", || cluster.quorate(&["doctor"]).code == Some(0));
