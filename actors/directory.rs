@@ -2,7 +2,6 @@
 //! start. It has its own thread, so that their syncs delay neither heartbeats nor the log.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use actix::{Actor, AsyncContext, Context, StreamHandler};
@@ -71,15 +70,12 @@ impl StreamHandler<Write> for DirectoryActor {
             }
             Write::RefusedBy(nodes) => self.record_first_start(|record| record.refused(&nodes)),
             Write::Begun => self.record_first_start(|record| record.begun()),
-            Write::Halt { why, file } => halt(&why, file),
+            Write::Halt(why) => fatal(exit::WRONG_DATA_DIRECTORY, why),
+            Write::Outlived(why) => {
+                fatal(exit::WRONG_DATA_DIRECTORY, self.files.record_outlived(&why));
+            }
         }
     }
-}
-
-/// The node stops even if it cannot save the reason.
-fn halt(why: &str, file: Option<PathBuf>) -> ! {
-    drop(file.map(|file| std::fs::write(file, why)));
-    fatal(exit::WRONG_DATA_DIRECTORY, why)
 }
 
 fn warn_if_unsaved(what: &str, result: io::Result<()>) {

@@ -1,7 +1,6 @@
 //! How other threads use DirectoryActor: the disks that it has recorded, and its mailbox.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_protocol::store::KnownDisks;
@@ -31,8 +30,10 @@ pub(crate) enum Write {
     RefusedBy(BTreeSet<NodeId>),
     /// The first start is over.
     Begun,
-    /// Halts the node, because this directory must not take part. `file` keeps the reason.
-    Halt { why: String, file: Option<PathBuf> },
+    /// Halts the node, because this directory must not take part.
+    Halt(String),
+    /// Halts the node, and keeps it from starting again.
+    Outlived(String),
 }
 
 /// A handle to DirectoryActor.

@@ -153,7 +153,7 @@ impl Progress {
 
 async fn end(directory: Directory, why: String) {
     tokio::time::sleep(LINGER).await;
-    directory.write(Write::Halt { why, file: None });
+    directory.write(Write::Halt(why));
 }
 
 fn named(nodes: &[NodeId]) -> String {

@@ -22,6 +22,8 @@ pub struct Leadership {
     /// When `known` last changed.
     changed: AtomicU64,
     members_changed: AtomicU64,
+    /// Wakes the tasks that wait for [`Self::members_changed`] to increase.
+    pub members: watch::Sender<()>,
     /// The client addresses of recently removed members.
     pub former: FormerAddresses,
 }
@@ -48,6 +50,7 @@ impl Leadership {
         let standing = |it: &Status| (it.membership_committed, it.role == RoleKind::Leader);
         if standing(old) != standing(new) || old.membership != new.membership {
             self.members_changed.fetch_add(1, Ordering::SeqCst);
+            self.members.send_replace(());
         }
     }
 

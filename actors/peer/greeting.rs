@@ -52,13 +52,13 @@ fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {
     }
     dial.board.peers.conflicts.refused_by(dial.peer, refused.why);
     // Otherwise the old members could elect a leader once the node that has left them is down.
-    if let Some(file) = dial.settings.outlived_file.clone()
+    if let Some(file) = &dial.settings.outlived_file
         && refused.reason.contains(FORCED)
         && !dial.hears_leader()
     {
         let why =
             format!("{}. To use this data after all, remove {}", refused.reason, file.display());
-        dial.board.directory.write(Write::Halt { why, file: Some(file) });
+        dial.board.directory.write(Write::Outlived(why));
         return NoConnection::unverified(refused.reason);
     }
     let code = match refused.why {

@@ -376,4 +376,8 @@ impl quorate_protocol::store::Incarnations for StoredIncarnations {
     fn remember_level(&mut self, level: u64) -> std::io::Result<()> {
         self.0.remember_level(level)
     }
+
+    fn record_outlived(&mut self, why: &str) -> String {
+        crate::founding::record_outlived(self.0.path(), why)
+    }
 }

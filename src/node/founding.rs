@@ -76,7 +76,19 @@ pub(crate) fn refuse_etcds_data(dir: &Path) -> Result<(), Error> {
 /// cluster.
 #[must_use]
 pub fn outlived_file(dir: &Path) -> PathBuf {
-    dir.join("outlived")
+    dir.join(quorate_store::data_dir::OUTLIVED)
+}
+
+/// Durably writes [`outlived_file`], and returns the message with which the node stops.
+#[must_use]
+pub fn record_outlived(dir: &Path, why: &str) -> String {
+    match quorate_store::data_dir::write(dir, quorate_store::data_dir::OUTLIVED, why) {
+        Ok(()) => why.to_owned(),
+        Err(error) => format!(
+            "{why}. Do not restart this node as it is: it cannot record this in {}: {error}",
+            outlived_file(dir).display()
+        ),
+    }
 }
 
 /// When a node founded its cluster without data; `None` if it has joined or was restored.

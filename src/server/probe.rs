@@ -59,6 +59,12 @@ impl Probe {
         Some(self.0.get()?.actors.gateway.view.leadership.subscribe())
     }
 
+    /// A channel that reports each later change of the members.
+    #[must_use]
+    pub fn changes_of_members(&self) -> Option<watch::Receiver<()>> {
+        Some(self.0.get()?.actors.gateway.view.leadership.members.subscribe())
+    }
+
     /// The cluster's id, the last index in this node's log, and the members at that index. `None`
     /// also if the node has lost its data directory, where nothing may be saved then.
     #[must_use]

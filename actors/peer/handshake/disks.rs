@@ -121,7 +121,9 @@ pub fn judge_founder(membership: &Membership, node: NodeId) -> Result<(), Refuse
 /// data takes it for a fellow member. This node has then lost its disk, and would serve an empty
 /// store next to the real one. A peer that still has etcd's files sends no hello.
 pub async fn stop_if_outlived(settings: &Settings, board: &Board, hello: Option<&PeerHello>) {
-    let Some(file) = &settings.outlived_file else { return };
+    if settings.outlived_file.is_none() {
+        return;
+    }
     let (_, membership) = board.membership();
     let was_always_alone = membership.removed.is_empty()
         && matches!(&membership.members[..], [only] if only.id == settings.id && only.added == Index(0));
@@ -134,7 +136,7 @@ pub async fn stop_if_outlived(settings: &Settings, board: &Board, hello: Option<
         let why = outlived(
             &hello.map_or("a member of etcd".to_owned(), |it| format!("node {}", it.from)),
         );
-        board.directory.write(Write::Halt { why, file: Some(file.clone()) });
+        board.directory.write(Write::Outlived(why));
         std::future::pending::<()>().await;
     }
 }

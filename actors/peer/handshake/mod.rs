@@ -24,7 +24,8 @@ pub const RESTORED_HEADER: &str = "x-quorate-restored-history";
 /// The header in which a dialler sends its [name](quorate_core::names).
 pub const NAME_HEADER: &str = "x-quorate-name";
 
-/// In a refusal, marks one that the dialler must remember.
+/// In a refusal, marks one that the dialler must remember. Other versions look for these words too, so
+/// they must never change.
 pub(super) const FORCED: &str = "has removed all other members with --force-new-cluster";
 
 /// The largest id that a configuration may give a node.

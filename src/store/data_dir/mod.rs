@@ -389,12 +389,15 @@ impl DataDir {
     }
 }
 
+/// The file that says why a node must never serve its data again.
+pub const OUTLIVED: &str = "outlived";
+
 /// Whether a name in a data directory belongs to the node's store.
 #[must_use]
 pub fn is_nodes_file(name: &str) -> bool {
     let name = name.strip_suffix(".new").unwrap_or(name);
     FIRST_FILES.contains(&name)
-        || ["origin.json", "outlived", "quarantine.toml", "restored", "restoring"].contains(&name)
+        || ["origin.json", OUTLIVED, "quarantine.toml", "restored", "restoring"].contains(&name)
         || ["state.damaged-", "state.wrong"].iter().any(|prefix| name.starts_with(prefix))
 }
 

@@ -166,11 +166,11 @@ impl Host {
 
     pub(super) fn save(&self, file: &Path) {
         self.entries();
-        self.shell(&format!(
-            "etcdctl --endpoints {} snapshot save {}",
-            self.client,
-            file.display()
-        ));
+        self.etcdctl(&format!("snapshot save {}", file.display()));
+    }
+
+    pub(super) fn etcdctl(&self, command: &str) {
+        self.shell(&format!("etcdctl --endpoints {} {command}", self.client));
     }
 }
 

@@ -95,12 +95,39 @@ fn removing_the_marker_deletes_no_data() {
     host.refuses("Put that whole directory back");
     host.shell("mv data other; mv other/replaced-1 data; rm data/member");
     host.start(Etcd);
-    assert!(host.serves());
+    host.create("of etcd");
+    host.create("also of etcd");
+    host.stop();
     host.start(Quorate);
     host.refuses("move `member` and `in-place-of-etcd` away");
-    host.shell("mv data/member data/in-place-of-etcd .");
+    host.shell("cp -a data both; mv data/member data/in-place-of-etcd .");
     host.start(Quorate);
     assert_eq!(host.entries().len(), 1);
+    host.kill();
+    host.shell("rm -r data; mv both data; mv data/identity.toml .");
+    host.start(Quorate);
+    assert!(host.serves());
+    assert_eq!(host.entries().len(), 2);
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+fn a_member_that_was_forced_out_records_that_or_warns_and_its_data_stays_usable() {
+    let mut hosts = cluster(2, "");
+    hosts[1].entries();
+    hosts.iter_mut().for_each(Host::kill);
+    hosts[0].more = FORCE.to_owned();
+    serve(&mut hosts[..1], Quorate);
+    for (command, words) in [("mkdir", "Do not restart"), ("rmdir", "after all, remove")] {
+        hosts[1].shell(&format!("{command} data/outlived.new"));
+        hosts[1].start(Quorate);
+        hosts[1].refuses(words);
+    }
+    drop(hosts.remove(0));
+    hosts[0].shell("rm data/outlived");
+    hosts[0].more = FORCE.to_owned();
+    serve(&mut hosts, Quorate);
+    assert_eq!(hosts[0].entries().len(), 1);
 }
 
 #[test]

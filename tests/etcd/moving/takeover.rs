@@ -247,3 +247,31 @@ fn a_takeover_can_be_killed_before_each_rename_and_etcd_either_serves_all_or_fai
     }
     assert!(outcomes.contains(&true) && outcomes.contains(&false), "{outcomes:?}");
 }
+
+#[test]
+#[ignore = "needs etcd and etcdctl"]
+fn the_advice_for_an_alarm_and_for_a_lost_log_works() {
+    let mut hosts = etcd(1, "");
+    let host = &mut hosts[0];
+    let id = &host.members()[0]["ID"];
+    let alarm = json!({"action": "ACTIVATE", "alarm": "CORRUPT", "memberID": id});
+    host.insist("/maintenance/alarm", &alarm);
+    host.stop();
+    host.start(Quorate);
+    host.refuses("`etcdctl alarm disarm`");
+    host.start(Etcd);
+    host.insist("/maintenance/alarm", &json!({}));
+    host.etcdctl("alarm disarm");
+    host.stop();
+    host.shell("cp -a data disarmed");
+    host.start(Quorate);
+    assert!(host.serves());
+
+    host.kill();
+    host.shell("rm -r data disarmed/member/wal; mv disarmed data");
+    host.start(Quorate);
+    host.refuses("data/member/snap/db with `etcdutl snapshot restore --skip-hash-check`");
+    restore(&mut hosts, &["data/member/snap/db --skip-hash-check".as_ref()], WHOLE);
+    serve(&mut hosts, Quorate);
+    assert_eq!(hosts[0].entries().len(), 1);
+}

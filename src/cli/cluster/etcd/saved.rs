@@ -3,6 +3,7 @@
 //! Its list of members follows the cluster's, because `restore` founds a cluster from it. Comments
 //! at its top say where that list comes from. They are not keys, so older versions read the file.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use crate::cli::shared::out_file::OutFile;
 use crate::cli::shared::output::Failed;
 use crate::store::marker;
 
+/// How often to look whether the node has started, or has its directory back.
 const INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -105,13 +107,14 @@ pub(crate) fn describe(members: &[Member]) -> String {
 pub(in crate::cli::cluster) struct FromFlags {
     translation: Translation,
     has_force_flag: bool,
+    is_marked: Cell<bool>,
     /// The membership in the file; `None` until the node knows one.
     saved: Option<Membership>,
 }
 
 impl FromFlags {
     pub(super) fn new(translation: Translation, has_force_flag: bool) -> Self {
-        Self { translation, has_force_flag, saved: None }
+        Self { translation, has_force_flag, is_marked: Cell::new(false), saved: None }
     }
 
     /// The cluster that a new member joins.
@@ -123,14 +126,21 @@ impl FromFlags {
     pub(in crate::cli::cluster) fn save(&self) -> Result<(), Failed> {
         let dir = &self.translation.data_dir;
         self.write(&self.translation.text());
-        if let Err(error) = marker::put(dir) {
-            log::warn!(
-                "node: cannot write {}/member, so etcd could start here: {error}",
-                dir.display()
-            );
-        }
+        self.mark();
         forcing::remember(dir, self.has_force_flag)
             .map_err(|error| Failed::file(&dir.to_string_lossy(), &error))
+    }
+
+    /// A failure is not fatal, because a node on a full disk must still run.
+    fn mark(&self) {
+        let dir = &self.translation.data_dir;
+        match marker::put(dir) {
+            Ok(()) => self.is_marked.set(true),
+            Err(error) => log::warn!(
+                "node: cannot write {}/member, so etcd could start here: {error}",
+                dir.display()
+            ),
+        }
     }
 
     /// Runs a node, and saves each change of its cluster's members.
@@ -149,20 +159,28 @@ impl FromFlags {
 
     async fn follow(&mut self, probe: &Probe) -> Infallible {
         loop {
-            tokio::time::sleep(if self.update(probe) { INTERVAL } else { RETRY_INTERVAL }).await;
+            match (probe.changes_of_members(), probe.membership()) {
+                (Some(mut changes), Some(_)) => {
+                    self.update(probe);
+                    drop(tokio::time::timeout(RETRY_INTERVAL, changes.changed()).await);
+                }
+                _ => tokio::time::sleep(INTERVAL).await,
+            }
         }
     }
 
-    /// Returns false if the file could not be written.
-    fn update(&mut self, probe: &Probe) -> bool {
-        let Some((cluster, index, membership)) = probe.membership() else { return true };
+    /// Writes what is outdated, or could not be written before.
+    fn update(&mut self, probe: &Probe) {
+        let Some((cluster, index, membership)) = probe.membership() else { return };
+        if !self.is_marked.get() {
+            self.mark();
+        }
         if membership.members.is_empty() || self.saved.as_ref() == Some(&membership) {
-            return true;
+            return;
         }
         let place = &self.translation.place;
         let is_done = self.write(&self.translation.text_with(place, cluster, index, &membership));
         self.saved = is_done.then_some(membership);
-        is_done
     }
 
     /// Returns false after a failure. That is not fatal: a node on a full disk must still run.

@@ -4,13 +4,12 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use quorate_actors::peer::handshake::outlived;
-use quorate_node::founding::outlived_file;
+use quorate_node::founding::record_outlived;
 
 use super::lobby::Lobby;
 use super::peers::Stage;
 use super::{Site, wrong_directory};
 use crate::cli::shared::output::Failed;
-use crate::store::private;
 use crate::store::replacing::Replacing;
 
 /// Members dial a missing one at least twice a second.
@@ -24,10 +23,8 @@ pub(super) fn check(site: &Site<'_>) -> Result<(), Failed> {
     let Some(why) = why else { return Ok(()) };
     // A supervisor restarts this node, and one day the member with the data will be down.
     let dir = &site.node.data_dir;
-    if let Ok(_lock) = Replacing::lock(dir) {
-        drop(private::write(&outlived_file(dir), why.as_bytes()));
-    }
-    Err(wrong_directory(why))
+    let recorded = Replacing::lock(dir).map(|_lock| record_outlived(dir, &why));
+    Err(wrong_directory(recorded.unwrap_or_else(|error| format!("{why}. Also, {error}"))))
 }
 
 fn caller(site: &Site<'_>) -> Result<Option<String>, Failed> {

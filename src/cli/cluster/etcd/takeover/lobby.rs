@@ -25,7 +25,7 @@ use quorate_server::run::Listeners;
 use quorate_sync::Published;
 use subtle::ConstantTimeEq;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::Site;
@@ -36,6 +36,8 @@ use crate::cli::shared::output::Failed;
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 /// The pause after a connection could not be accepted.
 const PAUSE: Duration = Duration::from_millis(100);
+/// Further connections wait in the kernel, so that they cannot use up the process's descriptors.
+const MOST_CONNECTIONS: usize = 64;
 const CHUNK_BYTES: u64 = 1 << 20;
 
 /// Listens until it is dropped.
@@ -113,12 +115,19 @@ impl Drop for Lobby {
 
 async fn listen(socket: std::net::TcpListener, shared: Arc<Shared>) -> io::Result<()> {
     let socket = TcpListener::from_std(socket)?;
-    loop {
-        match socket.accept().await {
-            Ok((tcp, from)) => drop(actix_rt::spawn(serve(tcp, from, Arc::clone(&shared)))),
-            Err(_) => sleep(PAUSE).await,
-        }
+    let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
+    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+        let Ok((tcp, from)) = socket.accept().await else {
+            sleep(PAUSE).await;
+            continue;
+        };
+        let serving = serve(tcp, from, Arc::clone(&shared));
+        actix_rt::spawn(async move {
+            serving.await;
+            drop(place);
+        });
     }
+    Ok(())
 }
 
 async fn serve(tcp: TcpStream, from: SocketAddr, shared: Arc<Shared>) -> Option<()> {
