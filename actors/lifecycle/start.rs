@@ -1,6 +1,5 @@
 //! Starting the actors, each on its thread.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 
@@ -87,7 +86,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
         received: raft.clone().recipient(),
     };
     let factory = PeerFactory { dialler: dialler.clone(), above };
-    let peers = Peers::new(factory, log_store.clone(), node.status().membership);
+    let peers = Peers::new(factory, node.status().membership);
     let states = States {
         store: start.checkpoints,
         state: start.state,
@@ -164,11 +163,8 @@ fn start_log(
     view: &Arc<View>,
     metrics: &Metrics,
 ) -> Addr<LogStoreActor> {
-    let above = log_store::Above {
-        raft: raft.clone().recipient(),
-        fetched: raft.clone().recipient(),
-        peers: BTreeMap::new(),
-    };
+    let above =
+        log_store::Above { raft: raft.clone().recipient(), fetched: raft.clone().recipient() };
     let view = Arc::clone(view);
     let metrics = metrics.clone();
     let settings = Arc::clone(settings);

@@ -1,26 +1,21 @@
 //! LogStoreActor writes the log to disk, on its own thread, which may block.
 //!
 //! Handlers stage writes, and the drain makes them all durable with one sync. Only then does it
-//! send acknowledgements and votes to the peers, and `Persisted` to RaftActor. Many proposals
+//! send `Persisted` to RaftActor, with the acknowledgements and votes for the peers. Many proposals
 //! therefore share one sync, and nothing is promised before it is durable.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use actix::prelude::*;
-use bytes::{Bytes, BytesMut};
 use quorate_core::log_feed::{self, Found};
-use quorate_core::wire::peer::encode_message;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{Index, NodeId};
 use quorate_raft as raft;
 use quorate_raft::LogStore;
 
-use crate::messages::{
-    Drain, Fetch, Fetched, Flush, Peers, Persist, Persisted, ReadLog, Transmit, Vouch,
-};
+use crate::messages::{Drain, Fetch, Fetched, Flush, Persist, Persisted, ReadLog, Vouch};
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::logging::trace;
@@ -35,7 +30,6 @@ pub(crate) struct LogStoreActor {
     store: Box<dyn LogStore>,
     raft: Recipient<Persisted>,
     fetched: Recipient<Fetched>,
-    peers: BTreeMap<NodeId, Recipient<Transmit>>,
     view: Arc<View>,
     metrics: Metrics,
     batch: usize,
@@ -70,8 +64,6 @@ pub(crate) struct Above {
     pub raft: Recipient<Persisted>,
     /// Receives the entries that were read from disk.
     pub fetched: Recipient<Fetched>,
-    /// The actors that send messages to the peers.
-    pub peers: BTreeMap<NodeId, Recipient<Transmit>>,
 }
 
 impl LogStoreActor {
@@ -84,12 +76,11 @@ impl LogStoreActor {
         settings: &Settings,
     ) -> Self {
         view.space.log_bytes.store(store.bytes(), Ordering::Relaxed);
-        let Above { raft, fetched, peers } = above;
+        let Above { raft, fetched } = above;
         Self {
             store,
             raft,
             fetched,
-            peers,
             view,
             metrics,
             batch: settings.queues.batch,
@@ -127,18 +118,7 @@ impl LogStoreActor {
         let syncs = self.store.syncs();
         self.store.make_durable().unwrap_or_else(|error| fail(&error));
         let took = started.elapsed();
-        let mut frames: BTreeMap<NodeId, Vec<Bytes>> = BTreeMap::new();
-        for (to, message) in self.then.drain(..) {
-            let mut out = BytesMut::new();
-            encode_message(&mut out, &message);
-            frames.entry(to).or_default().push(out.freeze());
-        }
-        for (to, frames) in frames {
-            if let Some(peer) = self.peers.get(&to) {
-                peer.do_send(Transmit(frames));
-            }
-        }
-        self.raft.do_send(Persisted { seq: self.seq });
+        self.raft.do_send(Persisted { seq: self.seq, then: std::mem::take(&mut self.then) });
         if self.store.syncs() > syncs {
             self.measure(took);
         }
@@ -218,13 +198,6 @@ impl Handler<Vouch> for LogStoreActor {
     fn handle(&mut self, _: Vouch, _: &mut Self::Context) {
         self.vouches = false;
         self.store.vouch().unwrap_or_else(|error| fail(&error));
-    }
-}
-
-impl Handler<Peers> for LogStoreActor {
-    type Result = ();
-    fn handle(&mut self, Peers(peers): Peers, _: &mut Self::Context) {
-        self.peers = peers;
     }
 }
 

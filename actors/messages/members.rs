@@ -1,12 +1,9 @@
 //! Messages about members, leadership and the connections to peers.
 
-use std::collections::BTreeMap;
-
-use actix::{Message, Recipient};
+use actix::Message;
 use quorate_core::replica::Operation;
 use quorate_protocol::types::NodeId;
 
-use super::Transmit;
 use super::reply::Reply;
 
 /// The outgoing connection to a peer is established.
@@ -57,11 +54,6 @@ pub struct Introduced {
     /// The address at which the peer accepts other nodes.
     pub address: String,
 }
-
-/// Replace the set of peers that messages are sent to.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub struct Peers(pub BTreeMap<NodeId, Recipient<Transmit>>);
 
 /// Close the connection to this peer and stop its actor.
 #[derive(Message)]

@@ -17,7 +17,7 @@
 //! | [`Persist`], [`Fetch`] | raft → log store |
 //! | [`Persisted`], [`Fetched`] | log store → raft |
 //! | [`ReadLog`] | gateway → log store |
-//! | [`Transmit`] | raft, log store → peer |
+//! | [`Transmit`] | raft → peer |
 //! | [`LinkUp`], [`LinkDown`] | dialling task → peer |
 //! | [`Apply`], [`Query`] | raft → state machine (reads that must wait: dispatch) |
 //! | [`Recall`], [`LookUp`] | raft → state machine |
@@ -34,7 +34,7 @@
 //! | [`EndWatches`] | scrub → state machine |
 //! | [`Command`] | dispatch, forward → raft |
 //! | [`Introduced`] | accepted peer connection → raft |
-//! | [`Peers`], [`Trim`] | raft → log store |
+//! | [`Trim`] | raft → log store |
 //! | [`Retire`], [`DropBacklog`] | raft → peer |
 //! | [`Capture`] | raft, snapshot → state machine |
 //! | [`Save`] | state machine, snapshot → checkpoint |
@@ -150,6 +150,8 @@ pub struct Persist(pub raft::Persist);
 pub struct Persisted {
     /// The sequence number of the last durable [`Persist`].
     pub seq: u64,
+    /// The messages to peers that have waited for these writes.
+    pub then: Vec<(NodeId, raft::Message)>,
 }
 
 /// Send these encoded Raft messages to the peer.

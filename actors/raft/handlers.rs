@@ -36,7 +36,6 @@ inputs! {
     BytesArrived(from) => raft::Input::Arriving { from },
     Expedite {} => raft::Input::Expedite,
     Committed(position) => raft::Input::Committed(position),
-    Persisted { seq } => raft::Input::Persisted { seq },
     Fetched { peer, after, found } => raft::Input::Fetched { peer, after, found },
     Connected { peer } => raft::Input::Connected { peer },
     Disconnected { peer } => raft::Input::Disconnected { peer },
@@ -64,6 +63,14 @@ impl Handler<Tick> for RaftActor {
     fn handle(&mut self, _: Tick, ctx: &mut Self::Context) {
         self.rests.pace.taken();
         self.tick(ctx);
+    }
+}
+
+impl Handler<Persisted> for RaftActor {
+    type Result = ();
+    fn handle(&mut self, Persisted { seq, then }: Persisted, ctx: &mut Self::Context) {
+        self.below.peers.transmit(then);
+        self.absorb(raft::Input::Persisted { seq }.into(), ctx);
     }
 }
 

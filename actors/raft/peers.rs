@@ -9,8 +9,7 @@ use quorate_core::wire::peer::encode_message;
 use quorate_protocol::types::{Membership, NodeId};
 use quorate_raft as raft;
 
-use crate::log_store::LogStoreActor;
-use crate::messages::{self, DropBacklog, Retire, Transmit};
+use crate::messages::{DropBacklog, Retire, Transmit};
 use crate::peer::dial::Dialler;
 use crate::peer::{self, PeerActor};
 use crate::runtime::tasks;
@@ -38,8 +37,6 @@ impl PeerFactory {
 /// sent to its members, and [`Self::disconnect_former`] at each tick.
 pub(crate) struct Peers {
     pub(super) factory: PeerFactory,
-    /// Sends the messages that wait for a sync, so it needs the peers too.
-    log_store: Addr<LogStoreActor>,
     /// The actors, each with the address that it dials.
     open: BTreeMap<NodeId, (String, Addr<PeerActor>)>,
     /// The most recently adopted membership.
@@ -52,14 +49,9 @@ pub(crate) struct Peers {
 
 impl Peers {
     /// Dials the other members.
-    pub(crate) fn new(
-        factory: PeerFactory,
-        log_store: Addr<LogStoreActor>,
-        members: Membership,
-    ) -> Self {
+    pub(crate) fn new(factory: PeerFactory, members: Membership) -> Self {
         let mut peers = Self {
             factory,
-            log_store,
             open: BTreeMap::new(),
             members: members.clone(),
             leaving: BTreeSet::new(),
@@ -118,7 +110,6 @@ impl Peers {
             self.reach(member.id, &member.peer);
         }
         self.members = new;
-        self.share();
     }
 
     /// Closes the connections to former members once their removal is committed. Until then a
@@ -133,7 +124,6 @@ impl Peers {
                 peer.do_send(Retire);
             }
         }
-        self.share();
     }
 
     /// Makes sure that a PeerActor dials the node at this address.
@@ -160,7 +150,6 @@ impl Peers {
             return;
         }
         self.reach(id, address);
-        self.share();
     }
 
     /// Handles a closed incoming connection. A guest is no longer dialled after its last one
@@ -176,19 +165,12 @@ impl Peers {
             && let Some((_, peer)) = self.open.remove(&id)
         {
             peer.do_send(Retire);
-            self.share();
         }
     }
 
     /// Whether the node is neither a member nor in the process of being removed.
     fn is_guest(&self, id: NodeId) -> bool {
         self.members.member(id).is_none() && !self.leaving.contains(&id)
-    }
-
-    fn share(&self) {
-        let peers = self.open.iter();
-        let peers = peers.map(|(id, (_, peer))| (*id, peer.clone().recipient())).collect();
-        self.log_store.do_send(messages::Peers(peers));
     }
 }
 
