@@ -62,7 +62,12 @@ impl Node {
                 self.compaction.kept_after = kept_behind;
                 self.trim_kept_entries(now);
                 let last = self.log.last().index;
-                self.send(from, Message::HeartbeatReply { term, round, last });
+                // The leader repeats a round to announce a commit, and needs no second reply.
+                let (old_term, old_round, old_commit) =
+                    std::mem::replace(&mut self.latest_heartbeat, (term, round, commit));
+                if (term, round) != (old_term, old_round) || commit <= old_commit {
+                    self.send(from, Message::HeartbeatReply { term, round, last });
+                }
                 if self.asks_for_snapshot() {
                     self.send(from, Message::WantSnapshot { term });
                 }

@@ -62,6 +62,8 @@ pub struct Node {
     pub(super) leader_contact: Option<Moment>,
     /// When an append, a heartbeat or a part of a message last arrived from each peer.
     pub(super) bytes_arrived: BTreeMap<NodeId, Moment>,
+    /// The term, round and commit index of the latest heartbeat.
+    pub(super) latest_heartbeat: (Term, u64, Index),
     pub(super) congestion: Congestion,
     pub(super) election_deadline: Moment,
     /// Whether each peer is connected. Tracked in every role, because a new leader needs it.
@@ -152,6 +154,7 @@ impl Node {
             leader: None,
             leader_contact: None,
             bytes_arrived: BTreeMap::new(),
+            latest_heartbeat: (Term(0), 0, Index(0)),
             congestion: Congestion::default(),
             election_deadline: now,
             connected: BTreeMap::new(),
