@@ -50,11 +50,10 @@ inputs! {
 impl Handler<Drain> for RaftActor {
     type Result = ();
     fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
-        if self.rests.should_tick(&self.board.clock) {
+        self.absorbed = 0;
+        if self.act(ctx) {
             self.tick(ctx);
         }
-        self.absorbed = 0;
-        self.act(ctx);
     }
 }
 

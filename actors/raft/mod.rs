@@ -116,10 +116,10 @@ impl RaftActor {
         self.saved_levels.follow(&self.board);
     }
 
-    fn act(&mut self, ctx: &mut Context<Self>) {
+    /// Carries out one drain. Returns whether a tick should follow the last drain of a batch.
+    fn act(&mut self, ctx: &mut Context<Self>) -> bool {
         let now = self.board.clock.now();
         let mut effects = self.replica.drain(now);
-        self.rests.schedule(now, || self.replica.rests_until(now));
         if let Some(membership) = effects.membership.take() {
             self.below.peers.follow(membership);
         }
@@ -145,6 +145,7 @@ impl RaftActor {
         answers.send();
         effects.refused.into_iter().for_each(|(question, failure)| question.refuse(failure));
         effects.write_took.inspect(|took| self.board.pulses.writes.beat(now, *took));
+        self.rests.schedule(now, || self.replica.rests_until(now), || self.replica.waits_until(now))
     }
 
     /// Sends the state machine its entries, and then the requests that depend on them.

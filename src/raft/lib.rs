@@ -29,7 +29,8 @@
 //!   sent, then `Input::Persisted` comes back;
 //! * `messages` may be lost, duplicated, delayed and reordered;
 //! * `Apply`s are applied in order, and `Input::Applied` comes back;
-//! * a `Tick` arrives every few milliseconds, or by the time that [`Node::rests_until`] returns.
+//! * a `Tick` arrives every few milliseconds, or by the time that [`Node::rests_until`] and
+//!   [`Node::waits_until`] return.
 //!
 //! # Files
 //!
@@ -46,6 +47,7 @@
 //! | `reads` | ReadIndex on leaders and followers; the read lease |
 //! | `shortcut` | followers that count a majority themselves, for commits and for reads |
 //! | `members` | membership changes |
+//! | `rest` | when a node needs its next tick |
 //! | `status`, `notes`, `caught_up` | what a node reports about itself |
 //!
 //! # Roles
@@ -148,6 +150,7 @@ mod message;
 mod node;
 mod notes;
 mod reads;
+mod rest;
 mod shortcut;
 mod slowness;
 mod status;

@@ -125,10 +125,18 @@ impl<H: Host> Replica<H> {
 
     /// Until when the node needs no tick, unless an input comes first.
     pub fn rests_until(&self, now: Moment) -> Option<Moment> {
-        let is_idle = !self.advances.has_renewals()
-            && self.admission.doubts.is_empty()
-            && self.brake.is_empty();
-        self.raft.node.rests_until(now).filter(|_| is_idle && !self.replay.is_pending())
+        let until = self.raft.node.rests_until(now).filter(|_| self.holds_nothing())?;
+        self.replay.shorten_rest(now, until)
+    }
+
+    /// See [`Node::waits_until`].
+    pub fn waits_until(&self, now: Moment) -> Option<Moment> {
+        let until = self.raft.node.waits_until(now).filter(|_| self.holds_nothing())?;
+        self.replay.shorten_rest(now, until)
+    }
+
+    fn holds_nothing(&self) -> bool {
+        !self.advances.has_renewals() && self.admission.doubts.is_empty() && self.brake.is_empty()
     }
 
     /// Takes one input.

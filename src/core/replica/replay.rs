@@ -57,9 +57,13 @@ impl Replay {
         self.covered = self.handed;
     }
 
-    /// Whether a checkpoint will be due without further entries.
-    pub(super) fn is_pending(&self) -> bool {
-        self.work >= self.limit / IDLE_DIVISOR
+    /// Ends a rest in time for a checkpoint that will be due without further entries.
+    pub(super) fn shorten_rest(&self, now: Moment, until: Moment) -> Option<Moment> {
+        if self.work < self.limit / IDLE_DIVISOR {
+            return Some(until);
+        }
+        let idle = self.busy.0 + IDLE_TIME;
+        (self.work < self.limit && now < idle).then(|| until.min(idle))
     }
 
     /// Whether to ask for a checkpoint now. A busy node waits for `percent` of the limit.

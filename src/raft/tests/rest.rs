@@ -27,6 +27,7 @@ fn a_quiet_group_sleeps_from_heartbeat_to_heartbeat() {
 
     cluster.propose(leader);
     assert_eq!(sleeps(&cluster, leader), None, "a write is under way");
+    assert!(cluster.node(leader).waits_until(cluster.moment()).is_some());
     cluster.settle();
     assert!(sleeps(&cluster, leader).is_some());
 }

@@ -93,12 +93,13 @@ fn new_limits_are_proposed_once_and_at_most_every_second() {
 }
 
 #[test]
-fn a_replica_rests_only_without_renewals_and_without_a_checkpoint_ahead() {
+fn a_replica_rests_only_without_renewals_and_until_a_checkpoint_is_due() {
     let mut solo = Solo::leader(&[], false);
     let rests = |solo: &Solo| solo.replica.rests_until(solo.now).is_some_and(|end| end > solo.now);
-    for (ms, expected) in [(99, true), (1, false)] {
+    let idle = solo.now + Duration::from_secs(1);
+    for (ms, expected) in [(99, [true, true]), (1, [true, false]), (1_900, [false, false])] {
         solo.run(Input::Applied(Applied::of(&solo.state, 0, Duration::from_millis(ms))));
-        assert_eq!(rests(&solo), expected);
+        assert_eq!([rests(&solo), solo.replica.rests_until(idle).is_some()], expected);
     }
     let mut solo = Solo::leader(&[], false);
     solo.replica.step(solo.now, Input::Renew(vec![(1, ReadOp::Tokens)]));

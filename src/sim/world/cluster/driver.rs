@@ -56,9 +56,11 @@ impl Cluster {
             !process.is_secluded || (effects.messages.is_empty() && effects.persists.is_empty()),
             "node {id} has lost its directory, but sends or writes"
         );
-        process.rests_until = process.replica.rests_until(local);
+        let begun = process.rests_until.filter(|until| local < *until);
+        let goes_on = || Some(begun?.min(process.replica.waits_until(local)?));
+        process.rests_until = process.replica.rests_until(local).or_else(goes_on);
         let scheduled = match process.schedule.drained(local, &effects, process.replica.node()) {
-            Ok(_) if process.rests_until.is_some() && process.schedule.needs_ticks() => {
+            Ok(_) if process.rests_until.is_some_and(|end| process.schedule.is_due_before(end)) => {
                 Err("wants no ticks, although a checkpoint will be due".to_owned())
             }
             scheduled => scheduled,

@@ -134,9 +134,10 @@ impl Schedule {
         Ok(is_timed.then_some(seen))
     }
 
-    /// Whether a checkpoint will be due without further input, so that the node needs its ticks.
-    pub(crate) fn needs_ticks(&self) -> bool {
-        self.by_time == Due::No && self.work * 20 >= self.time_limit()
+    /// Whether a checkpoint will be due before `end` without further input, which needs a tick.
+    pub(crate) fn is_due_before(&self, end: Moment) -> bool {
+        let is_idle = end.since(self.busy.0) > Duration::from_secs(1);
+        self.by_time == Due::No && self.work * if is_idle { 20 } else { 1 } >= self.time_limit()
     }
 
     fn time_limit(&self) -> Duration {
