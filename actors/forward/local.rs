@@ -11,6 +11,7 @@ use crate::log_store::LogStoreActor;
 use crate::messages::reply::Reply;
 use crate::messages::{Command, Committed, Proposal, Propose, Query, Question, Renew};
 use crate::raft::RaftActor;
+use crate::state_machine::reads::answer_from_mark;
 use crate::state_machine::{Announcer, StateMachineActor};
 use crate::view::View;
 
@@ -63,8 +64,11 @@ impl Local {
 
     /// Applies the log up to a committed position, and then answers with the applied index.
     pub(crate) fn apply_up_to(&self, position: Position, reply: Reply) {
-        self.raft.do_send(Committed(position));
         let question = Question::Read { op: ReadOp::catch_up(), asked: None, reply };
-        self.state_machine.do_send(Query(vec![(position.index, question)]));
+        let unanswered = answer_from_mark(&self.view.shared, vec![(position.index, question)]);
+        if !unanswered.is_empty() {
+            self.raft.do_send(Committed(position));
+            self.state_machine.do_send(Query(unanswered));
+        }
     }
 }

@@ -18,7 +18,7 @@ use crate::budget::SPARE;
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, CountWaiting, Drain, Question, Read, Returned, Submit};
 use crate::peer::dial::Dialler;
-use crate::runtime::supervisor;
+use crate::runtime::{supervisor, tasks};
 use quorate_core::replica::refusals::leaving;
 
 pub(crate) mod gathering;
@@ -136,7 +136,7 @@ impl ForwardActor {
             answers.add(waiter, Outcome { index, result });
         }
         answers.send();
-        self.set_timer(ctx);
+        self.set_timer(now, ctx);
     }
 
     /// Sends requests to the leader on another node. If the leader is distant, this node may apply
@@ -162,8 +162,8 @@ impl ForwardActor {
         self.local.raft.do_send(Read { questions: questions.collect(), may_use_lease: false });
     }
 
-    fn set_timer(&mut self, ctx: &mut Context<Self>) {
-        let Some(pause) = self.forwarder.pause() else { return };
+    fn set_timer(&mut self, now: Moment, ctx: &mut Context<Self>) {
+        let Some(pause) = self.forwarder.pause_on_route(now) else { return };
         if let Some((slower, _)) = self.timer.take_if(|(_, set)| *set > pause) {
             ctx.cancel_future(slower);
         }
@@ -179,6 +179,15 @@ impl ForwardActor {
 
 impl Actor for ForwardActor {
     type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        let (mut leaders, own) = (self.local.view.leadership.subscribe(), ctx.address());
+        tasks::spawn(async move {
+            while leaders.changed().await.is_ok() {
+                own.do_send(Drain);
+            }
+        });
+    }
 }
 
 impl Handler<Submit> for ForwardActor {

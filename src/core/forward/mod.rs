@@ -49,6 +49,8 @@ use sessions::Sessions;
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long an attempt may go unanswered before the call is sent to the same leader again.
 const SILENCE: Duration = Duration::from_secs(2);
+/// With more calls, looking at each of them costs more than a timer.
+const FEW_CALLS: usize = 8;
 /// How often idle sessions are checked.
 const REST: Duration = Duration::from_secs(1);
 
@@ -285,6 +287,19 @@ impl<W> Forwarder<W> {
             return Some(PAUSE);
         }
         self.needs_leader().then_some(REST)
+    }
+
+    /// Like [`Self::pause`], for a caller that also drains whenever the route changes. A few calls that
+    /// were just sent then need no early check.
+    #[must_use]
+    pub fn pause_on_route(&self, now: Moment) -> Option<Duration> {
+        let is_just_sent = |it: &Pending<W>| now.since(it.arrived) < PAUSE && it.due >= now + REST;
+        let can_wait = self.route.is_some()
+            && self.inability.is_none()
+            && self.calls.len() + self.held.len() <= FEW_CALLS
+            && self.calls.values().all(|pending| is_just_sent(pending))
+            && self.held.iter().all(|(deadline, _)| *deadline >= now + REST);
+        self.pause().map(|pause| if can_wait { REST } else { pause })
     }
 
     /// Whether there is, or will be, something to send to the leader.

@@ -172,3 +172,13 @@ fn a_write_goes_without_a_session_only_if_the_state_has_no_room_for_one() {
         [(1, Some(ErrorCode::Unauthenticated))]
     );
 }
+
+#[test]
+fn only_a_call_that_was_just_sent_needs_no_early_check() {
+    let (mut forwarder, tag) = sent(write());
+    assert_eq!(forwarder.pause_on_route(Moment(0)), Some(REST));
+    assert_eq!(forwarder.pause_on_route(Moment(0) + PAUSE), Some(PAUSE));
+    let result = Err(Failure::new(ErrorCode::Overloaded, "busy"));
+    forwarder.answered(Moment(0), Answer { tag, index: Index(0), result }, None);
+    assert_eq!(forwarder.pause_on_route(Moment(0)), Some(PAUSE));
+}
