@@ -1,6 +1,9 @@
 //! Finds out how much memory the node may use, and fits its quota and its limits into that.
 
 use std::cell::Cell;
+use std::fs::File;
+use std::io::Read;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -79,10 +82,24 @@ pub(crate) fn gauge(config: &Config, share: Share) -> Option<fn() -> Memory> {
 }
 
 /// The process's memory apart from mapped files, which the kernel drops before it kills a process
-/// (`RssAnon` in proc_pid_status(5)). It is 0 where the system does not say.
+/// (`resident` minus `shared` in proc_pid_statm(5)). It is 0 where the system does not say.
 fn used() -> u64 {
-    kibibytes(&std::fs::read_to_string("/proc/self/status").unwrap_or_default(), "RssAnon:")
-        .unwrap_or(0)
+    thread_local!(static FIGURES: Option<File> = File::open("/proc/self/statm").ok());
+    let pages = FIGURES.with(|file| {
+        let mut line = [0; 160];
+        let length = file.as_ref()?.read_at(&mut line, 0).ok()?;
+        let mut figures = str::from_utf8(&line[..length]).ok()?.split(' ').map(str::parse::<u64>);
+        figures.nth(1)?.ok()?.checked_sub(figures.next()?.ok()?)
+    });
+    pages.unwrap_or(0) * rustix::param::page_size() as u64
+}
+
+/// The text of one of the kernel's files; empty if it is missing. These files report a size of 0, so
+/// `read_to_string` alone would read them in many small steps.
+fn read(path: &Path) -> String {
+    let mut text = String::with_capacity(8 << 10);
+    drop(File::open(path).and_then(|file| file.take(u64::MAX).read_to_string(&mut text)));
+    text
 }
 
 /// Finding the limit means reading a dozen files, so it is cached for a while.
@@ -96,7 +113,6 @@ fn recent_limit() -> u64 {
 
 /// The lowest of the machine's memory and the limits of the process's cgroups, below `root`.
 fn available(root: &Path) -> u64 {
-    let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
     let mounts = read(&root.join("proc/self/mountinfo"));
     let groups = read(&root.join("proc/self/cgroup"));
     let files = groups.lines().flat_map(|group| limit_files(root, group, &mounts));
@@ -113,7 +129,7 @@ fn limit_in(file: &str) -> Option<u64> {
     inherited.unwrap_or(file).trim().parse().ok()
 }
 
-/// A figure of `/proc/meminfo` or `/proc/self/status`, in bytes.
+/// A figure of `/proc/meminfo`, in bytes.
 fn kibibytes(file: &str, name: &str) -> Option<u64> {
     let line = file.lines().find_map(|line| line.strip_prefix(name))?;
     Some(line.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10)
@@ -158,6 +174,14 @@ mod tests {
             std::fs::write(path, text).unwrap();
         }
         available(root.path())
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn each_measurement_is_a_new_one() {
+        let before = used();
+        let block = std::hint::black_box(vec![1_u8; 256 << 20]);
+        assert!(before > 0 && used() > before + block.len() as u64 / 2);
     }
 
     #[test]
