@@ -47,9 +47,14 @@ pub fn prepare(
     let config = &memory::fitted(config, share);
     // An embedded node may have glibc's allocator. That reuses freed memory only within an arena, and
     // hands an exited thread's arena to the next new thread (`arena_thread_freeres`), which here is
-    // the state machine's. If the main thread loaded the state, overwrites would double its memory.
-    let loaded =
-        std::thread::scope(|scope| scope.spawn(|| load(config, node, joins, reread)).join());
+    // the state machine's. If any other thread loaded the state, overwrites would double its memory.
+    let threads = match share {
+        Share::All => std::thread::available_parallelism().map_or(1, usize::from),
+        Share::Half => 1,
+    };
+    let loaded = std::thread::scope(|scope| {
+        scope.spawn(|| load(config, node, joins, threads, reread)).join()
+    });
     let mut start = loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
     start.settings.room.measure = measure;
     let is_chosen = config.is_set("limits.connections");
@@ -61,6 +66,7 @@ fn load(
     config: &Config,
     node: &Node,
     joins: Option<ClusterId>,
+    threads: usize,
     reread: Option<Reread>,
 ) -> Result<Start, Error> {
     let first = membership(config);
@@ -84,6 +90,7 @@ fn load(
         options: config.storage.log_options(data.log_owner()),
         keep_bytes: settings(config, node, &data).raft.piece_bytes(),
         cache_bytes: config.storage.sled_cache_bytes,
+        threads,
         without_room: WithoutRoom::OpenOriginal,
     };
     let started = Instant::now();

@@ -28,6 +28,8 @@ pub struct Examiner<'a> {
     pub keep_bytes: usize,
     /// The size of sled's cache.
     pub cache_bytes: u64,
+    /// How many threads may read the values.
+    pub threads: usize,
     /// What happens if sled's files cannot be copied.
     pub without_room: WithoutRoom,
 }
@@ -59,6 +61,7 @@ impl<'a> Examiner<'a> {
             },
             keep_bytes: 0,
             cache_bytes: 64 << 20,
+            threads: 1,
             without_room: WithoutRoom::Fail,
         }
     }
@@ -113,7 +116,9 @@ impl<'a> Examiner<'a> {
 
     fn checkpoint(&self, path: &Path, applied: Option<Applied>) -> Result<Loaded, CheckpointError> {
         let loaded = Loaded::records(path, self.cache_bytes, Runs::All, self.without_room)?;
-        loaded.with_values(|state| _ = applied.map(|applied| self.replay(state, applied)))
+        loaded.with_values(self.threads, |state| {
+            _ = applied.map(|applied| self.replay(state, applied));
+        })
     }
 
     /// Applies the entries that the node had applied before it stopped, if its log has them.

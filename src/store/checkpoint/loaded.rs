@@ -12,6 +12,7 @@ use super::{CheckpointError, Current, SledCheckpoints, damaged, has_places, open
 use crate::sled_db::{catching, io_error};
 use crate::trial::{Trial, WithoutRoom};
 use crate::values::ValueFiles;
+use crate::values::loading::load;
 
 /// The contents of a checkpoint's directory.
 pub struct Loaded {
@@ -88,13 +89,14 @@ impl Loaded {
     /// lacks the value.
     pub(crate) fn with_values(
         mut self,
+        threads: usize,
         replay: impl FnOnce(&mut StateMachine),
     ) -> Result<Self, CheckpointError> {
         let state = &mut self.state;
-        let Err(error) = state.current_values().load() else { return Ok(self) };
+        let Err(error) = load(state.current_values(), threads) else { return Ok(self) };
         let before = state.applied();
         let has_advanced = catching(|| replay(state)).is_ok() && state.applied() > before;
-        if has_advanced && state.current_values().load().is_ok() {
+        if has_advanced && load(state.current_values(), threads).is_ok() {
             state.history().review_losses();
             return Ok(Self { is_ahead: true, ..self });
         }

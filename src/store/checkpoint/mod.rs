@@ -125,7 +125,7 @@ impl SledCheckpoints {
             let empty = Loaded::empty(path)?;
             let mut store = Self::open_db(path, cache_bytes, empty.values())?;
             let (store, state) =
-                empty.filled_from(&mut store)?.with_values(|_| ())?.resume(store)?;
+                empty.filled_from(&mut store)?.with_values(1, |_| ())?.resume(store)?;
             let state = (store.current.generation > 0).then_some(state);
             Ok((store, state))
         })

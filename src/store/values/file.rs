@@ -16,7 +16,7 @@ use crate::presence::{Inode, inode};
 use crate::sled_db::io_error;
 
 /// The most files that stay open for reading.
-const MOST_OPEN: usize = 8;
+pub(super) const MOST_OPEN: usize = 8;
 
 /// Ends a node because of a disk error.
 pub type Halt = fn(&StoreError) -> !;

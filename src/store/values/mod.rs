@@ -23,6 +23,7 @@ use crate::inodes::with_reserve;
 use crate::sled_db::io_error;
 
 mod file;
+pub(crate) mod loading;
 mod reclaiming;
 
 pub use file::Halt;

@@ -270,6 +270,17 @@ impl LargeValues {
         self
     }
 
+    /// Splits the list into runs of about `bytes`, in the same order.
+    #[must_use]
+    pub fn split(self, bytes: usize) -> Vec<Self> {
+        let mut size = 0;
+        let runs = self.0.split_inclusive(|large| {
+            size = large.length + if size < bytes { size } else { 0 };
+            size >= bytes
+        });
+        runs.map(|run| Self(run.to_vec())).collect()
+    }
+
     /// Like [`load`](Self::load), but stops when `has_time` returns false. Returns whether values
     /// are left.
     ///

@@ -167,7 +167,7 @@ fn a_lost_value_that_the_log_has_replaced_is_reported_and_can_be_spilled() {
         crate::locks::await_release(&path.join("db"));
         harm(&files(&path)[0]);
         let loaded = Loaded::records(&path, CACHE, Runs::All, WithoutRoom::Fail).unwrap();
-        let loaded = loaded.with_values(|state| put_alike(state, 1, 1_000)).unwrap();
+        let loaded = loaded.with_values(1, |state| put_alike(state, 1, 1_000)).unwrap();
         let (store, mut found) = loaded.open(CACHE).unwrap();
         Spill::new(store.values(), 0).add(found.take_replaced()).unwrap();
         assert_eq!(found.history().lost_before(), Some(found.revision()));
@@ -208,4 +208,28 @@ fn a_lost_value_is_stored_until_its_chunk_is_evicted() {
         assert_eq!(state.history().lost_before(), None);
         assert_eq!(state.history().stores_lost_value(), is_stored, "after {puts} puts");
     }
+}
+
+#[test]
+fn several_threads_load_all_values_and_miss_no_damaged_file() {
+    let dir = TempDir::new().unwrap();
+    let path = dir.path().join("state");
+    let (mut store, _) = open(&path).unwrap();
+    let mut state = retaining(MIB);
+    (0..400).for_each(|key| put_alike(&mut state, key, 100_000));
+    save(&mut store, &mut state);
+    drop(store);
+    crate::locks::await_release(&path.join("db"));
+    let load = || {
+        Loaded::records(&path, CACHE, Runs::All, WithoutRoom::Fail).unwrap().with_values(3, |_| ())
+    };
+    assert_eq!(files(&path).len(), 3);
+    for file in files(&path) {
+        flip_first_byte(&file);
+        assert!(matches!(load(), Err(CheckpointError::Damaged { .. })), "{file:?}");
+        flip_first_byte(&file);
+    }
+    let loaded = load().unwrap();
+    files(&path).iter().for_each(|file| std::fs::write(file, "").unwrap());
+    assert!(loaded.state.current_values().load().is_ok(), "all are in memory");
 }
