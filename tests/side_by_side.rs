@@ -5,10 +5,7 @@ mod table;
 #[path = "../benches/side_by_side/threads.rs"]
 mod threads;
 
-use table::{
-    LOADS, LONG, LONG_SECONDS, Runs, SHORT_HISTORY, Sample, markdown, median, memory, quantile,
-    report, verdicts,
-};
+use table::{LOADS, Runs, Sample, markdown, median, quantile, report, verdicts};
 use threads::{Costs, Thread, Threads};
 
 fn runs(ours: f64, theirs: f64) -> Runs {
@@ -60,26 +57,6 @@ fn the_longest_wait_is_compared_with_the_best_rival() {
     let said = verdicts(&[(LOADS[0], runs)]);
     let waits = "put at 1 outstanding: the longest wait is 50 ms, 49 ms (NATS KV) asked for";
     assert!(said.contains(&(false, waits.to_owned())), "{said:?}");
-}
-
-#[test]
-fn memory_is_judged_after_a_long_run_of_the_heaviest_puts() {
-    assert_eq!((LONG.operation, LONG.outstanding), ("put", 1_000));
-    let judged = |by_default, with_short_history| {
-        let mut runs = runs(by_default, 200.0);
-        runs.add(SHORT_HISTORY, Sample { memory: with_short_history, ..Sample::default() });
-        memory(&runs)
-    };
-    let said = |name: &str, ours, share: &str, target: &str| {
-        format!(
-            "{name} after {LONG_SECONDS} s of puts at 1000 outstanding: {ours} MiB, {share} of \
-             etcd's 200, {target} asked for"
-        )
-    };
-    let long = |ours, share| said("Quorate", ours, share, "1");
-    let short = |ours, share| said(SHORT_HISTORY, ours, share, "0.25");
-    assert_eq!(judged(200.0, 52.0), [(true, long(200, "1.00")), (false, short(52, "0.26"))]);
-    assert_eq!(judged(202.0, 50.0), [(false, long(202, "1.01")), (true, short(50, "0.25"))]);
 }
 
 #[test]

@@ -20,16 +20,7 @@ pub(crate) async fn compare(rounds: u64, seconds: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// The rates of the measured build and of the baseline.
-pub(crate) fn rates(runs: &Runs) -> [f64; 2] {
-    [MEASURED, BASELINE].map(|build| runs.of(build).unwrap_or_default().per_second)
-}
-
-pub(crate) async fn measure(
-    loads: &[Load],
-    rounds: u64,
-    seconds: u64,
-) -> io::Result<Vec<(Load, Runs)>> {
+async fn measure(loads: &[Load], rounds: u64, seconds: u64) -> io::Result<Vec<(Load, Runs)>> {
     let baseline = std::env::var_os("BENCH_BASELINE").map(PathBuf::from);
     let baseline = baseline.ok_or_else(|| io::Error::other("set BENCH_BASELINE to a binary"))?;
     print_version(&baseline);

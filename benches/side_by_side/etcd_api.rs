@@ -6,19 +6,18 @@ use std::time::Duration;
 
 use crate::servers::Servers;
 use crate::stores::{BOTH, Store, wire_load};
-use crate::table::{LOADS, Load, Runs, Sample, ratio};
+use crate::table::{LOADS, Load, Runs, ratio};
 use crate::targets::Target;
 use crate::threads::{self, Costs};
 use crate::wire::{PAGE_ENTRIES, Watchers, fill_list};
-use crate::{Plan, json_of, sample_of};
+use crate::{json_of, sample_of};
 
 /// Reads of a page of 500 entries.
 const PAGES: Load = Load { operation: "page", outstanding: 8, connections: 8, floor: 0.0 };
 /// The size of each value in a page.
 const PAGE_VALUE_BYTES: usize = 1_024;
 /// One put at a time to 1,000 watchers on a prefix. Each delivered event is one operation.
-pub(crate) const EVENTS: Load =
-    Load { operation: "event", outstanding: 1_000, connections: 100, floor: 0.0 };
+const EVENTS: Load = Load { operation: "event", outstanding: 1_000, connections: 100, floor: 0.0 };
 
 #[derive(Clone, Copy)]
 enum Client {
@@ -103,14 +102,6 @@ pub(crate) async fn compare(rounds: u64, seconds: u64) -> io::Result<()> {
     measure(&mut rows, rounds, seconds).await?;
     print_tables(&rows);
     Ok(())
-}
-
-/// The medians of Quorate and etcd for each of these loads, by gRPC.
-pub(crate) async fn by_grpc(loads: &[Load], plan: Plan) -> io::Result<Vec<[Sample; 2]>> {
-    let mut rows: Vec<Row> = loads.iter().map(|load| Row::new(Client::Grpc, *load)).collect();
-    measure(&mut rows, plan.rounds, plan.seconds).await?;
-    let medians = |row: &Row| BOTH.map(|store| row.runs.of(store.name()).unwrap_or_default());
-    Ok(rows.iter().map(medians).collect())
 }
 
 async fn measure(rows: &mut [Row], rounds: u64, seconds: u64) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! Starts the nodes of etcd.
+//! Starts the nodes of etcd, or of Quorate with etcd's flags.
 
 use std::io;
 use std::path::PathBuf;
@@ -9,11 +9,12 @@ use tempfile::TempDir;
 
 use crate::delay::relay_to;
 use crate::process::{Ended, places, spawn};
+use crate::stores::Store;
 
 /// The command lines of an etcd cluster.
 pub(crate) struct EtcdCluster {
     pub(crate) clients: Vec<String>,
-    peers: Vec<String>,
+    pub(crate) peers: Vec<String>,
     advertised: Vec<String>,
     directory: TempDir,
     /// Flags that all nodes get.
@@ -36,11 +37,18 @@ impl EtcdCluster {
     }
 
     pub(crate) fn start(&self, n: usize) -> Ended {
-        let all = (0..).zip(&self.advertised).map(|(n, peer)| format!("n{n}=http://{peer}"));
+        self.start_as(Store::Etcd, n, self.peers.len(), "new")
+    }
+
+    /// Starts a node that lists the first `members` nodes.
+    pub(crate) fn start_as(&self, store: Store, n: usize, members: usize, state: &str) -> Ended {
+        let is_etcd = store == Store::Etcd;
+        let all = (0..members).zip(&self.advertised).map(|(n, peer)| format!("n{n}=http://{peer}"));
         let client = format!("http://{}", self.clients[n]);
         spawn(
-            Command::new(crate::etcd())
-                .args(["--name", &format!("n{n}"), "--initial-cluster-state", "new", "--data-dir"])
+            Command::new(if is_etcd { crate::etcd() } else { crate::quorate() })
+                .args((!is_etcd).then_some("etcd"))
+                .args(["--name", &format!("n{n}"), "--initial-cluster-state", state, "--data-dir"])
                 .arg(self.data_dir(n))
                 .args(["--initial-cluster", &all.collect::<Vec<_>>().join(",")])
                 .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])

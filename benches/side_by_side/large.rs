@@ -21,16 +21,16 @@ const PATIENCE: Duration = Duration::from_secs(1_800);
 /// A call that waits for an old leader is given up after this time.
 const ATTEMPT: Duration = Duration::from_millis(250);
 
-/// Starts one node or three. With a `quota`, Quorate's cluster has room for a fourth.
-pub(crate) async fn start(store: Store, nodes: u64, quota: Option<u64>) -> io::Result<Servers> {
+/// Starts one node or three. Quorate's cluster has room for a fourth.
+async fn start(store: Store, nodes: u64, quota: u64) -> io::Result<Servers> {
     if store == Store::Etcd {
         let mut cluster = EtcdCluster::of(if nodes == 1 { 1 } else { 3 }, None)?;
-        cluster.more.extend(quota.map(|bytes| format!("--quota-backend-bytes={bytes}")));
+        cluster.more.push(format!("--quota-backend-bytes={quota}"));
         let servers = Servers::etcd(cluster);
         await_read(&servers.addresses[0], PATIENCE).await;
         return Ok(servers);
     }
-    let more = quota.map(|bytes| format!("quota_bytes = {bytes}\n")).unwrap_or_default();
+    let more = format!("quota_bytes = {quota}\n");
     if nodes == 1 {
         return Ok(Servers::of_cluster(Cluster::start(&quorate(), 1, &more)).await);
     }
@@ -51,7 +51,11 @@ pub(crate) async fn await_read(address: &str, patience: Duration) {
     .await;
 }
 
-async fn await_call(address: &str, patience: Duration, call: impl AsyncFn(&Grpc) -> Option<()>) {
+pub(crate) async fn await_call(
+    address: &str,
+    patience: Duration,
+    call: impl AsyncFn(&Grpc) -> Option<()>,
+) {
     let attempt = async || call(&Grpc::try_connect(address, &Security::Clear).await.ok()?).await;
     let in_time = async || tokio::time::timeout(ATTEMPT, attempt()).await.ok()?;
     wait_for("an answer", patience, in_time).await;
@@ -63,7 +67,7 @@ pub(crate) async fn run(store: Store, nodes: u64, megabytes: u64, seconds: u64) 
     let bytes = megabytes * 1_000_000;
     // etcd's quota includes its history.
     let quota = if store == Store::Etcd { 3 * bytes } else { bytes + bytes / 4 + (64 << 20) };
-    let mut servers = start(store, nodes, Some(quota)).await?;
+    let mut servers = start(store, nodes, quota).await?;
     println!("| {}, {nodes} x {megabytes} MB | |\n|---|---|", store.name());
     store.direct(&mut servers, Target::Leader).await?;
     let node = Grpc::at(&servers.endpoints[0]).await;

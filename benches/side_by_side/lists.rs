@@ -7,7 +7,7 @@ use crate::stores::{Store, wire_load};
 use crate::table::{LOADS, Load, Runs, Sample, ratio};
 use crate::targets::Target;
 use crate::wire::fill_list;
-use crate::{Plan, json_of, sample};
+use crate::{json_of, sample};
 
 /// The size of each listed value.
 const VALUE_BYTES: usize = 10_000;
@@ -40,14 +40,6 @@ pub(crate) async fn compare(rounds: u64, seconds: u64, megabytes: u64) -> io::Re
         }
     }
     Ok(())
-}
-
-/// The rate of one put at a time, while a client reads the lists.
-pub(crate) async fn single_puts(store: Store, megabytes: u64, plan: Plan) -> io::Result<f64> {
-    let servers = start(store, megabytes).await?;
-    let mut runs = Runs::default();
-    (0..plan.rounds).for_each(|_| measure_round(&servers, PUTS[0], plan.seconds, &mut runs));
-    Ok(runs.of(BESIDE).unwrap_or_default().per_second)
 }
 
 async fn start(store: Store, megabytes: u64) -> io::Result<Servers> {

@@ -10,8 +10,9 @@
 //! $ cargo bench --features jemalloc --bench side_by_side -- distance 1 3       # nodes 30 to 150 ms apart
 //! $ cargo bench --features jemalloc --bench side_by_side -- lists 3 5 1000     # puts beside lists of 1,000 MB
 //! $ cargo bench --features jemalloc --bench side_by_side -- baseline 3 2       # two builds of Quorate
-//! $ cargo bench --features jemalloc --bench side_by_side -- memory
-//! $ cargo bench --features jemalloc --bench side_by_side -- aims delete 50     # one row or all; % of the data
+//! $ cargo bench --features jemalloc --bench side_by_side -- delete 1000000     # reads beside a delete
+//! $ cargo bench --features jemalloc --bench side_by_side -- everyday 20 0 300  # seconds, then puts a second
+//! $ cargo bench --features jemalloc --bench side_by_side -- restart 1000       # MB; also a new member
 //! $ cargo bench --features jemalloc --bench side_by_side -- large 3 4000 330   # nodes, MB, seconds; also large-etcd
 //! ```
 //!
@@ -28,10 +29,11 @@
 
 #![expect(clippy::print_stdout, reason = "it prints what it measures")]
 
-mod aims;
 mod baseline;
 mod delay;
+mod delete;
 mod distance;
+mod equal_work;
 mod etcd_api;
 mod etcd_cluster;
 mod large;
@@ -53,7 +55,7 @@ use std::time::Duration;
 use serde_json::Value;
 use servers::{Servers, Used};
 use stores::Store;
-use table::{LOADS, LONG, LONG_SECONDS, Load, Runs, Sample};
+use table::{LOADS, Load, Runs, Sample};
 use targets::Target;
 use wire::Ask;
 
@@ -61,14 +63,6 @@ use wire::Ask;
 const KEYS: u64 = 10_000;
 /// The warm-up for ZooKeeper, which is slow until the JVM has compiled its hot code.
 const HEAT_SECONDS: u64 = 8;
-
-/// How long a rate is measured, and the size of the data as a percentage of the default.
-#[derive(Clone, Copy)]
-struct Plan {
-    rounds: u64,
-    seconds: u64,
-    percent: u64,
-}
 
 fn quorate() -> PathBuf {
     std::env::var_os("BENCH_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into()).into()
@@ -98,14 +92,21 @@ async fn main() -> io::Result<()> {
         Some("distance") => distance::compare(number(1), number(2)).await,
         Some("lists") => lists::compare(number(1), number(2), given(3).unwrap_or(1_000)).await,
         Some("baseline") => baseline::compare(number(1), number(2)).await,
-        Some("aims") => aims::run(&words[1..]).await,
+        Some("delete") => delete::compare(given(1).unwrap_or(1_000_000)).await,
+        Some("everyday") => {
+            equal_work::everyday(
+                given(1).unwrap_or(20),
+                &(2..).map_while(given).collect::<Vec<_>>(),
+            )
+            .await
+        }
+        Some("restart") => equal_work::restart(given(1).unwrap_or(1_000)).await,
         Some(mode @ ("large" | "large-etcd")) => {
             let store = if mode == "large" { Store::Quorate } else { Store::Etcd };
             let [nodes, megabytes, seconds] =
                 [(1, 3), (2, 4_000), (3, 330)].map(|(place, usual)| given(place).unwrap_or(usual));
             large::run(store, nodes, megabytes, seconds).await
         }
-        Some("memory") => compare_memory().await,
         _ => compare_all(&words, number(0), number(1)).await,
     }
 }
@@ -120,9 +121,6 @@ async fn compare_all(words: &[String], rounds: u64, seconds: u64) -> io::Result<
         println!("round {round} of {rounds}:\n{}", table::markdown(&all));
     }
     print_verdicts(table::verdicts(&all));
-    if stores.contains(&Store::Etcd) {
-        compare_memory().await?;
-    }
     match json {
         Some(path) => std::fs::write(path, table::report(&all).to_string()),
         None => Ok(()),
@@ -137,20 +135,6 @@ fn installed(stores: &[Store]) -> Vec<Store> {
         missing.is_none()
     };
     stores.iter().copied().filter(can_run).collect()
-}
-
-/// Compares etcd's memory with Quorate's, for both default sizes of the history.
-async fn compare_memory() -> io::Result<()> {
-    Store::Etcd.require()?;
-    let mut long = Runs::default();
-    for store in [Store::Quorate, Store::Etcd] {
-        let servers = store.start().await?;
-        long.add(store.name(), loaded(store, &servers, LONG, LONG_SECONDS, true));
-    }
-    let servers = Servers::quorate(&quorate(), "[etcd]\nenabled = false\n").await;
-    long.add(table::SHORT_HISTORY, loaded(Store::Quorate, &servers, LONG, LONG_SECONDS, true));
-    print_verdicts(table::memory(&long));
-    Ok(())
 }
 
 fn print_verdicts(verdicts: Vec<(bool, String)>) {
@@ -169,7 +153,7 @@ async fn measure_round(stores: &[Store], all: &mut [(Load, Runs)], seconds: u64)
         for (store, servers) in running.iter_mut().filter(|(store, _)| store.answers(*load)) {
             // An earlier load may have caused an election.
             store.direct(servers, Target::Leader).await?;
-            runs.add(store.name(), loaded(*store, servers, *load, seconds, false));
+            runs.add(store.name(), loaded(*store, servers, *load, seconds));
         }
     }
     Ok(())
@@ -186,8 +170,8 @@ async fn start_warm(store: Store) -> io::Result<Servers> {
 }
 
 /// Warms up for a second, then measures.
-fn loaded(store: Store, servers: &Servers, load: Load, seconds: u64, first: bool) -> Sample {
-    json_of(store.load(servers, load, 1, first));
+fn loaded(store: Store, servers: &Servers, load: Load, seconds: u64) -> Sample {
+    json_of(store.load(servers, load, 1, false));
     sample(servers, store.load(servers, load, seconds, false), seconds)
 }
 

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::delay::relay_to;
 use crate::etcd_cluster::EtcdCluster;
-use crate::process::{Ended, used};
+use crate::process::{Ended, memory_mib, used};
 
 /// The processes of one store.
 pub(crate) struct Servers {
@@ -122,10 +122,9 @@ impl Servers {
     /// The most memory that a node has had since the last call, in MiB; see proc_pid_clear_refs(5).
     pub(crate) fn take_peak_mib(&self) -> f64 {
         let peak = |pid: &u32| {
-            let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
+            let peak = memory_mib(*pid, "VmHWM:");
             std::fs::write(format!("/proc/{pid}/clear_refs"), "5").expect("the peak can be reset");
-            let peak = status.lines().find_map(|it| it.strip_prefix("VmHWM:")?.strip_suffix("kB"));
-            peak.and_then(|kib| kib.trim().parse::<f64>().ok()).expect("Linux reports it") / 1_024.0
+            peak
         };
         self.pids.iter().map(peak).fold(0.0, f64::max)
     }

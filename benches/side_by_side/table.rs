@@ -33,18 +33,8 @@ pub(crate) const LOADS: [Load; 8] = [
     load("get", 1_000, 100, 18.0),
 ];
 
-/// The load after which memory is compared. It runs longer, because etcd accumulates key history,
-/// and Quorate keeps memory that checkpoints and buffers once needed.
-pub(crate) const LONG: Load = LOADS[3];
-/// The duration of the long load, in seconds.
-pub(crate) const LONG_SECONDS: u64 = 20;
-
 /// The target CPU time per put over all nodes, at 256 outstanding requests, in microseconds.
 pub(crate) const PUT_MICROS: f64 = 16.0;
-/// The name of the run without etcd's API, where the history is 4 MiB instead of 64.
-pub(crate) const SHORT_HISTORY: &str = "Quorate with 4 MiB of history";
-/// The targets for the largest node's memory, as fractions of etcd's.
-const MEMORY: [(&str, f64); 2] = [("Quorate", 1.0), (SHORT_HISTORY, 0.25)];
 /// The target put rate, as a fraction of that of a single Redis that syncs each write.
 pub(crate) const REDIS: f64 = 0.7;
 
@@ -172,22 +162,6 @@ pub(crate) fn verdicts(all: &[(Load, Runs)]) -> Vec<(bool, String)> {
         }
     }
     said
-}
-
-/// The verdicts on memory use after the long run.
-pub(crate) fn memory(long: &Runs) -> Vec<(bool, String)> {
-    let verdict = |(name, target): (&str, f64)| {
-        let ours = long.of(name)?.memory;
-        let theirs = long.of("etcd")?.memory;
-        let memory = ratio(ours, theirs);
-        let said = format!(
-            "{name} after {LONG_SECONDS} s of puts at {} outstanding: {ours:.0} MiB, {memory:.2} \
-             of etcd's {theirs:.0}, {target} asked for",
-            LONG.outstanding
-        );
-        Some((memory <= target, said))
-    };
-    MEMORY.into_iter().filter_map(verdict).collect()
 }
 
 /// The results as a Markdown table: request rate, 99th percentile, and Quorate's relative speed.
