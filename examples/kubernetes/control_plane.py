@@ -40,6 +40,12 @@ class ControlPlane:
         self.start_manager()
         self._start_controller("kube-scheduler", self.servers[1], [])
 
+    def start_one_api_server(self, store: Store | Etcd) -> Api:
+        """Starts only the API server that has a watch cache, and waits for it."""
+        self._start_api_server(self.servers[0], store)
+        self._wait_until_ready(self.servers[0])
+        return self.servers[0]
+
     def start_manager(self) -> None:
         """Starts the controller manager."""
         manager_flags = flags(

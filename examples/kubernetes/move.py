@@ -31,8 +31,8 @@ class Move:
         self._machine = machine
         kubeadm = Kubeadm(machine, None)
         kubeadm.create_certificates()
-        self._old_etcd = Etcd(machine, "old-etcd", kubeadm.certificates)
-        self._new_etcd = Etcd(machine, "new-etcd", kubeadm.certificates)
+        self._old_etcd = Etcd(machine, ["old-etcd"], kubeadm.certificates)
+        self._new_etcd = Etcd(machine, ["new-etcd"], kubeadm.certificates)
         self._store = Store(machine)
         self._control_plane = ControlPlane(machine, kubeadm.certificates)
         self.servers = self._control_plane.servers
