@@ -220,6 +220,7 @@ fn raft(config: &Config, id: NodeId) -> raft::Config {
             Duration::ZERO
         },
         announce_pause: Some(raft::Config::ANNOUNCE_PAUSE),
+        quiet_followers: true,
         lease_reads: raft.lease_reads,
         lease_margin_percent: u32::try_from(raft.lease_margin_percent).unwrap_or(50),
         ..defaults

@@ -65,7 +65,8 @@ impl Node {
                 // The leader repeats a round to announce a commit, and needs no second reply.
                 let (old_term, old_round, old_commit) =
                     std::mem::replace(&mut self.latest_heartbeat, (term, round, commit));
-                if (term, round) != (old_term, old_round) || commit <= old_commit {
+                let is_notice = (term, round) == (old_term, old_round) && commit > old_commit;
+                if !(is_notice && self.config.quiet_followers) {
                     self.send(from, Message::HeartbeatReply { term, round, last });
                 }
                 if self.asks_for_snapshot() {

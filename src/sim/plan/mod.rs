@@ -159,6 +159,9 @@ pub struct Knobs {
     /// Whether leaders announce commits between heartbeats. Older versions do not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub announce_commits: bool,
+    /// Whether followers leave those announcements unanswered.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub quiet_followers: bool,
     /// Whether followers count majorities themselves, as they do far from their leader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shortcuts: bool,

@@ -33,7 +33,7 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "cb01af9a13e9fb0b 7cd5e41c1fc72025"
+        "45c8e4f76beea14c 74921f588e3e237a"
     );
 }
 

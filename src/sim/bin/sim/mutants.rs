@@ -162,11 +162,18 @@ impl Hunt<'_> {
     }
 
     fn by_seeds(&self, claim: Option<&str>) -> Option<Finding> {
-        // A record does not say whether its run had a swarm.
-        let plain = self.recorded_seed.map(|seed| Plan::plain(seed, Wish::default()));
-        let seeds = self.recorded_seed.into_iter().chain(1..=SEEDS);
+        // A record does not say whether its run had a swarm, or quiet followers.
+        let wish = Wish::default;
+        let recorded = self.recorded_seed.into_iter();
+        let recorded = recorded.flat_map(|it| [Plan::plain(it, wish()), Plan::of_seed(it, wish())]);
+        let recorded: Vec<Plan> = recorded.collect();
+        let answering = recorded.clone().into_iter().map(|mut plan| {
+            plan.knobs.quiet_followers = false;
+            plan
+        });
+        let quiet = recorded.into_iter().filter(|plan| plan.knobs.quiet_followers);
         let mut plans =
-            plain.into_iter().chain(seeds.map(|seed| Plan::of_seed(seed, Wish::default())));
+            answering.chain(quiet).chain((1..=SEEDS).map(|it| Plan::of_seed(it, wish())));
         plans.find_map(|plan| {
             watched(format!("seed {} with {}", plan.seed, self.bug.name()), || {
                 self.by_seed(&plan, claim)

@@ -450,6 +450,7 @@ impl Machine {
             priority: self.priority,
             lease_reads: knobs.lease_reads,
             announce_pause: knobs.announce_commits.then_some(Config::ANNOUNCE_PAUSE),
+            quiet_followers: knobs.quiet_followers,
             ..Config::new(self.id, seed)
         }
     }
