@@ -43,25 +43,7 @@ pub(crate) static CI: [Step; 11] = [
         needs: &[needs::C],
         work: Work::Line(".ci/timed test cargo test"),
     },
-    Step {
-        name: "slow",
-        summary: "the tests that `cargo test` skips: slow ones, and those that need root or a tool",
-        needs: &[
-            needs::ROOT,
-            needs::C,
-            needs::NEXTEST,
-            needs::NODE,
-            needs::PYTHON,
-            needs::CLIENT_TOOLS,
-            needs::CHROMIUM,
-            needs::PROMTOOL,
-            needs::ETCD,
-            needs::SYSTEM_TOOLS,
-            needs::MICROMAMBA,
-            needs::ARCHIVE_TOOLS,
-        ],
-        work: Work::Line(".ci/slow"),
-    },
+    SLOW,
     Step {
         name: "simulate",
         summary: "1,000 seeds of the simulator, every twentieth twice",
@@ -123,6 +105,30 @@ pub(crate) static CI: [Step; 11] = [
         work: Work::Line(".ci/packages"),
     },
 ];
+
+const SLOW: Step = Step {
+    name: "slow",
+    summary: "the tests that `cargo test` skips: slow ones, and those that need root or a tool",
+    needs: &[
+        needs::ROOT,
+        needs::C,
+        needs::NEXTEST,
+        needs::NODE,
+        needs::PYTHON,
+        needs::CLIENT_TOOLS,
+        needs::CHROMIUM,
+        needs::PROMTOOL,
+        needs::ETCD,
+        needs::SYSTEM_TOOLS,
+        needs::MICROMAMBA,
+        needs::ARCHIVE_TOOLS,
+    ],
+    work: Work::Line(".ci/slow"),
+};
+
+/// Runs in place of `slow` unless its longest tests are [due](crate::turns).
+pub(crate) static SHORTER_SLOW: Step =
+    Step { work: Work::Line(".ci/slow --profile shorter"), ..SLOW };
 
 const PACKAGING: &[Need] = &[
     needs::ROOT,

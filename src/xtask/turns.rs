@@ -1,10 +1,11 @@
 //! Chooses which of the steps that few commits can break run for this commit.
 
 use crate::shell;
-use crate::steps::Step;
+use crate::steps::{SHORTER_SLOW, Step};
 
 /// Each of these steps runs when a path with one of its prefixes has changed, and otherwise in turn.
-const RARE: [(&str, &[&str]); 3] = [
+/// For `slow`, that concerns only its longest tests.
+const RARE: [(&str, &[&str]); 4] = [
     ("bugs", &[".ci/bugs", "docs/reliability.json", "src/sim/"]),
     (
         "kubernetes",
@@ -40,6 +41,21 @@ const RARE: [(&str, &[&str]); 3] = [
             "src/sync/Cargo.toml",
         ],
     ),
+    (
+        "slow",
+        &[
+            ".ci/slow",
+            ".config/",
+            "actors/runtime/",
+            "src/backup/",
+            "src/core/wal/",
+            "src/core/wire/",
+            "src/node/",
+            "src/state/",
+            "src/store/",
+            "tests/",
+        ],
+    ),
 ];
 
 /// Prints the number of commits, and then the changed paths, also uncommitted ones.
@@ -53,8 +69,14 @@ pub(crate) fn keep_due(steps: &mut Vec<&Step>) {
     let mut lines = history.lines();
     let Some(commits) = lines.next().and_then(|count| count.parse().ok()) else { return };
     for name in left_out(commits, &lines.collect::<Vec<_>>()) {
-        println!("{name} is left out: its files are unchanged, and it is not its turn");
-        steps.retain(|step| step.name != name);
+        let why = "its files are unchanged, and it is not its turn";
+        if name == SHORTER_SLOW.name {
+            println!("{name} leaves out its longest tests: {why}");
+            steps.iter_mut().filter(|step| step.name == name).for_each(|it| *it = &SHORTER_SLOW);
+        } else {
+            println!("{name} is left out: {why}");
+            steps.retain(|step| step.name != name);
+        }
     }
 }
 
@@ -72,11 +94,11 @@ mod tests {
 
     #[test]
     fn a_rare_step_runs_in_its_turn_and_whenever_its_files_change() {
-        assert_eq!(left_out(30, &["README.md"]), ["kubernetes", "packages"]);
-        assert_eq!(left_out(31, &["README.md"]), ["bugs", "packages"]);
-        assert_eq!(left_out(32, &[]), ["bugs", "kubernetes"]);
-        assert_eq!(left_out(32, &["README.md", "src/sim/lib.rs"]), ["kubernetes"]);
-        assert_eq!(left_out(30, &["packaging/container/test"]), [""; 0]);
+        assert_eq!(left_out(40, &["README.md"]), ["kubernetes", "packages", "slow"]);
+        assert_eq!(left_out(41, &["README.md"]), ["bugs", "packages", "slow"]);
+        assert_eq!(left_out(42, &[]), ["bugs", "kubernetes", "slow"]);
+        assert_eq!(left_out(43, &["README.md", "src/sim/lib.rs"]), ["kubernetes", "packages"]);
+        assert_eq!(left_out(40, &["packaging/container/test", "src/store/lib.rs"]), [""; 0]);
     }
 
     #[test]
