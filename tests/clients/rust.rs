@@ -164,7 +164,7 @@ impl Rust {
                 // The scenario's short deadline may end before the client has found the leader.
                 Err(error) if error.may_resolve() && began.elapsed().as_secs() < 10 => {}
                 Ok(_) => return Ok(json!("executed")),
-                Err(error) if error.may_retry() => {}
+                Err(error) if error.may_retry() => return Ok(json!("not executed")),
                 Err(error) => return Err(how(&error)),
             }
         }

@@ -36,8 +36,10 @@ impl Session {
             Link::Open { .. } => match self.book.owner(reply.id) {
                 None => {}
                 Some(Owner::GivenUp) => {
-                    self.book.settle(reply.id);
-                    self.unfinished.answered(reply.id, reply.result);
+                    let is_final = self.unfinished.answered(reply.id, reply.result);
+                    if is_final {
+                        self.book.settle(reply.id);
+                    }
                 }
                 Some(Owner::Ping) => {
                     self.book.settle(reply.id);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::link::payload_bytes;
 use super::{Outcome, Session};
 use crate::types::Moment;
-use crate::wire::client::{Failure, Op, decode_success};
+use crate::wire::client::{ErrorCode, Failure, Op, decode_success};
 
 /// The limits on the number and total size of kept writes. The oldest are dropped first.
 const MOST: usize = 1_024;
@@ -19,7 +19,7 @@ struct Write {
     op: Op,
     /// Whether an attempt before the last one may have been executed.
     doubt: bool,
-    /// A reply that arrived after the write was given up.
+    /// A final reply that arrived after the write was given up.
     answer: Option<Result<Bytes, Failure>>,
 }
 
@@ -46,11 +46,18 @@ impl Unfinished {
         Some(write)
     }
 
-    /// Stores a late reply to a given-up write.
-    pub(super) fn answered(&mut self, id: u64, answer: Result<Bytes, Failure>) {
-        if let Some(write) = self.writes.get_mut(&id) {
-            write.answer = Some(answer);
-        }
+    /// Stores a late reply to a given-up write, if it is final. Returns whether the id may now be
+    /// acknowledged. Otherwise the cluster must keep its record for [`Session::resolve`].
+    pub(super) fn answered(&mut self, id: u64, answer: Result<Bytes, Failure>) -> bool {
+        let Some(write) = self.writes.get_mut(&id) else { return true };
+        let is_final = match &answer {
+            Ok(_) => true,
+            Err(failure) if failure.code.is_refusal() => !write.doubt,
+            Err(failure) => failure.code == ErrorCode::StaleRequest,
+        };
+        write.doubt |= !is_final;
+        write.answer = is_final.then_some(answer);
+        is_final
     }
 
     /// Forgets all writes, because the cluster's record of them ended with the session.
@@ -77,7 +84,7 @@ impl Session {
         if self.session != Some(session) {
             return None;
         }
-        let Write { op, doubt, answer } = self.unfinished.take(id)?;
+        let Write { op, answer, .. } = self.unfinished.take(id)?;
         let Some(answer) = answer else {
             let token = self.book.take_up(id, op, self.now, deadline)?;
             self.ended = false;
@@ -91,7 +98,7 @@ impl Session {
                 }
                 Outcome::Done(success)
             }
-            Err(failure) if failure.code.is_refusal() && !doubt => Outcome::NotExecuted(failure),
+            Err(failure) if failure.code.is_refusal() => Outcome::NotExecuted(failure),
             Err(_) => return None,
         };
         let token = self.book.add(op, self.now, deadline);

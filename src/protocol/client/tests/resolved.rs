@@ -58,6 +58,30 @@ fn a_refusal_that_came_late_says_that_it_was_not_executed() {
 }
 
 #[test]
+fn a_late_failure_that_settles_nothing_leaves_the_write_to_be_resolved() {
+    for (code, was_resent) in [
+        (ErrorCode::UnknownOutcome, false),
+        (ErrorCode::Timeout, false),
+        (ErrorCode::BadRequest, false),
+        (ErrorCode::NoLeader, true),
+        (ErrorCode::Overloaded, true),
+    ] {
+        let mut rig = Rig::unknown();
+        if was_resent {
+            rig.resolve().unwrap();
+            rig.after(10_000);
+            rig.clear();
+        }
+        rig.refuse(1, code);
+        assert_eq!(rig.session.book.acked(), 0, "{code:?}: the cluster must keep its record");
+        let token = rig.resolve().unwrap();
+        assert_eq!(rig.ids(), [1], "{code:?}");
+        rig.reply(1, &Ok(put_ok()));
+        assert!(matches!(rig.outcome(token), Outcome::Done(_)), "{code:?}");
+    }
+}
+
+#[test]
 fn resolve_fails_after_a_whole_window_of_writes() {
     let mut rig = Rig::greeted(|config| {
         config.silence = Duration::from_secs(60);
