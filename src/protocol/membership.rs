@@ -259,13 +259,11 @@ impl Membership {
     /// The largest `value` that a quorum of the voters has reached. During a change it is the lower
     /// of the results for the old and the new voters. Every quorum decision uses this function.
     pub fn reached<T: Ord + Copy + Default>(&self, value: impl Fn(NodeId) -> T) -> T {
-        let mut incoming: Vec<T> = self.voters().map(&value).collect();
-        let reached = crate::quorum::reached(&mut incoming);
+        let reached = crate::quorum::reached_by(self.voters().map(&value));
         if !self.is_joint() {
             return reached;
         }
-        let mut outgoing: Vec<T> = self.outgoing.iter().copied().map(&value).collect();
-        reached.min(crate::quorum::reached(&mut outgoing))
+        reached.min(crate::quorum::reached_by(self.outgoing.iter().copied().map(&value)))
     }
 
     /// The membership after `changes`, to be stored in the entry at `index`. It is joint if the

@@ -17,9 +17,19 @@ pub fn reached<T: Ord + Copy + Default>(values: &mut [T]) -> T {
     *values.select_nth_unstable_by(middle, |a, b| b.cmp(a)).1
 }
 
+/// Like [`reached`]. Each drain of a leader asks several times, so usual clusters allocate nothing.
+pub(crate) fn reached_by<T: Ord + Copy + Default>(mut values: impl Iterator<Item = T>) -> T {
+    let mut first = [T::default(); 8];
+    for (count, place) in first.iter_mut().enumerate() {
+        let Some(value) = values.next() else { return reached(first.split_at_mut(count).0) };
+        *place = value;
+    }
+    reached(&mut first.into_iter().chain(values).collect::<Vec<_>>())
+}
+
 #[cfg(test)]
 mod tests {
-    use super::reached;
+    use super::{reached, reached_by};
     use proptest::prelude::*;
 
     /// By the definition: the largest value that more than half have reached.
@@ -31,8 +41,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn agrees_with_the_definition(mut values in prop::collection::vec(0u64..12, 0..9)) {
+        fn agrees_with_the_definition(mut values in prop::collection::vec(0u64..12, 0..12)) {
             let expected = naive(&values);
+            prop_assert_eq!(reached_by(values.iter().copied()), expected);
             prop_assert_eq!(reached(&mut values), expected);
         }
     }
