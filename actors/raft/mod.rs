@@ -140,9 +140,11 @@ impl RaftActor {
         self.change_state(&mut effects, ctx);
         self.compact(&mut effects);
         self.release_reads(effects.reads, now);
-        let mut answers = Answers::default();
-        effects.answers.into_iter().for_each(|(reply, outcome)| answers.add(reply, outcome));
-        answers.send();
+        if !effects.answers.is_empty() {
+            let mut answers = Answers::default();
+            effects.answers.into_iter().for_each(|(reply, outcome)| answers.add(reply, outcome));
+            answers.send();
+        }
         effects.refused.into_iter().for_each(|(question, failure)| question.refuse(failure));
         effects.write_took.inspect(|took| self.board.pulses.writes.beat(now, *took));
         self.rests.schedule(now, || self.replica.rests_until(now), || self.replica.waits_until(now))

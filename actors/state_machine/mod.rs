@@ -126,9 +126,12 @@ impl StateMachineActor {
 
     /// Sends these answers, and those to the questions.
     fn answer(&self, questions: Vec<Question>, mut answers: Answers) {
-        let state = self.view.state.read();
-        questions.into_iter().for_each(|it| reads::answer(&self.view, &state, it, &mut answers));
-        drop(state);
+        if !questions.is_empty() {
+            let state = self.view.state.read();
+            for question in questions {
+                reads::answer(&self.view, &state, question, &mut answers);
+            }
+        }
         answers.send();
     }
 }
