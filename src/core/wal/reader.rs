@@ -67,10 +67,22 @@ impl Reader {
         seed: u64,
     ) -> Result<Option<u64>, StoreError> {
         let mut most = None;
-        for offset in (from.next_multiple_of(8)..self.length).step_by(8) {
+        let mut offset = from.next_multiple_of(8);
+        while offset < self.length {
             most = most.max(self.record(offset, seed)?.map(|record| record.synced));
+            offset = self.next_head(offset + 8);
         }
         Ok(most)
+    }
+
+    /// Skips the offsets in the window at which no record can begin. A segment has millions.
+    fn next_head(&self, mut offset: usize) -> usize {
+        while let Some(head) = self.window.get(offset - self.start..offset - self.start + RECORD)
+            && format::claimed_size(head).is_none()
+        {
+            offset += 8;
+        }
+        offset
     }
 
     /// Whether the file has only zeros in `[from, to)`.
