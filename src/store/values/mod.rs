@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IoSlice, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -133,11 +133,10 @@ impl ValueFiles {
 
     fn append_to(&self, head: &Head, values: &[Arc<[u8]>]) -> io::Result<Vec<Place>> {
         let start = head.stored.length();
-        let bytes = values.concat();
-        (&*head.file).write_all(&bytes)?;
+        write_all(&mut &*head.file, values)?;
         // Otherwise one large sync would delay the log's syncs, and the unwritten pages would count
         // towards a cgroup's memory limit.
-        forget_cached(&head.file, start, bytes.len() as u64);
+        forget_cached(&head.file, start, values.iter().map(|value| value.len() as u64).sum());
         self.unsynced.lock().insert(head.stored.number(), Arc::clone(&head.file));
         let mut end = start;
         let places = values.iter().map(|value| {
@@ -202,6 +201,21 @@ impl ValueStore for ValueFiles {
     }
 }
 
+/// Writes the values without joining them first.
+fn write_all(to: &mut impl Write, values: &[Arc<[u8]>]) -> io::Result<()> {
+    let parts = values.iter().filter(|value| !value.is_empty());
+    let mut rest = &mut parts.map(|value| IoSlice::new(value)).collect::<Vec<_>>()[..];
+    while !rest.is_empty() {
+        match to.write_vectored(rest) {
+            Ok(0) => return Err(ErrorKind::WriteZero.into()),
+            Ok(written) => IoSlice::advance_slices(&mut rest, written),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
 fn list(folder: &Arc<Folder>) -> io::Result<BTreeMap<u64, Arc<StoredFile>>> {
     let entries = match std::fs::read_dir(&folder.path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
@@ -231,6 +245,16 @@ pub(crate) fn forget_cached(file: &File, offset: u64, length: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Linux takes at most 1,024 parts in one call (writev(2)).
+    #[test]
+    fn a_short_write_goes_on_and_one_without_room_fails() {
+        let values: Vec<Arc<[u8]>> = (0..3_000_u32).map(|n| n.to_le_bytes().into()).collect();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        write_all(&mut file.as_file(), &values).unwrap();
+        assert_eq!(std::fs::read(file.path()).unwrap(), values.concat());
+        assert!(write_all(&mut &mut [0; 11_999][..], &values).is_err());
+    }
 
     /// In a debug build, the order of locks also checks that the sync holds no head.
     #[test]
