@@ -4,13 +4,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use actix::Addr;
 use actix_ws::{AggregatedMessageStream, Session};
-use bytes::Bytes;
+use futures_util::future::try_join;
 use quorate_actors::messages::{Offered, PieceCame};
 use quorate_actors::snapshot::SnapshotActor;
 use quorate_actors::sockets::next_frame;
 use quorate_core::wire::peer::{SnapshotMessage, decode_snapshot, encode_snapshot};
 use quorate_protocol::types::NodeId;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 /// Forwards messages to the SnapshotActor and sends back its answers. Returns why the connection
 /// ended.
@@ -21,21 +21,26 @@ pub(crate) async fn receive(
     stream: &mut AggregatedMessageStream,
 ) -> String {
     let lane = LANES.fetch_add(1, Ordering::Relaxed);
-    loop {
-        let bytes = match next_frame(session, stream).await {
-            Ok(bytes) => bytes,
-            Err(why) => return why,
-        };
-        let answer = match decode_snapshot(&bytes) {
-            Ok(message) => hand_over(from, lane, snapshots, message),
-            Err(error) => return format!("cannot decode a frame: {error}"),
-        };
-        let Some(answer) = answer else { return "an unexpected message".to_owned() };
-        let Ok(answer) = answer.await else { return "the node is stopping".to_owned() };
-        if session.binary(encode_snapshot(&answer)).await.is_err() {
-            return "closed".to_owned();
+    // The next piece is read and checked here while the actor stores the one before it.
+    let (awaited, mut answers) = mpsc::channel(1);
+    let mut pongs = session.clone();
+    let reading = async {
+        while let Ok(place) = awaited.reserve().await {
+            let bytes = next_frame(&mut pongs, stream).await?;
+            let message = decode_snapshot(&bytes)
+                .map_err(|error| format!("cannot decode a frame: {error}"))?;
+            place.send(hand_over(from, lane, snapshots, message).ok_or("an unexpected message")?);
         }
-    }
+        Ok::<(), String>(())
+    };
+    let answering = async {
+        while let Some(answer) = answers.recv().await {
+            let answer = answer.await.map_err(|_| "the node is stopping")?;
+            session.binary(encode_snapshot(&answer)).await.map_err(|_| "closed")?;
+        }
+        Ok(())
+    };
+    try_join(reading, answering).await.err().unwrap_or_default()
 }
 
 /// Numbers the incoming connections, so that pieces of different transfers are never mixed.
@@ -53,7 +58,6 @@ fn hand_over(
             snapshots.do_send(Offered { from, position, records, lane, reply });
         }
         SnapshotMessage::Piece(bytes) => {
-            let bytes: Bytes = bytes;
             snapshots.do_send(PieceCame { from, lane, bytes, reply });
         }
         SnapshotMessage::Next(_)
