@@ -1,6 +1,6 @@
 //! Finds out how much memory the node may use, and fits its quota and its limits into that.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::FileExt;
@@ -84,8 +84,9 @@ pub(crate) fn gauge(config: &Config, share: Share) -> Option<fn() -> Memory> {
 /// The process's memory apart from mapped files, which the kernel drops before it kills a process
 /// (`resident` minus `shared` in proc_pid_statm(5)). It is 0 where the system does not say.
 fn used() -> u64 {
-    thread_local!(static FIGURES: Option<File> = File::open("/proc/self/statm").ok());
-    let pages = FIGURES.with(|file| {
+    thread_local!(static FIGURES: RefCell<Option<File>> = const { RefCell::new(None) });
+    let pages = FIGURES.with_borrow_mut(|file| {
+        *file = file.take().or_else(|| File::open("/proc/self/statm").ok());
         let mut line = [0; 160];
         let length = file.as_ref()?.read_at(&mut line, 0).ok()?;
         let mut figures = str::from_utf8(&line[..length]).ok()?.split(' ').map(str::parse::<u64>);
