@@ -1,6 +1,6 @@
 //! What a replica's threads publish, and the decisions that any thread may make from it.
 //!
-//! Raft's status may be a few milliseconds old here, so use it only for decisions that the replica
+//! Raft's status is as old as the last tick here, so use it only for decisions that the replica
 //! checks again. The mark and the read index are exact: each is published before anything is answered
 //! that depends on it. Nothing here waits for another thread.
 
