@@ -38,7 +38,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 ///
 /// # Guarantees
 /// * The view holds exactly the range as it was at [`revision`](Self::revision). It never shows
-///   part of a revision, and misses no change after the first read.
+///   part of a revision, and skips changes only if the history has dropped them.
 /// * The view survives lost connections and failed nodes. If the changes that it needs have been
 ///   compacted, it reads the range again.
 ///

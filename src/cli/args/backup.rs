@@ -164,7 +164,7 @@ pub struct RecoverArgs {
     #[arg(long)]
     pub out: PathBuf,
     /// Another node's data directory, whose log must not be longer; may be repeated. The directories
-    /// and running nodes of the configuration are always compared
+    /// and running nodes of the configuration are compared too, if they can be read
     #[arg(long, value_name = "DIRECTORY")]
     pub compare: Vec<PathBuf>,
     /// Write the backup even if another node has a longer log, and exit 0 even if data is missing

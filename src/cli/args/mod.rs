@@ -236,7 +236,7 @@ pub enum Command {
         #[command(subcommand)]
         command: Option<LeaderCommand>,
     },
-    /// Write a checkpoint on every node now
+    /// Write a checkpoint on each endpoint now
     Snapshot,
     /// Save, verify or show a backup or a continuous archive
     Backup {

@@ -206,7 +206,7 @@ pub(super) const GROUPS: &[Group] = &[
     ),
     (
         Ignored,
-        "elections always begin with a pre-vote, and any number of learners may join",
+        "pre-vote is always on, and any number of learners may join",
         &[
             ("pre-vote", Switch),
             ("initial-election-tick-advance", Switch),
