@@ -5,6 +5,8 @@ use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use quorate_actors::settings::{Memory, Room};
@@ -119,8 +121,15 @@ fn available(root: &Path) -> u64 {
     let files = groups.lines().flat_map(|group| limit_files(root, group, &mounts));
     let limits = files.filter_map(|file| limit_in(&read(&file)));
     let machine = kibibytes(&read(&root.join("proc/meminfo")), "MemTotal:");
-    limits.fold(machine.unwrap_or(UNKNOWN_BYTES), u64::min)
+    limits.fold(machine.or(*MAC_BYTES).unwrap_or(UNKNOWN_BYTES), u64::min)
 }
+
+/// A Mac has no `/proc`, and safe Rust cannot call sysctl(3). Its memory never changes.
+static MAC_BYTES: LazyLock<Option<u64>> = LazyLock::new(|| {
+    let ask = || Command::new("/usr/sbin/sysctl").args(["-n", "hw.memsize"]).output();
+    let output = cfg!(target_os = "macos").then(ask)?.ok()?;
+    str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
+});
 
 /// Parses the limit in a cgroup file. A file without a limit contains `max` or a huge number. In
 /// cgroups version 1, `memory.stat` has the lowest limit of all parent groups, even those that a
@@ -183,6 +192,12 @@ mod tests {
         let before = used();
         let block = std::hint::black_box(vec![1_u8; 256 << 20]);
         assert!(before > 0 && used() > before + block.len() as u64 / 2);
+    }
+
+    #[test]
+    #[cfg(target_os = "macos")]
+    fn a_mac_reports_its_memory() {
+        assert_eq!(*MAC_BYTES, Some(available(Path::new("/"))));
     }
 
     #[test]
