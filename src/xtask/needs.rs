@@ -116,6 +116,11 @@ pub(crate) const AUDIT_TOOLS: Need = Need {
     probe: "cd target/audit/conda-meta; ls cargo-deny-0.19.0-* actionlint-1.7.12-*",
     remedy: Remedy::Run(".ci/conda audit cargo-deny=0.19.0 actionlint=1.7.12"),
 };
+pub(crate) const BOOK_TOOLS: Need = Need {
+    name: "mdBook and lychee, in target/",
+    probe: "cd target/book/conda-meta; ls mdbook-0.5.2-* lychee-0.23.0-*",
+    remedy: Remedy::Run(".ci/conda book mdbook=0.5.2 lychee=0.23.0"),
+};
 pub(crate) const ARCHIVE_TOOLS: Need = Need {
     name: "MinIO and age, in target/",
     probe: "cd target/archive/conda-meta; ls minio-server-2025.01.20.* age-1.3.1-*",

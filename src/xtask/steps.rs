@@ -22,7 +22,7 @@ pub(crate) struct Step {
     pub(crate) work: Work,
 }
 
-pub(crate) static CI: [Step; 11] = [
+pub(crate) static CI: [Step; 12] = [
     Step {
         name: "lint",
         summary: "rustfmt, clippy, rustdoc, and the linter and types of the web UI",
@@ -36,6 +36,18 @@ pub(crate) static CI: [Step; 11] = [
         work: Work::Line(
             "PATH=target/audit/bin:$PATH; actionlint; cargo-deny --locked check bans licenses sources",
         ),
+    },
+    Step {
+        name: "book",
+        summary: "the manual builds as a book, in target/manual, and its links lead somewhere",
+        needs: &[
+            needs::NODE,
+            needs::PYTHON,
+            needs::CLIENT_TOOLS,
+            needs::MICROMAMBA,
+            needs::BOOK_TOOLS,
+        ],
+        work: Work::Line(".ci/book"),
     },
     Step {
         name: "test",
@@ -70,7 +82,7 @@ pub(crate) static CI: [Step; 11] = [
     },
     Step {
         name: "examples",
-        summary: "the Rust examples, PostgreSQL under Patroni, and the benchmark's plot",
+        summary: "the tutorial, the Rust examples, PostgreSQL under Patroni, and the benchmark's plot",
         needs: &[
             needs::C,
             needs::NODE,
@@ -138,6 +150,8 @@ const PACKAGING: &[Need] = &[
     needs::CLIENT_TOOLS,
     needs::SYSTEM_TOOLS,
     needs::ENGINE,
+    needs::MICROMAMBA,
+    needs::BOOK_TOOLS,
 ];
 
 /// A release runs the first of these, then all of [`CI`], then the others.
