@@ -293,7 +293,7 @@ impl LargeValues {
                 continue;
             }
             let place = copies.place.clone().ok_or_else(|| StoreError::Damaged {
-                path: "the values".to_owned(),
+                path: "state/values".to_owned(),
                 offset: 0,
                 what: "a file of current values is missing or cut short".to_owned(),
             })?;
