@@ -65,6 +65,7 @@ fn hint_for_command(error: &clap::Error) -> Option<&'static str> {
         "snapshot" => "to save a file, as `etcdctl snapshot save` does: quorate backup save FILE",
         "cas" => "write: quorate cas KEY --expect OLD NEW, with quotes around a value with spaces",
         "lock" => "the command goes after --: quorate lock NAME -- COMMAND",
+        "leader" => "to choose the leader: quorate leader transfer --to ID",
         "elect" => "the command goes after --: see quorate elect --help",
         _ => return None,
     })

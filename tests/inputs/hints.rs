@@ -26,6 +26,7 @@ fn a_wrong_command_gets_the_hint_for_that_command() {
     place.refused("quorate lock x ./job", "lock NAME -- COMMAND");
     place.refused("quorate cas key old new", "cas KEY --expect OLD NEW");
     place.refused("quorate put cas two words", "put quotes");
+    place.refused("quorate leader transfer 2", "leader transfer --to ID");
     place.refused("quorate leader transfer --to 9", "there is no node 9");
 }
 
