@@ -123,7 +123,7 @@ fn notes(survey: &Survey) -> Vec<String> {
     }));
     let peers = survey.leader().into_iter().flat_map(|leader| &leader.peers);
     for peer in peers.filter(|peer| peer.connected && peer.state.starts_with("snapshot")) {
-        notes.push(format!("n{} is getting a snapshot ({})", peer.id, peer.state));
+        notes.push(format!("n{} needs a snapshot ({})", peer.id, peer.state));
     }
     notes.extend(survey.outsiders());
     if survey.health.may_lose.is_some() {
