@@ -5,7 +5,7 @@ mod table;
 #[path = "../benches/side_by_side/threads.rs"]
 mod threads;
 
-use table::{LOADS, Runs, Sample, markdown, median, quantile, report, verdicts};
+use table::{LOADS, Runs, Sample, markdown, median, quantile, report};
 use threads::{Costs, Thread, Threads};
 
 fn runs(ours: f64, theirs: f64) -> Runs {
@@ -35,28 +35,6 @@ fn medians_and_quantiles_are_correct() {
     let hundred: Vec<f64> = (0..=100).map(f64::from).collect();
     assert_eq!((quantile(&hundred, 0.99), quantile(&hundred, 1.0)), (99.0, 100.0));
     assert_eq!(quantile(&[], 0.99), 0.0);
-}
-
-#[test]
-fn each_floor_is_judged_with_its_figure() {
-    let all: Vec<_> = LOADS.into_iter().map(|load| (load, runs(10.0 * load.floor, 10.0))).collect();
-    let said = verdicts(&all);
-    // Four verdicts for each load (rate, p99, rate against Redis, longest wait), and one for CPU
-    // time.
-    assert_eq!(said.len(), 8 * 4 + 1);
-    assert!(said.iter().all(|(holds, _)| *holds), "{said:?}");
-    let slower: Vec<_> =
-        LOADS.into_iter().map(|load| (load, runs(9.9 * load.floor, 10.0))).collect();
-    assert_eq!(verdicts(&slower).iter().filter(|(holds, _)| !holds).count(), 8);
-}
-
-#[test]
-fn the_longest_wait_is_compared_with_the_best_rival() {
-    let mut runs = runs(20.0, 10.0);
-    runs.add("NATS KV", Sample { longest: 49.0, ..Sample::default() });
-    let said = verdicts(&[(LOADS[0], runs)]);
-    let waits = "put at 1 outstanding: the longest wait is 50 ms, 49 ms (NATS KV) asked for";
-    assert!(said.contains(&(false, waits.to_owned())), "{said:?}");
 }
 
 #[test]

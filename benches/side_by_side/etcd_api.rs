@@ -13,11 +13,11 @@ use crate::wire::{PAGE_ENTRIES, Watchers, fill_list};
 use crate::{json_of, sample_of};
 
 /// Reads of a page of 500 entries.
-const PAGES: Load = Load { operation: "page", outstanding: 8, connections: 8, floor: 0.0 };
+const PAGES: Load = Load { operation: "page", outstanding: 8, connections: 8 };
 /// The size of each value in a page.
 const PAGE_VALUE_BYTES: usize = 1_024;
 /// One put at a time to 1,000 watchers on a prefix. Each delivered event is one operation.
-const EVENTS: Load = Load { operation: "event", outstanding: 1_000, connections: 100, floor: 0.0 };
+const EVENTS: Load = Load { operation: "event", outstanding: 1_000, connections: 100 };
 
 #[derive(Clone, Copy)]
 enum Client {

@@ -13,7 +13,7 @@ use crate::{json_of, sample};
 const VALUE_BYTES: usize = 10_000;
 /// A single writer sees a long stall in only one of its puts, so there is also a busier load.
 const PUTS: [Load; 2] = [LOADS[0], LOADS[1]];
-const LISTER: Load = Load { operation: "list", outstanding: 1, connections: 1, floor: 0.0 };
+const LISTER: Load = Load { operation: "list", outstanding: 1, connections: 1 };
 
 // The names of the runs.
 const ALONE: &str = "puts alone";

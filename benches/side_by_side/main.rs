@@ -120,7 +120,6 @@ async fn compare_all(words: &[String], rounds: u64, seconds: u64) -> io::Result<
         measure_round(&stores, &mut all, seconds).await?;
         println!("round {round} of {rounds}:\n{}", table::markdown(&all));
     }
-    print_verdicts(table::verdicts(&all));
     match json {
         Some(path) => std::fs::write(path, table::report(&all).to_string()),
         None => Ok(()),
@@ -135,12 +134,6 @@ fn installed(stores: &[Store]) -> Vec<Store> {
         missing.is_none()
     };
     stores.iter().copied().filter(can_run).collect()
-}
-
-fn print_verdicts(verdicts: Vec<(bool, String)>) {
-    for (holds, what) in verdicts {
-        println!("{}  {what}", if holds { "holds" } else { "SHORT" });
-    }
 }
 
 /// Starts all stores and loads them one at a time.

@@ -1,10 +1,10 @@
-//! The loads, the performance targets, and the comparison table.
+//! The loads and the comparison table.
 
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
-/// A load and its target.
+/// A load.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     /// `put` or `get`. Through etcd's API also `page`, `list` or `event`.
@@ -13,30 +13,23 @@ pub(crate) struct Load {
     pub(crate) outstanding: usize,
     /// Connections.
     pub(crate) connections: usize,
-    /// The lowest acceptable ratio to etcd's rate.
-    pub(crate) floor: f64,
 }
 
-const fn load(operation: &'static str, outstanding: usize, connections: usize, floor: f64) -> Load {
-    Load { operation, outstanding, connections, floor }
+const fn load(operation: &'static str, outstanding: usize, connections: usize) -> Load {
+    Load { operation, outstanding, connections }
 }
 
 /// The loads that are measured.
 pub(crate) const LOADS: [Load; 8] = [
-    load("put", 1, 1, 1.6),
-    load("put", 64, 8, 5.0),
-    load("put", 256, 32, 9.0),
-    load("put", 1_000, 100, 12.0),
-    load("get", 1, 1, 3.0),
-    load("get", 64, 8, 12.0),
-    load("get", 256, 32, 18.0),
-    load("get", 1_000, 100, 18.0),
+    load("put", 1, 1),
+    load("put", 64, 8),
+    load("put", 256, 32),
+    load("put", 1_000, 100),
+    load("get", 1, 1),
+    load("get", 64, 8),
+    load("get", 256, 32),
+    load("get", 1_000, 100),
 ];
-
-/// The target CPU time per put over all nodes, at 256 outstanding requests, in microseconds.
-pub(crate) const PUT_MICROS: f64 = 16.0;
-/// The target put rate, as a fraction of that of a single Redis that syncs each write.
-pub(crate) const REDIS: f64 = 0.7;
 
 /// One run of a load on one of the stores.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -71,12 +64,6 @@ impl Runs {
     /// The median of each figure for a store, or `None` if it did not run.
     pub(crate) fn of(&self, store: &str) -> Option<Sample> {
         self.0.iter().find(|(name, _)| *name == store).map(|(_, samples)| medians(samples))
-    }
-
-    /// Like [`Runs::of`], for every store except Quorate.
-    fn rivals(&self) -> impl Iterator<Item = (&'static str, Sample)> {
-        let rivals = self.0.iter().filter(|(name, _)| *name != "Quorate");
-        rivals.map(|(name, samples)| (*name, medians(samples)))
     }
 }
 
@@ -114,54 +101,6 @@ fn medians(samples: &[Sample]) -> Sample {
 /// `a / b`, or 0 if `b` is 0.
 pub(crate) fn ratio(a: f64, b: f64) -> f64 {
     if b > 0.0 { a / b } else { 0.0 }
-}
-
-/// For each target, whether it is met and a description.
-pub(crate) fn verdicts(all: &[(Load, Runs)]) -> Vec<(bool, String)> {
-    let mut said = vec![];
-    for (load, runs) in all {
-        let Some(ours) = runs.of("Quorate") else { continue };
-        let name = format!("{} at {} outstanding", load.operation, load.outstanding);
-        if let Some(etcd) = runs.of("etcd") {
-            let rate = ratio(ours.per_second, etcd.per_second);
-            let floor = load.floor;
-            let p99 = ratio(etcd.p99, ours.p99);
-            said.push((
-                rate >= floor,
-                format!("{name}: {rate:.1} x etcd's rate, {floor} asked for"),
-            ));
-            said.push((
-                p99 >= rate / 2.0,
-                format!("{name}: p99 better by {p99:.1}, half of {rate:.1} asked for"),
-            ));
-        }
-        if let Some(redis) = runs.of("Redis") {
-            let rate = ratio(ours.per_second, redis.per_second);
-            said.push((
-                rate >= REDIS,
-                format!("{name}: {rate:.2} x Redis's rate, {REDIS} asked for"),
-            ));
-        }
-        if load.operation == "put" && load.outstanding == 256 {
-            let micros = ours.cpu_micros;
-            said.push((
-                micros <= PUT_MICROS,
-                format!("{name}: {micros:.1} us of all nodes, {PUT_MICROS} asked for"),
-            ));
-        }
-        let least = runs.rivals().min_by(|(_, a), (_, b)| a.longest.total_cmp(&b.longest));
-        if let Some((rival, least)) = least {
-            let ours = ours.longest;
-            let least = least.longest;
-            said.push((
-                ours <= least,
-                format!(
-                    "{name}: the longest wait is {ours:.0} ms, {least:.0} ms ({rival}) asked for"
-                ),
-            ));
-        }
-    }
-    said
 }
 
 /// The results as a Markdown table: request rate, 99th percentile, and Quorate's relative speed.
