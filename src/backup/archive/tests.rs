@@ -192,6 +192,17 @@ fn every_moment_is_restored_exactly_however_the_log_is_cut() {
 }
 
 #[test]
+fn a_replay_that_reaches_another_state_than_the_cluster_is_refused() {
+    let sample = Sample::new(0, 0);
+    let mut excerpt = sample.excerpt(2, ENTRIES);
+    excerpt.head.marks[0].hash = sample.mark(1).hash;
+    sample.write(Kind::Log, 2, ENTRIES, &excerpt.encode());
+    let refusal = sample.restore(Goal::Newest, sample.mark(ENTRIES)).unwrap_err();
+    assert!(refusal.contains("the state after entry 60 differs from the cluster's"), "{refusal}");
+    assert!(sample.is_broken());
+}
+
+#[test]
 fn a_damaged_or_missing_log_is_named_and_the_moments_before_it_restore() {
     for seed in 0..SEEDS {
         let mut sample = Sample::new(seed, 1);
