@@ -18,6 +18,19 @@ fn a_lock_can_be_left_out_instead_of_being_held_forever() {
 }
 
 #[test]
+fn an_export_warns_once_that_it_drops_leases_and_its_advice_works() {
+    let place = Place::new();
+    place.ok("quorate put lasting 1");
+    assert!(!place.ok("quorate export").contains("leases"));
+    place.ok("quorate put a 1 --ttl 1h && quorate put b 1 --ttl 1h && quorate backup save saved");
+    for export in ["quorate export", "quorate export --from saved"] {
+        assert_eq!(place.ok(export).matches("leases are not exported").count(), 1, "{export}");
+    }
+    place.ok("quorate range -o jsonl >file && quorate del a && quorate del lasting");
+    place.ok("quorate import --skip-leased file && quorate get lasting && ! quorate get a");
+}
+
+#[test]
 fn an_export_after_blank_lines_keeps_its_binary_keys() {
     let place = Place::new();
     place.write("file", format!("\r\n\n{EXPORT}"));

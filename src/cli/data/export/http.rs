@@ -1,6 +1,7 @@
 //! `export` over plain HTTP, for nodes behind a proxy that does not forward websockets.
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::print_entry;
 use crate::cli::args::Common;
@@ -18,6 +19,7 @@ struct Page {
 struct Entry {
     key_base64: String,
     value_base64: String,
+    lease: Option<IgnoredAny>,
 }
 
 /// Prints the keys of a prefix. Fails with `unreachable` if HTTP does not work either.
@@ -37,7 +39,8 @@ pub(super) fn export(
     let first = page.revision;
     loop {
         for entry in &page.entries {
-            print_entry(&decode(&entry.key_base64)?, &decode(&entry.value_base64)?)?;
+            let key = decode(&entry.key_base64)?;
+            print_entry(common, &key, &decode(&entry.value_base64)?, entry.lease.is_some())?;
         }
         let Some(last) = page.entries.last().filter(|_| page.more && is_read()) else { break };
         page = nodes.retry(&format!("{query}&after={}", percent(&decode(&last.key_base64)?)))?;

@@ -1,5 +1,7 @@
 //! `export`: the keys of a prefix at one revision, as JSON lines that `import` reads.
 
+use std::sync::Once;
+
 use quorate_client::{Client, KeyRange, Range};
 use serde_json::{Map, Value};
 
@@ -7,10 +9,14 @@ use crate::cli::args::{Common, ExportArgs, Then};
 use crate::cli::data::range::warn_if_torn;
 use crate::cli::repair::backup::{self, saved};
 use crate::cli::shared::connect::{key, run, short};
-use crate::cli::shared::output::{Failed, exit, insert_bytes, is_read, print_line};
+use crate::cli::shared::output::{Failed, exit, insert_bytes, is_read, print_line, warn};
 use crate::cli::shared::{private, times};
 
 mod http;
+
+/// The lines have no field for a lease, and programs compare them with those of released versions.
+const LEASES_ARE_LOST: &str = "leases are not exported: after an import such keys never expire. \
+    `quorate range -o jsonl` marks them for `import --skip-leased`";
 
 /// Runs `quorate export`.
 ///
@@ -23,8 +29,10 @@ pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
         let to = args.revision.map(Then::Revision).or(args.at.clone().map(Then::Time));
         let source =
             backup::source(file, &args.identity, to.or(args.to.clone()), args.line.as_deref());
-        return saved::each_entry(common, &source, &prefix, |it| print_entry(&it.key, &it.value))
-            .map(drop);
+        return saved::each_entry(common, &source, &prefix, |it| {
+            print_entry(common, &it.key, &it.value, it.lease != 0)
+        })
+        .map(drop);
     }
     let revision = times::revision(common, args.revision, args.at.as_ref())?;
     let mut has_connected = false;
@@ -48,14 +56,18 @@ async fn print_range(common: &Common, client: &Client, range: Range) -> Result<(
         && let Some(entries) = pages.next().await?
     {
         for entry in entries {
-            print_entry(&entry.key, &entry.value)?;
+            print_entry(common, &entry.key, &entry.value, entry.lease != 0)?;
         }
     }
     warn_if_torn(common, &pages);
     Ok(())
 }
 
-fn print_entry(key: &[u8], value: &[u8]) -> Result<(), Failed> {
+fn print_entry(common: &Common, key: &[u8], value: &[u8], is_leased: bool) -> Result<(), Failed> {
+    static WARNING: Once = Once::new();
+    if is_leased && !common.quiet {
+        WARNING.call_once(|| warn(common.json(), LEASES_ARE_LOST));
+    }
     let mut line = Map::new();
     insert_bytes(&mut line, "key", key);
     insert_bytes(&mut line, "value", value);
