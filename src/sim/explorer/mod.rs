@@ -82,7 +82,10 @@ impl Explorer {
                 Op::Lease(LeaseOp::Grant { lease, ttl_ms: self.chance.between(1_000, 4_000) })
             }
             34 => Op::Lease(LeaseOp::Revoke(lease)),
-            35 => Op::Lease(self.chance.pick(&[LeaseOp::Revoke, LeaseOp::EndWhenEmpty])(lease)),
+            35 => {
+                let ends = [LeaseOp::Revoke, LeaseOp::EndWhenEmpty];
+                Op::Lease(self.chance.pick(&ends)(lease))
+            }
             36 => Op::Lease(LeaseOp::KeepAlive(lease)),
             37 => Op::Lease(LeaseOp::Info(lease)),
             _ => self.administer(),
