@@ -3,7 +3,6 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_client::Client;
@@ -18,10 +17,6 @@ const STEADY: &str = "[raft]\nelection_timeout_ms = 3_000\n";
 /// The deadline of a call that may get no answer.
 const BRIEF: Option<Duration> = Some(Duration::from_secs(3));
 
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
-
 /// How many times the leader is killed; QUORATE_KILLS=100 for the long run.
 fn kills() -> u32 {
     std::env::var("QUORATE_KILLS").ok().and_then(|text| text.parse().ok()).unwrap_or(4)
@@ -29,7 +24,7 @@ fn kills() -> u32 {
 
 #[tokio::test]
 async fn failover_loses_and_doubles_no_write() {
-    let mut cluster = Cluster::start(quorate(), 3, "");
+    let mut cluster = Cluster::start(crate::program(), 3, "");
     cluster.leader().await;
     let load = Load::start(8, &cluster.endpoints()).await;
     load.next_ack().await;
@@ -68,7 +63,7 @@ fn get(key: &'static str) -> Op {
 
 #[tokio::test]
 async fn a_paused_leader_acknowledges_nothing_and_serves_no_stale_read() {
-    let cluster = Cluster::start(quorate(), 3, "");
+    let cluster = Cluster::start(crate::program(), 3, "");
     cluster.client().await.put("key", "before").await.unwrap();
     let old = cluster.leader().await;
     let old_client = pinned(&cluster, old).await;
@@ -101,7 +96,7 @@ async fn a_paused_leader_acknowledges_nothing_and_serves_no_stale_read() {
 /// Whether the leader answers a read while its followers are paused.
 async fn answers_alone(lease_reads: bool, consistency: Consistency) -> bool {
     let more = format!("[raft]\nelection_timeout_ms = 4_000\nlease_reads = {lease_reads}\n");
-    let cluster = Cluster::start(quorate(), 3, &more);
+    let cluster = Cluster::start(crate::program(), 3, &more);
     let leader = cluster.leader().await;
     let client = pinned(&cluster, leader).await;
     // The followers confirm this read, which begins a read lease.
@@ -133,7 +128,7 @@ async fn a_leader_answers_alone_only_a_lease_read_with_lease_reads_on_and_not_fo
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_paused_follower_comes_back_without_disturbing_the_leader() {
-    let cluster = Cluster::start(quorate(), 3, STEADY);
+    let cluster = Cluster::start(crate::program(), 3, STEADY);
     let leader = cluster.leader().await;
     let term = wait_for("a status", PATIENCE, async || cluster.status(leader).await).await.term;
     let follower = *cluster.addresses.keys().find(|id| **id != leader).unwrap();
@@ -162,7 +157,7 @@ async fn a_paused_follower_comes_back_without_disturbing_the_leader() {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_leader_without_a_quorum_refuses_and_the_cluster_comes_back() {
-    let mut cluster = Cluster::start(quorate(), 3, "");
+    let mut cluster = Cluster::start(crate::program(), 3, "");
     cluster.client().await.put("key", "with a quorum").await.unwrap();
     let leader = cluster.leader().await;
     let others: Vec<u64> = cluster.addresses.keys().copied().filter(|id| *id != leader).collect();
@@ -189,7 +184,7 @@ async fn a_leader_without_a_quorum_refuses_and_the_cluster_comes_back() {
 
 #[tokio::test]
 async fn all_nodes_killed_at_once_come_back_with_everything() {
-    let mut cluster = Cluster::start(quorate(), 3, "");
+    let mut cluster = Cluster::start(crate::program(), 3, "");
     let client = cluster.client().await;
     for number in 0..50u32 {
         client.put(format!("key/{number}"), format!("{number}")).await.unwrap();
@@ -213,7 +208,7 @@ async fn all_nodes_killed_at_once_come_back_with_everything() {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_stopping_node_answers_requests_in_flight_and_exits_with_0() {
-    let mut cluster = Cluster::start(quorate(), 3, "");
+    let mut cluster = Cluster::start(crate::program(), 3, "");
     let leader = cluster.leader().await;
     let load = Load::start(4, &cluster.endpoints()).await;
     load.next_ack().await;
@@ -238,7 +233,7 @@ fn unread_bytes(address: &str) -> u64 {
 #[tokio::test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn a_client_that_is_given_one_address_outlives_that_node_unless_it_must_not_learn() {
-    let mut cluster = Cluster::start(quorate(), 3, "");
+    let mut cluster = Cluster::start(crate::program(), 3, "");
     let leader = cluster.leader().await;
     let builder = || Client::builder().endpoint(cluster.endpoint(leader));
     let learning = builder().deadline(PATIENCE).start().unwrap();

@@ -43,12 +43,25 @@ mod transactions;
 mod ui;
 mod watch;
 
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
 use peak_alloc::PeakAlloc;
 use quorate::cli;
 use quorate_harness::heap::{self, Heap};
 
 #[global_allocator]
 static ALLOCATOR: PeakAlloc = PeakAlloc;
+
+/// The binary of the tests that also check other builds, such as an older one or one for arm64.
+/// `QUORATE_PROGRAM` selects it.
+fn program() -> &'static Path {
+    static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
+        let built = || env!("CARGO_BIN_EXE_quorate").into();
+        std::env::var_os("QUORATE_PROGRAM").unwrap_or_else(built).into()
+    });
+    &PROGRAM
+}
 
 #[test]
 #[ignore = "the child process of another test"]

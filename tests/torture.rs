@@ -72,12 +72,6 @@ fn settings(threads: u64) -> String {
     }
 }
 
-/// The binary under test. `QUORATE_PROGRAM` selects another, such as an older build.
-fn program() -> PathBuf {
-    let built = || env!("CARGO_BIN_EXE_quorate").into();
-    std::env::var_os("QUORATE_PROGRAM").unwrap_or_else(built).into()
-}
-
 /// What must succeed in a generated plan, besides the kinds of native call.
 const CALLS: &str = "etcd's put, etcd's get, etcd's range, etcd's delete, etcd's delete_range, \
     etcd's compare_and_swap, etcd's transaction, etcd's lease_grant, etcd's lease_keep_alive, \
@@ -103,7 +97,7 @@ struct Run {
 /// takes longer on a busy machine.
 async fn run(plan: &Plan, threads: u64, answers: u64, needed: &[&str]) -> Run {
     let shim = Shim::compile().unwrap();
-    let setup = Setup::new(&program(), plan.nodes).proxies(plan.seed).disk_faults(shim);
+    let setup = Setup::new(crate::program(), plan.nodes).proxies(plan.seed).disk_faults(shim);
     let mut cluster = setup.more(&settings(threads)).start();
     cluster.leader().await;
     let started = Instant::now();
@@ -298,7 +292,7 @@ async fn the_stored_fault_plans_pass() {
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 async fn serializable_reads_that_are_passed_off_as_linearizable_are_rejected() {
     let _alone = ONE_AT_A_TIME.lock().await;
-    let setup = Setup::new(&program(), 3).more("[raft]\nelection_timeout_ms = 3_000\n");
+    let setup = Setup::new(crate::program(), 3).more("[raft]\nelection_timeout_ms = 3_000\n");
     let cluster = setup.proxies(1).start();
     let leader = cluster.leader().await;
     let recorder = Arc::default();

@@ -40,6 +40,27 @@ jobs:
             GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory "GIT_CONFIG_VALUE_0=$PWD" \
             "QUORATE_CI_BASE=$BASE" .ci/run
 
+  platforms:
+    if: github.event_name != 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - machine: ubuntu-24.04-arm
+            tests: cargo test --locked
+          # Many other tests read /proc or call GNU's tools.
+          - machine: macos-15
+            tests: "cargo test --locked --test nodes -- failover:: released::"
+    runs-on: ${{ matrix.machine }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Install the pinned toolchain
+        run: rustup toolchain install
+      - run: ${{ matrix.tests }}
+
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 15

@@ -13,7 +13,7 @@ jobs:
     # The binary needs a C library that is at least as new as this system's, which is glibc 2.39.
     # For Debian 12, run `cargo xtask release files` there.
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 360
     steps:
       - uses: actions/checkout@v5
         with:
@@ -53,6 +53,6 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          tar --extract --wildcards --to-stdout --file files/quorate-*.tar.gz '*/CHANGELOG.md' |
+          tar --extract --wildcards --to-stdout --file files/quorate-*-x86_64-linux.tar.gz '*/CHANGELOG.md' |
             awk '/^## /{ sections++; next } sections == 1' >notes.md
           gh release create "$GITHUB_REF_NAME" files/* --draft --verify-tag --notes-file notes.md

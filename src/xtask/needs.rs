@@ -133,6 +133,19 @@ pub(crate) const KUBERNETES: Need = Need {
         ".ci/conda kubernetes kubernetes-{server,client}=1.34.3 kubernetes-helm=4.2.0",
     ),
 };
+/// A standard library only works with the compiler that built it, so this installs both.
+pub(crate) const CROSS_RUST: Need = Need {
+    name: "Rust for Linux on arm64 and for macOS, in target/",
+    probe: "cd target/cross/conda-meta; ls rust{,-std-aarch64-{unknown-linux-gnu,apple-darwin}}-1.94.0-*",
+    remedy: Remedy::Run(
+        ".ci/conda cross rust{,-std-aarch64-{unknown-linux-gnu,apple-darwin}}=1.94.0",
+    ),
+};
+pub(crate) const ARM64_TOOLS: Need = Need {
+    name: "a C compiler and an emulator for arm64",
+    probe: "hash aarch64-linux-gnu-gcc qemu-aarch64-static curl; [ -e /usr/aarch64-linux-gnu/lib/crt1.o ]",
+    remedy: Remedy::Apt("gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static curl"),
+};
 
 impl Need {
     fn command(&self) -> Option<String> {

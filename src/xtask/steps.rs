@@ -155,12 +155,18 @@ const PACKAGING: &[Need] = &[
 ];
 
 /// A release runs the first of these, then all of [`CI`], then the others.
-pub(crate) static RELEASE: [Step; 7] = [
+pub(crate) static RELEASE: [Step; 9] = [
     Step {
         name: "versions",
         summary: "everything is committed, and the packages, the changelog and the tag agree",
         needs: &[],
         work: Work::Function(versions::check),
+    },
+    Step {
+        name: "macos",
+        summary: "the Rust code and its tests pass the type check for macOS",
+        needs: &[needs::C, needs::MICROMAMBA, needs::CROSS_RUST],
+        work: Work::Last(".ci/macos"),
     },
     Step {
         name: "pods",
@@ -181,16 +187,13 @@ pub(crate) static RELEASE: [Step; 7] = [
         name: "costs",
         summary: "a put, a get and an event take no more instructions than are recorded",
         needs: &[needs::C, needs::VALGRIND],
-        work: Work::Last("cargo bench --features jemalloc --bench operations -- costs"),
+        work: Work::Last(".ci/measure dist costs"),
     },
     Step {
         name: "memory",
         summary: "under a cgroup's limit, resident memory follows the data with both allocators",
         needs: &[needs::C, needs::ROOT],
-        work: Work::Last(
-            "cargo bench --features jemalloc --bench operations -- drift; \
-             cargo bench --bench operations -- drift",
-        ),
+        work: Work::Last(".ci/measure dist drift; .ci/measure release drift"),
     },
     Step {
         name: "coverage",
@@ -209,6 +212,23 @@ pub(crate) static RELEASE: [Step; 7] = [
         summary: "the archive, the Debian package, the wheel and their checksums, in target/files",
         needs: PACKAGING,
         work: Work::Last("packaging/build dist target/files; packaging/test target/files"),
+    },
+    Step {
+        name: "arm64",
+        summary: "the archive for Linux on arm64, through failovers and on released data, in an emulator",
+        needs: &[
+            needs::ROOT,
+            needs::C,
+            needs::NEXTEST,
+            needs::PYTHON,
+            needs::MICROMAMBA,
+            needs::BOOK_TOOLS,
+            needs::CROSS_RUST,
+            needs::ARM64_TOOLS,
+        ],
+        work: Work::Last(
+            "packaging/arm64/build dist target/files; packaging/arm64/test target/files",
+        ),
     },
 ];
 

@@ -70,7 +70,7 @@ fn path(path: &Path) -> &str {
 /// old addresses, so the configuration overrides them.
 fn on_copies(version: &str, name: &str, folder: &str) -> Cluster {
     let log = if folder == "sled" { "sled" } else { "segments" };
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
+    let program = crate::program();
     let cluster = Setup::new(program, 3).named(name).more(&format!("log = \"{log}\"\n")).prepare();
     let mut text = std::fs::read_to_string(&cluster.config).unwrap();
     for id in cluster.ids() {
@@ -221,7 +221,7 @@ async fn a_new_cluster_begins_with_a_backup_of_0_1_0() {
     let dir = TempDir::new().unwrap();
     for stored in [SEGMENTS, SLED] {
         let file = backup(&stored, &dir);
-        let mut cluster = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
+        let mut cluster = Setup::new(crate::program(), 1).prepare();
         let said = cluster.quorate(&["--json", "backup", "verify", path(&file)]).success();
         let said: Value = serde_json::from_str(&said).unwrap();
         assert_eq!((&said["verified"], &said["keys"]), (&true.into(), &KEYS.into()));

@@ -1,7 +1,5 @@
 //! Data stored by version 0.2.0, which has leases, tokens and history as well as keys.
 
-use std::path::Path;
-
 use quorate_client::{Client, Error, ErrorCode};
 use quorate_harness::{Cluster, Setup};
 use serde_json::Value;
@@ -90,7 +88,7 @@ async fn a_cluster_goes_on_with_the_leases_tokens_and_history_of_0_2_0() {
 async fn a_new_cluster_begins_with_a_backup_of_0_2_0() {
     for log in ["segments", "sled"] {
         let expected = Expected::of(log);
-        let mut cluster = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
+        let mut cluster = Setup::new(crate::program(), 1).prepare();
         cluster.quorate(&["restore", &expected.file("backup")]).success();
         cluster.show(expected.text("token").trim());
         cluster.start_node(1);

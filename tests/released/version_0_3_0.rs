@@ -1,7 +1,5 @@
 //! Data that version 0.3.0 stored through etcd's API: keys, their history, leases, users and roles.
 
-use std::path::Path;
-
 use quorate_harness::json::{Gateway, b64};
 use quorate_harness::{Cluster, Setup};
 use serde_json::{Value, json};
@@ -89,7 +87,7 @@ fn a_new_cluster_begins_with_a_snapshot_that_etcdctl_took_of_0_3_0() {
         let dir = TempDir::new().unwrap();
         let name = format!("{log}.backup");
         unpack(VERSION, &name, dir.path());
-        let mut cluster = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
+        let mut cluster = Setup::new(crate::program(), 1).prepare();
         cluster.quorate(&["restore", path(&dir.path().join(name))]).success();
         cluster.start_node(1);
         assert_keys_leases_and_users(&cluster, 1, &expected(log, &dir));

@@ -1,8 +1,6 @@
 //! Data that version 0.4.0 stored at level 3: large values in files, a history with times, a delete
 //! of 11,000 keys, and a key with a time to live.
 
-use std::path::Path;
-
 use quorate_harness::json::Gateway;
 use quorate_harness::{Cluster, Setup};
 use serde_json::{Value, json};
@@ -60,7 +58,7 @@ async fn the_store_and_its_backup_open_whole(log: &str) {
     cluster.settled().await;
     drop(cluster);
 
-    let mut restored = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
+    let mut restored = Setup::new(crate::program(), 1).prepare();
     restored.quorate(&["restore", path(&dir.path().join(backup))]).success();
     restored.start_node(1);
     assert_keys_and_lease(&restored, 1, &expected).await;

@@ -28,7 +28,7 @@ async fn started() -> Cluster {
 }
 
 fn restored(source: &Path, options: &[&str]) -> Cluster {
-    let mut cluster = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
+    let mut cluster = Setup::new(crate::program(), 1).prepare();
     cluster.quorate(&["backup", "verify", path(source)]).success();
     cluster.quorate(&[&["restore", path(source)], options].concat()).success();
     cluster.start_node(1);
