@@ -199,7 +199,9 @@ pub(crate) static RELEASE: [Step; 9] = [
         name: "coverage",
         summary: "4,000 seeds of the simulator reach every situation that it counts",
         needs: &[needs::C],
-        work: Work::Last("cargo run --quiet --bin sim -- --seeds 4000 --twice-every 20"),
+        work: Work::Last(
+            "cargo run --quiet --profile dist --bin sim -- --seeds 4000 --twice-every 20",
+        ),
     },
     Step {
         name: "hunt",
