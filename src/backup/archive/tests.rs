@@ -198,8 +198,9 @@ fn a_replay_that_reaches_another_state_than_the_cluster_is_refused() {
     excerpt.head.marks[0].hash = sample.mark(1).hash;
     sample.write(Kind::Log, 2, ENTRIES, &excerpt.encode());
     let refusal = sample.restore(Goal::Newest, sample.mark(ENTRIES)).unwrap_err();
-    assert!(refusal.contains("the state after entry 60 differs from the cluster's"), "{refusal}");
-    assert!(sample.is_broken());
+    assert!(refusal.contains(".log is damaged"), "{refusal}");
+    let faults = verify(&sample.reader, &mut sample.catalog(), |_| {}).unwrap().concat();
+    assert!(faults.contains("the state after entry 60 differs from the cluster's"), "{faults}");
 }
 
 #[test]
