@@ -363,9 +363,8 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
         }
     }
     cluster.assert_heap_grew_less(leader, before, 12);
-    for other in others(&cluster, leader) {
-        cluster.resume(other);
-    }
+    // Node 3 stays paused, because with its short timeout it could win an election.
+    cluster.resume(2);
     // The leader is unchanged: the waiting writes are executed, and the refused ones never are.
     let mut done = 0;
     for _ in 0..2_048 - refused.len() {
@@ -383,6 +382,7 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
         let absent = format!("{read:?}").contains("entry: None");
         assert!(absent, "refused write {refused} ({place}) was done: {read:?}");
     }
+    cluster.resume(3);
     cluster.settled().await;
 }
 

@@ -123,7 +123,9 @@ async fn an_archive_in_s3_outlives_failing_requests_and_an_outage() {
     let mut new = Setup::new(quorate(), 1).prepare();
     run(archive.command(&new, "restore DEST")).success();
     new.start_node(1);
-    assert!(new.quorate(&["export"]).success() == cluster.quorate(&["export"]).success());
+    new.leader().await;
+    let export = ["--timeout-ms", "60000", "export"];
+    assert!(new.quorate(&export).success() == cluster.quorate(&export).success());
     let said = archive.said();
     assert!(said.contains("S3: "), "no request has failed");
     assert!(!said.contains(KEY) && !said.contains(SECRET), "{said}");

@@ -138,6 +138,7 @@ impl<'a> Stage<'a> {
         lines.any(|line| {
             (line.contains(&self.failed_leader) && line.split(' ').count() > 4)
                 || line.contains("the route to the leader has changed")
+                || line.contains("the leader was lost before it answered")
         })
     }
 

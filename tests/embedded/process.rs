@@ -30,6 +30,9 @@ pub(crate) fn own_process() -> Option<Command> {
         "--nocapture",
     ]);
     command.env(IS_OWN_PROCESS, "1");
+    // sled panics when it closes on a failed disk. On a busy machine, printing that backtrace can
+    // take longer than `Node::ended` waits for the files to close.
+    command.env("RUST_BACKTRACE", "0");
     Some(command)
 }
 

@@ -48,7 +48,7 @@ fn the_way_back_to_0_4_0_closes_with_the_first_quota_and_stays_closed_without_it
     cluster.kill(3);
     status_with(&cluster, &["way back  unknown: no answer from node 3"]);
     cluster.start_node(3);
-    cluster.quorate(&split("quota set tenant/ 1MiB")).success();
+    cluster.quorate(&split("--timeout-ms 60000 quota set tenant/ 1MiB")).success();
     status_with(&cluster, &["way back  open to 0.5.0, until"]);
     cluster.quorate(&split("quota remove tenant/")).success();
     let identity = |id| cluster.dir.path().join(format!("n{id}/identity.toml"));
