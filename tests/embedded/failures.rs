@@ -263,6 +263,9 @@ async fn a_removed_node_lets_go_although_a_checkpoint_waits_for_space() {
     configs[2] = configs[2].clone().set("storage.min_free_bytes", 1_u64 << 40);
     let nodes = start_all(&configs).await;
     let own = nodes[2].client_builder().pinned(true).connect().await.unwrap();
+    // A node that has applied nothing needs no checkpoint, and answers at once.
+    let has_applied = async || (own.status().await.ok()?.applied_index > 0).then_some(());
+    wait_for("applied entry", PATIENCE, has_applied).await;
     own.call(Op::Admin(Admin::Snapshot), Some(Duration::from_secs(1))).await.unwrap_err();
     let client = nodes[0].client().await.unwrap().with_deadline(PATIENCE);
     client.remove_member(NodeId(3), Safety::Forced).await.unwrap();
