@@ -23,6 +23,12 @@ LINK = re.compile(
     CODE + r"|`[^`]*`|\[(?P<text>[^\[\]]+)\]\((?P<file>[^)#:\s]+)(?P<anchor>#[^)]*)?\)",
     re.DOTALL | re.MULTILINE,
 )
+# A section, or an array or key that a comment describes. The key may be commented out.
+TOML_PART = re.compile(
+    r"^\n?(?:#.*\n)*?"
+    r"(?:\[(?P<section>\w+)\]|#.*\n\[\[(?P<array>\w+)\]\]|#.*\n(?:# )?(?P<key>\w+) = .*)\n",
+    re.MULTILINE,
+)
 
 
 def target(page: Path, link: re.Match[str]) -> Path:
@@ -60,10 +66,17 @@ def relinked(page: Path, folder: Path, chapters: dict[Path, str]) -> str:
 
 
 def listing(file: Path, title: str) -> str:
-    """Return a file of settings as a page. Its sections get headings, for the search."""
+    """Return a file of settings as a page. Its sections and keys get headings, for the search."""
     fence = f"```{file.suffix[1:]}\n"
-    text = (ROOT / file).read_text("utf-8")
-    text = re.sub(r"\n\n((?:#.*\n)*\[(\w+)\]\n)", rf"\n```\n\n## \2\n\n{fence}\1", text)
+    section = ""
+
+    def add_heading(part: re.Match[str]) -> str:
+        nonlocal section
+        section = part["section"] or part["array"] or section
+        heading = f"### `{section}.{part['key']}`" if part["key"] else f"## {section}"
+        return f"```\n\n{heading}\n\n{fence}{part[0].lstrip()}"
+
+    text = TOML_PART.sub(add_heading, (ROOT / file).read_text("utf-8"))
     return f"# {title}\n\nThis is `{file}`.\n\n{fence}{text}```\n"
 
 
