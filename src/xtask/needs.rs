@@ -146,6 +146,11 @@ pub(crate) const ARM64_TOOLS: Need = Need {
     probe: "hash aarch64-linux-gnu-gcc qemu-aarch64-static curl; [ -e /usr/aarch64-linux-gnu/lib/crt1.o ]",
     remedy: Remedy::Apt("gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static curl"),
 };
+pub(crate) const OWN_BINFMT: Need = Need {
+    name: "binfmt_misc in a user namespace",
+    probe: "unshare --map-root-user --mount mount -t binfmt_misc none /proc/sys/fs/binfmt_misc",
+    remedy: Remedy::Advice("use Linux 6.7 or later, and allow user namespaces"),
+};
 
 impl Need {
     fn command(&self) -> Option<String> {

@@ -199,9 +199,8 @@ pub(crate) static RELEASE: [Step; 9] = [
         name: "coverage",
         summary: "4,000 seeds of the simulator reach every situation that it counts",
         needs: &[needs::C],
-        work: Work::Last(
-            "cargo run --quiet --profile dist --bin sim -- --seeds 4000 --twice-every 20",
-        ),
+        // Only a debug build checks for overflows.
+        work: Work::Last("cargo run --quiet --bin sim -- --seeds 4000 --twice-every 20"),
     },
     Step {
         name: "hunt",
@@ -227,6 +226,7 @@ pub(crate) static RELEASE: [Step; 9] = [
             needs::BOOK_TOOLS,
             needs::CROSS_RUST,
             needs::ARM64_TOOLS,
+            needs::OWN_BINFMT,
         ],
         work: Work::Last(
             "packaging/arm64/build dist target/files; packaging/arm64/test target/files",
