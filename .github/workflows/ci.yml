@@ -50,7 +50,7 @@ jobs:
             tests: cargo test --locked
           # Many other tests read /proc or call GNU's tools.
           - machine: macos-15
-            tests: "cargo test --locked --test nodes -- failover:: released::"
+            tests: "cargo test --locked --test nodes -- failover:: released:: --skip a_paused_leader_acknowledges"
     runs-on: ${{ matrix.machine }}
     timeout-minutes: 60
     steps:

@@ -25,6 +25,9 @@ jobs:
           init-shell: none
       - name: Install the pinned toolchain
         run: rustup toolchain install
+      # The step `arm64` enters a user namespace, where root has no special rights to others' files.
+      - name: Let root reach the checkout and the toolchain
+        run: chmod o+rx "$HOME"
       - name: Check and build the release, as root for the tests that mount disks
         run: |
           sudo env "PATH=$PATH" "CARGO_HOME=$HOME/.cargo" "RUSTUP_HOME=$HOME/.rustup" \
