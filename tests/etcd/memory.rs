@@ -52,6 +52,9 @@ async fn lists_that_nobody_reads_keep_no_old_values_in_memory() {
         for key in 0..30 {
             node.put(&format!("k/{key}"), 1_000_000 + round).await.unwrap();
         }
+        // The node ends the lists of a connection that reads no long response for 30 s.
+        let one_key = RangeRequest { key: "k/0".into(), ..RangeRequest::default() };
+        node.start(RANGE, &one_key).only::<RangeResponse>().await.unwrap();
         let sort_target = [SortTarget::Key, SortTarget::Mod, SortTarget::Value][round % 3] as i32;
         unread.push(node.start(RANGE, &RangeRequest { sort_target, ..all_keys() }));
         unread.push(node.start(RANGE, &RangeRequest { revision: 31, ..all_keys() }));
