@@ -1,6 +1,6 @@
 //! Writes that have many operations, long keys, or more entries to return than the log has room for.
 
-use quorate_harness::{Cluster, wait_until};
+use quorate_harness::Cluster;
 use serde_json::{Value, json};
 
 use crate::etcd::{Gateway, b64, start};
@@ -115,21 +115,9 @@ fn the_longest_transaction_and_the_longest_key_survive_a_restart() {
     let op = |number| json!({"request_put": put(&format!("k/{number}"), 1)});
     let txn = |count| json!({"success": (0..count).map(op).collect::<Vec<_>>()});
     assert_eq!(node.post("/kv/txn", &txn(65_537)).0, 400);
-    // A busy debug build may execute it only after the ten seconds that a call waits.
-    let (status, answer) = node.post("/kv/txn", &txn(65_536));
-    assert!(status == 200 || answer["message"] == "etcdserver: request timed out", "{answer}");
-    let count = || {
-        let mut answer = Value::Null;
-        wait_until("count", || {
-            let status;
-            (status, answer) = node.post("/kv/range", &range(json!({"count_only": true})));
-            status != 503
-        });
-        answer["count"].take()
-    };
-    assert_eq!(count(), "65536");
+    node.ok("/kv/txn", &txn(65_536));
     node.ok("/kv/put", &put(&format!("k/{}", "x".repeat(65_534)), 1));
     cluster.restart_all();
     node.wait_until_healthy();
-    assert_eq!(count(), "65537");
+    assert_eq!(node.ok("/kv/range", &range(json!({"count_only": true})))["count"], "65537");
 }
