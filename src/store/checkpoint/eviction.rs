@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 const PREFIX: &str = "evict-";
 /// A tree has two pages, so 128 would suffice if sled did not reuse page numbers.
@@ -17,6 +18,10 @@ const TREES: usize = 192;
 const ACCESSES: usize = 65;
 /// The bytes that are read or written between two evictions.
 const EVERY_BYTES: usize = 8 << 20;
+/// After this time a checkpoint goes on, although its garbage is not freed.
+const LONGEST_WAIT: Duration = Duration::from_secs(2);
+/// Garbage is freed two epochs later, and a flush advances by at most one.
+const FLUSHES: usize = 4;
 
 /// Evicts parts from sled's cache while they are read or written. Does nothing without its trees.
 #[derive(Clone, Default)]
@@ -47,10 +52,40 @@ impl Evictor {
         if self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes < EVERY_BYTES {
             return Ok(());
         }
+        self.evict()
+    }
+
+    /// Evicts now, and frees the evicted pages.
+    pub(super) fn release(&self) {
+        // These trees hold no data. The scrub or the next checkpoint reports a failing disk.
+        let _ = self.evict();
+        free_garbage();
+    }
+
+    fn evict(&self) -> Result<(), sled::Error> {
         self.bytes.store(0, Ordering::Relaxed);
         for tree in self.trees.iter() {
             (0..ACCESSES).try_for_each(|_| tree.get([]).map(drop))?;
         }
         Ok(())
+    }
+}
+
+/// Waits until the pages that this thread has evicted, replaced or dropped are freed.
+///
+/// sled frees them in order, during later work, and not while any thread is still in an earlier
+/// operation (`collect` in crossbeam-epoch's `src/internal.rs`). If its flusher waits for a processor,
+/// a checkpoint that went on would pile up as much garbage as it has data.
+pub(super) fn free_garbage() {
+    let marker = Arc::new(());
+    let pending = Arc::downgrade(&marker);
+    sled::crossbeam_pin().defer(move || drop(marker));
+    let started = Instant::now();
+    loop {
+        (0..FLUSHES).for_each(|_| sled::crossbeam_pin().flush());
+        if pending.strong_count() == 0 || started.elapsed() > LONGEST_WAIT {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(1));
     }
 }

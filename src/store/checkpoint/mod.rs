@@ -46,10 +46,10 @@ use quorate_state::kv::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::eviction::Evictor;
+use self::eviction::{Evictor, free_garbage};
 pub use self::loaded::Loaded;
 pub(crate) use self::loaded::Runs;
-use self::pieces::{Part, Rests, Run, Writer};
+use self::pieces::{PART_BYTES, Part, Rests, Run, Writer};
 use super::sled_db::{Db, NotOpened, SEGMENT_BYTES, catching};
 use super::sled_scrub::SledScrub;
 use super::values::ValueFiles;
@@ -203,13 +203,19 @@ impl SledCheckpoints {
 
     /// Removes the trees of interrupted and replaced checkpoints.
     fn drop_others(&self) -> Result<(), sled::Error> {
-        for name in self.db.db.tree_names() {
+        let mut names = self.db.db.tree_names();
+        // In another order, sled would copy parts out of half-empty segments just before they go.
+        names.sort_by_cached_key(|name| Part::of_tree(name));
+        for name in names {
             let counts = match Part::of_tree(&name) {
                 Some(part) => self.current.counts(part.run),
                 None => !name.starts_with(b"state-") || self.current.is_one_tree(&name),
             };
             if !counts {
+                // This reads the whole tree into memory (`drop_tree` in `sled-0.34.7:src/db.rs`).
                 self.db.db.drop_tree(&name)?;
+                self.evictor.count(PART_BYTES)?;
+                free_garbage();
             }
         }
         Ok(())
@@ -320,6 +326,7 @@ impl CheckpointStore for SledCheckpoints {
                 drop(state);
             }
         }
+        self.evictor.release();
         self.bytes = self.db.bytes()?;
         self.values.end_checkpoint(unnamed)
     }
@@ -350,7 +357,9 @@ impl CheckpointStore for SledCheckpoints {
         self.spare_bytes = bytes;
     }
 
+    /// Also frees the pages that sled has cached since the last checkpoint.
     fn tidy(&mut self) -> Result<(), StoreError> {
+        self.evictor.release();
         self.values.remove_unused()
     }
 }

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use quorate_state::kv::Record;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::eviction::Evictor;
+use super::eviction::{Evictor, free_garbage};
 use crate::sled_db::{Db, PIECE, ROUNDED, SEGMENT_BYTES};
 
 /// The number of pieces in a part.
@@ -31,9 +31,12 @@ const PART: u32 = 8;
 /// The piece size doubles with each part, at most this many times.
 const DOUBLED: u32 = 2;
 
+/// The size of the largest parts.
+pub(super) const PART_BYTES: usize = piece_bytes(DOUBLED) * PART as usize;
+
 /// A part is one sled node. It must stay within half the size at which sled would move it to a
 /// separate file, which sled never syncs.
-const _: () = assert!(piece_bytes(DOUBLED) * PART as usize <= SEGMENT_BYTES / 4 / 2);
+const _: () = assert!(PART_BYTES <= SEGMENT_BYTES / 4 / 2);
 
 /// The length of a part's pieces. Each is just short of a power of two, as [`PIECE`] is.
 const fn piece_bytes(part: u32) -> usize {
@@ -54,13 +57,14 @@ const RECORD: u8 = 1;
 const END: u8 = 2;
 
 /// Identifies a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Run {
     pub(super) generation: u64,
     pub(super) number: u64,
 }
 
-/// One part of a run, stored as one sled tree.
+/// One part of a run, stored as one sled tree. Parts sort in the order in which they are written.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Part {
     pub(super) run: Run,
     pub(super) number: u32,
@@ -196,6 +200,7 @@ impl<'a> Writer<'a> {
         if self.unsynced >= SYNC_EVERY {
             self.db.make_durable()?;
             self.evictor.count(std::mem::take(&mut self.unsynced))?;
+            free_garbage();
             self.rests.rest();
         }
         Ok(())

@@ -21,6 +21,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 #[global_allocator]
 static ALLOCATOR: PeakAlloc = PeakAlloc;
+/// The allocator counts for the whole process, so the tests take turns.
+#[expect(clippy::disallowed_types, reason = "it is held around locks of every rank")]
+static TURN: std::sync::Mutex<()> = std::sync::Mutex::new(());
 
 const MEMORY: u64 = 256 << 20;
 const SLED_CACHE: u64 = MEMORY / 128;
@@ -237,6 +240,29 @@ fn live(seed: u64) {
 #[test]
 #[ignore = "slow: `cargo xtask ci slow` runs it"]
 fn a_full_store_of_any_shape_stays_within_the_memory_that_its_quota_promises() {
+    let _turn = TURN.lock();
     let seeds = std::env::var("QUORATE_SHAPES").map_or(6, |count| count.parse().unwrap());
     (0..seeds).for_each(live);
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+fn a_checkpoint_piles_up_no_garbage_while_another_thread_of_sled_is_slow() {
+    let _turn = TURN.lock();
+    let shape =
+        Shape { key_bytes: 4_000, value_bytes: 0, keys_per_lease: 0, sessions: 0, versions: 1 };
+    let mut node = Node::new(shape);
+    node.fill(0);
+    node.checkpoint();
+    let before = ALLOCATOR.current_usage();
+    ALLOCATOR.reset_peak_usage();
+    std::thread::scope(|scope| {
+        let saving = scope.spawn(|| node.store.save(node.state.point_in_time(), None).unwrap());
+        while !saving.is_finished() {
+            let _operation = sled::crossbeam_pin();
+            std::thread::sleep(std::time::Duration::from_millis(150));
+        }
+    });
+    let added = ALLOCATOR.peak_usage().saturating_sub(before) as u64;
+    assert!(added <= STORE_BYTES, "the checkpoint added {} MiB", added >> 20);
 }
