@@ -24,6 +24,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// a twentieth of the time.
 const RESTS: u32 = 19;
 
+/// After a checkpoint, sled moves pages out of half-empty segments for some seconds, and keeps them in
+/// its cache (`attempt_gc` in `sled-0.34.7:src/pagecache/mod.rs`).
+const TIDY_DELAY: Duration = Duration::from_secs(20);
+
 /// The actor that saves checkpoints.
 pub struct CheckpointActor {
     store: Box<dyn CheckpointStore>,
@@ -35,6 +39,8 @@ pub struct CheckpointActor {
     /// The answer for a state that was not saved because its memory is damaged. Raft keeps the log,
     /// and asks for no other checkpoint, until a snapshot has replaced that state.
     withheld: Option<Captured>,
+    /// The timer for a [`Tidy`] after the latest checkpoint.
+    tidying: Option<SpawnHandle>,
 }
 
 /// The recipients of a CheckpointActor's events.
@@ -54,7 +60,7 @@ impl CheckpointActor {
         metrics: Metrics,
     ) -> Self {
         view.space.checkpoint_bytes.store(store.bytes(), Ordering::Relaxed);
-        Self { store, above, view, metrics, installed: Index(0), withheld: None }
+        Self { store, above, view, metrics, installed: Index(0), withheld: None, tidying: None }
     }
 
     /// Waits until the disk has room for a checkpoint: a long log is better than a full disk. Later
@@ -117,6 +123,12 @@ impl CheckpointActor {
         self.above.captured.do_send(done);
     }
 
+    fn tidy_later(&mut self, context: &mut Context<Self>) {
+        if let Some(earlier) = self.tidying.replace(context.notify_later(Tidy, TIDY_DELAY)) {
+            context.cancel_future(earlier);
+        }
+    }
+
     fn has_room_for(&self, bytes: u64) -> bool {
         self.view.measure_disk();
         self.view.space.has_room_for(bytes)
@@ -147,7 +159,7 @@ impl Actor for CheckpointActor {
 
 impl Handler<Save> for CheckpointActor {
     type Result = ();
-    fn handle(&mut self, Save { state, changes, install }: Save, _: &mut Self::Context) {
+    fn handle(&mut self, Save { state, changes, install }: Save, context: &mut Self::Context) {
         let position = state.position();
         let room = self.store.room(&state, changes.as_ref());
         self.await_room(room);
@@ -159,9 +171,11 @@ impl Handler<Save> for CheckpointActor {
             self.installed = self.installed.max(position.index);
             let rest = self.save(state, changes, room);
             self.withheld.take().into_iter().for_each(|it| self.above.captured.do_send(it));
-            return self.above.saved.do_send(Saved { rest });
+            self.above.saved.do_send(Saved { rest });
+        } else {
+            self.save_own(state, changes, room);
         }
-        self.save_own(state, changes, room);
+        self.tidy_later(context);
     }
 }
 

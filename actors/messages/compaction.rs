@@ -75,7 +75,7 @@ pub struct RepackSome {
     pub back: SyncSender<(Repack, Duration)>,
 }
 
-/// Free the files of a snapshot that was given up.
+/// Free the files of a snapshot that was given up, and the memory that a checkpoint has left.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Tidy;

@@ -41,7 +41,7 @@
 //! | [`Discard`] | state machine → checkpoint |
 //! | [`Reload`] | checkpoint, state machine → state machine |
 //! | [`RepackSome`] | repack → state machine |
-//! | [`Tidy`] | snapshot → checkpoint |
+//! | [`Tidy`] | snapshot, checkpoint → checkpoint |
 //! | [`Captured`] | checkpoint → raft |
 //! | [`Serve`], [`Install`] | raft → snapshot |
 //! | [`Taken`] | state machine → snapshot |
