@@ -26,7 +26,7 @@ fn an_export_warns_once_that_it_drops_leases_and_its_advice_works() {
     for export in ["quorate export", "quorate export --from saved"] {
         assert_eq!(place.ok(export).matches("leases are not exported").count(), 1, "{export}");
     }
-    place.ok("quorate range -o jsonl >file && quorate del a && quorate del lasting");
+    place.ok("quorate range --prefix '' -o jsonl >file && quorate del a && quorate del lasting");
     place.ok("quorate import --skip-leased file && quorate get lasting && ! quorate get a");
 }
 

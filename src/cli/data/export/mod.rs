@@ -16,7 +16,8 @@ mod http;
 
 /// The lines have no field for a lease, and programs compare them with those of released versions.
 const LEASES_ARE_LOST: &str = "leases are not exported: after an import such keys never expire. \
-    `quorate range -o jsonl` marks them for `import --skip-leased`";
+    From a running cluster, `quorate range --prefix PREFIX -o jsonl` marks them for \
+    `import --skip-leased`";
 
 /// Runs `quorate export`.
 ///
