@@ -1,7 +1,6 @@
 /* jemalloc reads these settings before `main`; this symbol replaces its weak default. They select
- * two arenas and small thread caches, and release unused pages after a second. A node under load
- * then uses a fifth less memory and two percent more CPU time (docs/benchmarks.md). The
- * environment variable _RJEM_MALLOC_CONF overrides them. */
+ * two arenas and small thread caches, and release unused pages after a second. That trades a little
+ * CPU time for memory. The environment variable _RJEM_MALLOC_CONF overrides them. */
 #include <stdlib.h> /* defines __GLIBC__ */
 
 const char *_rjem_malloc_conf = "narenas:2,tcache_max:8192,dirty_decay_ms:1000,muzzy_decay_ms:0"
