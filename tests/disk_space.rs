@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_client::{Client, Error};
 use quorate_harness::bare::{Socket, http};
 use quorate_harness::{Cluster, PATIENCE, Setup, wait_for, wait_until};
-use quorate_protocol::wire::client::{ErrorCode, Op, Put, Status};
+use quorate_protocol::wire::client::{ErrorCode, LOW_SPACE, Op, Put, Status};
 
 const MIB: u64 = 1 << 20;
 
@@ -151,6 +151,9 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     });
     // Another program fills the rest of the disk. Reads and restarts still work.
     small.fill(0);
+    // If an early alarm has ended, the node accepts writes until its next measurement.
+    let is_low = async || cluster.status(1).await?.alarms.into_iter().find(|it| it == LOW_SPACE);
+    wait_for("the alarm", PATIENCE, is_low).await;
     assert_eq!(client.get("key").await.unwrap().entry.unwrap().value, "before");
     let address = &cluster.addresses[&1];
     let (status, body) = http(address, "PUT /v1/kv/key", b"no").unwrap();
