@@ -76,7 +76,7 @@ pub struct Node {
     pub(super) asking: Asking,
     /// Whether this node campaigns because the leader asked it to.
     pub(super) campaign_asked: bool,
-    /// Whether a node with an older log has asked for a pre-vote since a leader was last heard.
+    /// Whether a node with an older log has asked for a pre-vote since this node last led or followed.
     pub(super) has_newer_log: bool,
     /// The transfer that ended this node's leadership, kept until the next leader is known.
     pub(super) handed_over: Option<Transfer>,

@@ -42,7 +42,6 @@ impl Node {
     /// Runs in each drain.
     pub(crate) fn leave_if_wrong(&mut self, now: Moment) {
         if self.has_wrong_state() && self.leads() && self.commit == self.log.last().index {
-            self.has_newer_log = false;
             self.leave(now, StepDownReason::WrongState);
         }
     }

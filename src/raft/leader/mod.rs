@@ -112,6 +112,8 @@ impl Node {
         }));
         self.stop_asking();
         self.leader = Some(self.config.id);
+        // A voter that still lacks entries after this term will ask for a pre-vote again.
+        self.has_newer_log = false;
         self.note(Note::Leads { term: self.term(), from: last.next() });
         // Entries of earlier terms commit with this one, never by counting (Raft §5.4.2).
         self.append_own(Payload::Noop);

@@ -121,6 +121,10 @@ fn a_learner_whose_log_a_voter_needs_leads_until_the_voters_have_it() {
     accept(&mut solo, 3);
     solo.wait(10);
     assert_eq!(solo.node.status().role, RoleKind::Follower, "all is committed: it goes");
+    for _ in 0..300 {
+        solo.wait(10);
+        assert_eq!(solo.node.status().role, RoleKind::Follower, "it does not campaign again");
+    }
 }
 
 #[test]
