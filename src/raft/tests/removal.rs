@@ -128,6 +128,22 @@ fn a_learner_whose_log_a_voter_needs_leads_until_the_voters_have_it() {
 }
 
 #[test]
+fn a_learner_that_loses_its_quorum_leads_again_when_a_voter_still_needs_its_log() {
+    let old = members(&[2, 3]);
+    let joined = old.changed(&[Change::Add(member(1))], Index(2)).unwrap();
+    let mut solo = with_memberships(vec![old, joined], 1);
+    for term in [Term(2), Term(3)] {
+        solo.hear(2, Message::PreVote { term, last: at(1, 1) });
+        assert_eq!(solo.lead(), term);
+        assert_eq!(solo.node.status().role, RoleKind::Leader);
+        for _ in 0..600 {
+            solo.wait(10);
+        }
+        assert_eq!(solo.node.status().role, RoleKind::Follower, "no voter answered");
+    }
+}
+
+#[test]
 fn a_removed_node_does_not_disturb_and_leads_again_once_it_was_added_again() {
     let mut solo = with_memberships(removal(&[1, 2, 3], 3), 3);
     let last = at(3, 1);
