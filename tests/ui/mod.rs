@@ -161,12 +161,15 @@ async fn the_page_goes_on_at_another_node_when_its_own_is_gone() {
     cluster.resume(2);
 }
 
+/// On busy cores, a killed process can take a second to close its sockets. If the election comes
+/// first, the page says that the leader fell silent.
+const LONG_ELECTION_TIMEOUT: &str = "[raft]\nelection_timeout_ms = 5_000\n";
+
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn a_failover_replay_shows_what_the_nodes_did_and_reopens_from_its_file() {
     let mut browser = Browser::start().await;
-    // On busy cores, a killed process can take a second to close its sockets.
-    let mut cluster = Cluster::start(quorate(), 3, "[raft]\nelection_timeout_ms = 5_000\n");
+    let mut cluster = Cluster::start(quorate(), 3, LONG_ELECTION_TIMEOUT);
     let old = cluster.leader().await;
     // A killed node's events are lost with it, unless a viewer had already collected them.
     browser.open(&format!("http://{}/ui/", cluster.endpoint(1 + old % 3))).await;

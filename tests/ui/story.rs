@@ -27,7 +27,8 @@ async fn until_band_shows(browser: &mut Browser, node: u64, states: &[&str]) {
 #[ignore = "needs Chromium"]
 async fn a_page_opened_after_a_failover_says_what_happened() {
     let mut browser = Browser::start().await;
-    let mut cluster = Cluster::start(quorate(), 3, "");
+    let mut cluster = Cluster::start(quorate(), 3, LONG_ELECTION_TIMEOUT);
+    cluster.leader().await;
     cluster.client().await.put("key", "value").await.unwrap();
     let old = cluster.leader().await;
     cluster.pause(old);
