@@ -11,13 +11,25 @@ use super::dir_error::{DataDirError, failed};
 /// How long sled's threads may hold the lock of a database that was closed.
 const RELEASE_TIME: Duration = Duration::from_secs(5);
 
+/// The lock of a data directory, which is held until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing the file unlocks it only once all its duplicates are closed too (flock(2)). A child
+        // process that another thread starts has one until it calls `exec`.
+        drop(self.0.unlock());
+    }
+}
+
 /// Whether no node has taken a directory yet.
 pub(super) fn is_new(path: &Path) -> bool {
     !path.join("identity.toml").exists()
 }
 
 /// Creates a directory if needed, and locks it.
-pub(super) fn take(path: &Path) -> Result<File, DataDirError> {
+pub(super) fn take(path: &Path) -> Result<Lock, DataDirError> {
     if is_new(path) {
         make(path).map_err(|error| failed("create", path, error))?;
     }
@@ -40,19 +52,19 @@ fn make(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn lock(dir: &Path) -> Result<File, DataDirError> {
+pub(super) fn lock(dir: &Path) -> Result<Lock, DataDirError> {
     let path = dir.join("LOCK");
     let mut options = OpenOptions::new();
     let opened =
         options.read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
-    let mut file = locked(dir, opened.map_err(|error| failed("open", &path, error))?)?;
-    let written = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
+    let mut lock = locked(dir, opened.map_err(|error| failed("open", &path, error))?)?;
+    let written = lock.0.set_len(0).and_then(|()| writeln!(lock.0, "{}", std::process::id()));
     written.map_err(|error| failed("write", &path, error))?;
-    Ok(file)
+    Ok(lock)
 }
 
 /// Like [`lock`], but also on a disk that cannot be written: a lock needs no write (flock(2)).
-pub(super) fn lock_to_read(dir: &Path) -> Result<File, DataDirError> {
+pub(super) fn lock_to_read(dir: &Path) -> Result<Lock, DataDirError> {
     let is_created = dir.join("LOCK").symlink_metadata().is_err();
     match lock(dir) {
         Err(in_use @ DataDirError::InUse { .. }) => Err(in_use),
@@ -60,19 +72,19 @@ pub(super) fn lock_to_read(dir: &Path) -> Result<File, DataDirError> {
             let path = Some(dir.join("LOCK")).filter(|path| path.exists());
             locked(dir, File::open(path.as_deref().unwrap_or(dir)).map_err(|_| error)?)
         }
-        Ok(file) => {
+        Ok(lock) => {
             // A file that root has created would keep the node's own user from starting.
             if is_created && let Ok(owner) = dir.metadata() {
-                drop(fchown(&file, Some(owner.uid()), Some(owner.gid())));
+                drop(fchown(&lock.0, Some(owner.uid()), Some(owner.gid())));
             }
-            Ok(file)
+            Ok(lock)
         }
     }
 }
 
-fn locked(dir: &Path, mut file: File) -> Result<File, DataDirError> {
+fn locked(dir: &Path, mut file: File) -> Result<Lock, DataDirError> {
     match file.try_lock() {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(Lock(file)),
         Err(TryLockError::WouldBlock) => {
             let mut holder = String::new();
             let _ = file.read_to_string(&mut holder);
@@ -92,8 +104,8 @@ pub(super) fn await_release(db: &Path) {
     }
 }
 
-/// Whether any lock in a data directory is held. The locks of a node that has stopped can outlive
-/// it for a moment: in sled's threads, or in a child process that has not called `exec` yet.
+/// Whether any lock in a data directory is held. sled's locks can outlive a stopped node for a
+/// moment: in its threads, or in a child process that has not called `exec` yet.
 #[must_use]
 pub fn is_locked(path: &Path) -> bool {
     ["LOCK", "state/db", "log/sled/db"].iter().any(|name| is_held(&path.join(name)))
@@ -101,8 +113,32 @@ pub fn is_locked(path: &Path) -> bool {
 
 fn is_held(path: &Path) -> bool {
     File::open(path).is_ok_and(|file| match file.try_lock() {
-        // Closing the file would not unlock it if a child process has just inherited it.
+        // Closing is not enough, as for a `Lock`.
         Ok(()) => file.unlock().is_err(),
         Err(error) => matches!(error, TryLockError::WouldBlock),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    fn a_dropped_lock_is_free_although_a_child_process_has_inherited_it() {
+        for acquire in [take, lock_to_read] {
+            let dir = tempfile::TempDir::new().unwrap();
+            let held = acquire(dir.path()).unwrap();
+            let inherited = held.0.try_clone().unwrap();
+            let mut child =
+                Command::new("cat").stdin(Stdio::piped()).stdout(inherited).spawn().unwrap();
+            let while_held = take(dir.path());
+            drop(held);
+            let once_dropped = take(dir.path());
+            child.wait().unwrap();
+            assert!(matches!(while_held, Err(DataDirError::InUse { .. })), "{while_held:?}");
+            once_dropped.unwrap();
+        }
+    }
 }

@@ -13,6 +13,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
@@ -20,7 +21,7 @@ use rustix::io::Errno;
 use crate::data_dir::files::write;
 use crate::data_dir::{DataDir, DataDirError, is_nodes_file};
 use crate::dir_error::failed;
-use crate::locks::take;
+use crate::locks::{Lock, take};
 use crate::marker::{self, NAME, TWIN};
 
 const INCOMING: &str = "incoming";
@@ -32,7 +33,7 @@ const NOTE: &str = "origin.json";
 #[derive(Debug)]
 pub struct Replacing {
     dir: PathBuf,
-    _lock: File,
+    _lock: Arc<Lock>,
 }
 
 /// Whether a switch has happened, but has not moved all files.
@@ -47,7 +48,7 @@ pub fn is_unfinished(dir: &Path) -> bool {
 impl Replacing {
     /// Locks a directory, unless it is in use.
     pub fn lock(dir: &Path) -> Result<Self, DataDirError> {
-        Ok(Self { dir: dir.to_owned(), _lock: take(dir)? })
+        Ok(Self { dir: dir.to_owned(), _lock: Arc::new(take(dir)?) })
     }
 
     /// Keeps the lock of a node's directory.

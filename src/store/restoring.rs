@@ -17,9 +17,10 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::dir_error::{DataDirError, failed};
-use super::locks::{is_new, take};
+use super::locks::{Lock, is_new, take};
 
 /// The marker file of a directory that is being restored.
 const MARKER: &str = "restoring";
@@ -32,7 +33,7 @@ const ALLOWED_IF_EMPTY: [&str; 2] = ["LOCK", "lost+found"];
 /// [`Restoring::finish`], they are emptied except for their markers.
 #[derive(Debug)]
 pub struct Restoring {
-    places: Vec<(PathBuf, File)>,
+    places: Vec<(PathBuf, Arc<Lock>)>,
     done: PathBuf,
     is_done: bool,
 }
@@ -46,7 +47,7 @@ impl Restoring {
     pub fn begin(dirs: &[&Path]) -> Result<Self, DataDirError> {
         let mut places = Vec::new();
         for dir in dirs {
-            let lock = take(dir)?;
+            let lock = Arc::new(take(dir)?);
             // A node may have run in this directory since the caller checked it.
             if !is_free(dir).map_err(|error| failed("read", dir, error))? {
                 return Err(DataDirError::NotEmpty { path: dir.display().to_string() });
@@ -68,9 +69,9 @@ impl Restoring {
     }
 
     /// Another handle to the lock of one of the directories.
-    pub(super) fn lock_of(&self, dir: &Path) -> io::Result<File> {
+    pub(super) fn lock_of(&self, dir: &Path) -> io::Result<Arc<Lock>> {
         let place = self.places.iter().find(|(path, _)| path == dir);
-        place.ok_or(ErrorKind::NotFound)?.1.try_clone()
+        Ok(Arc::clone(&place.ok_or(ErrorKind::NotFound)?.1))
     }
 
     /// Syncs all the directories, and then marks them as complete in one atomic step.

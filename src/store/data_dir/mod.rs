@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use quorate_core::wal;
 use quorate_protocol::types::{ClusterId, NodeId};
@@ -30,7 +31,7 @@ use self::files::{parse, read, toml_of};
 use self::peers::read_peers;
 pub use super::dir_error::DataDirError;
 use super::dir_error::failed;
-use super::locks::{self, lock_to_read, take};
+use super::locks::{self, Lock, lock_to_read, take};
 use super::marker;
 use super::restoring::{self, Restoring};
 
@@ -86,7 +87,7 @@ pub struct DataDir {
     path: PathBuf,
     identity: Identity,
     peers: BTreeMap<String, u64>,
-    _lock: File,
+    _lock: Arc<Lock>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -117,7 +118,7 @@ impl DataDir {
     /// If the directory is in use, belongs to another node, is damaged, or cannot be accessed.
     pub fn open(path: &Path, wanted: &Wanted) -> Result<Self, DataDirError> {
         refuse_unfinished(path)?;
-        let lock = take(path)?;
+        let lock = Arc::new(take(path)?);
         refuse_unfinished(path)?;
         restoring::settle(path).map_err(|error| failed("write", path, error))?;
         Self::of(path, wanted, lock).inspect(|_| super::private::protect_all(path))
@@ -135,7 +136,7 @@ impl DataDir {
         Self::of(path, wanted, restore.lock_of(path).map_err(|error| failed("lock", path, error))?)
     }
 
-    fn of(path: &Path, wanted: &Wanted, lock: File) -> Result<Self, DataDirError> {
+    fn of(path: &Path, wanted: &Wanted, lock: Arc<Lock>) -> Result<Self, DataDirError> {
         let identity = match read(&path.join("identity.toml"))? {
             Some(text) => parse(path, "identity.toml", &text)?,
             None => first_identity(path, wanted)?,
@@ -217,7 +218,7 @@ impl DataDir {
         self.save_identity()
     }
 
-    pub(crate) fn into_lock(self) -> File {
+    pub(crate) fn into_lock(self) -> Arc<Lock> {
         self._lock
     }
 
@@ -335,7 +336,7 @@ impl DataDir {
     }
 
     fn locked_to_read(path: &Path, identity: Identity) -> Result<Self, DataDirError> {
-        let lock = lock_to_read(path)?;
+        let lock = Arc::new(lock_to_read(path)?);
         Ok(Self { path: path.to_owned(), identity, peers: BTreeMap::new(), _lock: lock })
     }
 

@@ -15,6 +15,7 @@ use tempfile::TempDir;
 
 use super::data_dir::{DataDir, Wanted};
 use super::disk::Disk;
+use super::restoring::Restoring;
 
 fn wanted(node: u64, cluster: &str) -> Wanted {
     Wanted {
@@ -66,6 +67,16 @@ fn a_directory_in_use_is_refused_with_73_and_the_pid() {
     let (code, text) = code(&dir, &wanted(1, "demo")).unwrap();
     assert_eq!(code, 73);
     assert!(text.contains(&std::process::id().to_string()), "{text}");
+}
+
+#[test]
+fn a_restore_keeps_its_lock_after_it_has_closed_a_filled_directory() {
+    let dir = TempDir::new().unwrap();
+    let restore = Restoring::begin(&[dir.path()]).unwrap();
+    drop(DataDir::open_for(&restore, dir.path(), &wanted(1, "demo")).unwrap());
+    assert_eq!(Restoring::begin(&[dir.path()]).unwrap_err().exit_code(), 73);
+    restore.finish().unwrap();
+    assert_eq!(code(&dir, &wanted(1, "demo")), None);
 }
 
 #[test]
