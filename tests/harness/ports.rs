@@ -10,7 +10,7 @@ use quorate_sync::Mutex;
 /// before the node that it was chosen for has started.
 const PORTS: Range<u16> = 10_000..32_000;
 
-/// The ports of the members in `tests/released/0.5.0.tar.xz`. They are never given out, because
+/// The ports of the members archived in `tests/released/`. They are never given out, because
 /// etcd's flags cannot override the addresses in those members' logs.
 const ARCHIVED: Range<u16> = 23_791..23_804;
 

@@ -1,4 +1,4 @@
-//! Members that version 0.5.0 started with etcd's flags go on with the same flags.
+//! Members that a released version started with etcd's flags go on with the same flags.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::digest;
-use super::upgrades::{TODAY, VERSION_0_5_0, binary};
-use super::version_0_5_0::unpacked;
+use super::level_4::{ARCHIVES, unpacked};
+use super::upgrades::{AT_LEVEL_4, TODAY, binary};
 
 /// The members `m1` to `m3`, whose data are in `n1` to `n3` below `dir`.
 struct Members {
@@ -79,41 +79,49 @@ fn ids_and_names(address: &str) -> Value {
 
 #[tokio::test]
 #[ignore = "needs xz"]
-async fn the_directories_of_0_5_0_open_with_their_keys_ids_and_names() {
-    let (dir, expected) = unpacked();
-    let from = |first: u16| (first..first + 3).map(|port| format!("127.0.0.1:{port}")).collect();
-    let members =
-        Members { dir: dir.path().join("flags"), clients: from(23_791), peers: from(23_801) };
-    let mut keys = expected["keys by flags"].clone();
-    // The second start finds the configuration that the first has saved.
-    for _ in 0..2 {
-        let _nodes = members.start_all(&binary(TODAY));
-        members.assert_all_have(&expected["members by flags"], &keys).await;
-        members.put(0, "written/now");
-        keys = digest(&members.clients[0], 0).await;
+async fn released_directories_open_with_their_keys_ids_and_names() {
+    for version in ARCHIVES {
+        let (dir, expected) = unpacked(version, &["flags"]);
+        let from =
+            |first: u16| (first..first + 3).map(|port| format!("127.0.0.1:{port}")).collect();
+        let members =
+            Members { dir: dir.path().join("flags"), clients: from(23_791), peers: from(23_801) };
+        let mut keys = expected["keys by flags"].clone();
+        // The second start finds the configuration that the first has saved.
+        for _ in 0..2 {
+            let _nodes = members.start_all(&binary(TODAY));
+            members.assert_all_have(&expected["members by flags"], &keys).await;
+            members.put(0, "written/now");
+            keys = digest(&members.clients[0], 0).await;
+        }
     }
 }
 
 #[tokio::test]
 #[ignore = "needs the binaries that tests/released/build makes"]
-async fn members_of_0_5_0_are_upgraded_and_go_back_one_by_one() {
-    let dir = TempDir::new().unwrap();
-    let members =
-        Members { dir: dir.path().into(), clients: free_addresses(3), peers: free_addresses(3) };
-    let mut nodes = members.start_all(&binary(VERSION_0_5_0));
-    let mut listed = Value::Null;
-    wait_until("all names", || {
-        listed = ids_and_names(&members.clients[0]);
-        (0..3).all(|place| listed[place][1] == format!("m{}", place + 1))
-    });
-    for version in [TODAY, VERSION_0_5_0] {
-        for place in 0..3 {
-            members.put(place, &format!("{version}/{place}"));
-            let keys = digest(&members.clients[place], 0).await;
-            drop(nodes.remove(place));
-            nodes.insert(place, members.start(place, &binary(version)));
-            members.wait_until_ready(&mut nodes);
-            members.assert_all_have(&listed, &keys).await;
+async fn released_members_are_upgraded_and_go_back_one_by_one() {
+    for old in AT_LEVEL_4 {
+        let dir = TempDir::new().unwrap();
+        let members = Members {
+            dir: dir.path().into(),
+            clients: free_addresses(3),
+            peers: free_addresses(3),
+        };
+        let mut nodes = members.start_all(&binary(old));
+        let mut listed = Value::Null;
+        wait_until("all names", || {
+            listed = ids_and_names(&members.clients[0]);
+            (0..3).all(|place| listed[place][1] == format!("m{}", place + 1))
+        });
+        for version in [TODAY, old] {
+            for place in 0..3 {
+                members.put(place, &format!("{version}/{place}"));
+                let keys = digest(&members.clients[place], 0).await;
+                drop(nodes.remove(place));
+                nodes.insert(place, members.start(place, &binary(version)));
+                members.wait_until_ready(&mut nodes);
+                members.assert_all_have(&listed, &keys).await;
+            }
         }
     }
 }

@@ -18,13 +18,13 @@ use tempfile::TempDir;
 
 mod etcd_flags;
 mod etcd_load;
+mod level_4;
 mod status;
 mod top;
 mod upgrades;
 mod version_0_2_0;
 mod version_0_3_0;
 mod version_0_4_0;
-mod version_0_5_0;
 
 /// Describes one archived cluster.
 struct Stored {

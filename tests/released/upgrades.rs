@@ -14,12 +14,14 @@ use super::etcd_load::{EtcdLoad, lock_and_unlock};
 use super::path;
 use super::status::status_with;
 
-/// The released commits. A commit's position is its level.
-const COMMITS: [&str; 5] = ["764dd5a", "e00ce1b", "327b7e1", "d37b82d", "20ec8794"];
+/// The released commits. A commit's position is its level, up to today's level.
+const COMMITS: [&str; 6] = ["764dd5a", "e00ce1b", "327b7e1", "d37b82d", "20ec8794", "ab0b2f05"];
 /// Stands for this version, whose level may be that of the last release.
 pub(super) const TODAY: usize = COMMITS.len();
 pub(super) const VERSION_0_4_0: usize = 3;
-pub(super) const VERSION_0_5_0: usize = 4;
+const VERSION_0_5_0: usize = 4;
+const VERSION_0_6_0: usize = 5;
+pub(super) const AT_LEVEL_4: [usize; 2] = [VERSION_0_5_0, VERSION_0_6_0];
 /// The level of the first version with etcd's API.
 const WITH_ETCD: usize = 2;
 
@@ -214,7 +216,17 @@ async fn no_write_fails_in_upgrading_0_4_0_under_leaders_of_both_versions() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binaries that tests/released/build makes"]
 async fn no_write_fails_in_upgrading_0_5_0_and_going_back_with_a_quota() {
-    let mut upgrade = Upgrade::start(VERSION_0_5_0).await;
+    upgrade_and_go_back_with_a_quota(VERSION_0_5_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries that tests/released/build makes"]
+async fn no_write_fails_in_upgrading_0_6_0_and_going_back_with_a_quota() {
+    upgrade_and_go_back_with_a_quota(VERSION_0_6_0).await;
+}
+
+async fn upgrade_and_go_back_with_a_quota(old: usize) {
+    let mut upgrade = Upgrade::start(old).await;
     upgrade.replace(1, TODAY).await;
     upgrade.replace(2, TODAY).await;
     upgrade.write_under_leaders([3, 2]).await;
@@ -223,7 +235,7 @@ async fn no_write_fails_in_upgrading_0_5_0_and_going_back_with_a_quota() {
     upgrade.cluster.quorate(&["snapshot"]).success();
     status_with(&upgrade.cluster, &["way back  open to 0.5.0, until"]);
     for id in 1..=3 {
-        upgrade.replace(id, VERSION_0_5_0).await;
+        upgrade.replace(id, old).await;
     }
     assert!(upgrade.cluster.quorate(&["quota", "list"]).success().contains("tenant/"));
     // Files that only this version writes are out of date now, and must not look like damage.
@@ -236,8 +248,8 @@ async fn no_write_fails_in_upgrading_0_5_0_and_going_back_with_a_quota() {
 
 #[tokio::test]
 #[ignore = "needs the binaries that tests/released/build makes"]
-async fn the_commands_of_0_5_0_and_of_this_version_work_with_the_others_nodes() {
-    for [commands, nodes] in [[VERSION_0_5_0, TODAY], [TODAY, VERSION_0_5_0]] {
+async fn the_commands_of_recent_releases_and_of_this_version_work_with_the_others_nodes() {
+    for [commands, nodes] in AT_LEVEL_4.into_iter().flat_map(|old| [[old, TODAY], [TODAY, old]]) {
         let mut cluster = Setup::new(&binary(commands), 1).prepare();
         cluster.start_node_with(1, &binary(nodes));
         cluster.leader().await;
