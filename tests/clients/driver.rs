@@ -1,5 +1,6 @@
 //! A driver is a child process that runs scenario steps with one client.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -22,7 +23,7 @@ pub(crate) struct Driver {
     child: Child,
     input: ChildStdin,
     waiting: Waiting,
-    last: u64,
+    last: Cell<u64>,
 }
 
 impl Driver {
@@ -46,10 +47,10 @@ impl Driver {
             // The process has exited, so fail all pending steps.
             answers.lock().clear();
         });
-        Self { child, input, waiting, last: 0 }
+        Self { child, input, waiting, last: Cell::new(0) }
     }
 
-    pub(crate) async fn does(&mut self, what: &Value) -> Came {
+    pub(crate) async fn does(&self, what: &Value) -> Came {
         let came = tokio::time::timeout(PATIENCE, self.begin(what)).await;
         came.unwrap_or_else(|_| panic!("{what} does not end")).unwrap()
     }
@@ -62,11 +63,12 @@ impl Driver {
     }
 
     /// Starts a step.
-    pub(crate) fn begin(&mut self, what: &Value) -> oneshot::Receiver<Came> {
+    pub(crate) fn begin(&self, what: &Value) -> oneshot::Receiver<Came> {
         let (sender, came) = oneshot::channel();
-        self.last += 1;
-        self.waiting.lock().insert(self.last, sender);
-        writeln!(self.input, "{}", json!({"tag": self.last, "do": what})).unwrap();
+        let tag = self.last.get() + 1;
+        self.last.set(tag);
+        self.waiting.lock().insert(tag, sender);
+        writeln!(&self.input, "{}", json!({"tag": tag, "do": what})).unwrap();
         came
     }
 }

@@ -1,13 +1,12 @@
 //! The clients of all languages behave alike. Each passes `clients/scenarios.json` against real
-//! nodes, and executes each increment once while leaders are killed.
+//! nodes, and follows the protocol's rules for clients under the faults that a seed draws.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_harness::{Cluster, PATIENCE, wait_for};
-use serde_json::{Value, json};
+use quorate_harness::PATIENCE;
 
 mod driver;
 mod features;
@@ -17,8 +16,7 @@ mod rust_only;
 mod rust_process;
 mod scenarios;
 mod secured;
-
-use driver::Driver;
+mod seeded;
 
 /// Short timeouts, so that a test can wait for a session to expire.
 const QUICK: &str =
@@ -39,8 +37,16 @@ fn command(interpreter: &str, check: &[&str], script: &str) -> Command {
 }
 
 fn python() -> Command {
+    python_running("python/tests/driver.py")
+}
+
+fn blocking_python() -> Command {
+    python_running("python/tests/blocking_driver.py")
+}
+
+fn python_running(script: &str) -> Command {
     let check = ["-c", "import msgpack, websockets"];
-    let mut command = command("python3", &check, "python/tests/driver.py");
+    let mut command = command("python3", &check, script);
     command.env("PYTHONPATH", clients().join("python")).env("PYTHONDONTWRITEBYTECODE", "1");
     command
 }
@@ -79,41 +85,4 @@ async fn the_javascript_client_passes_every_scenario() {
 async fn different_languages_share_locks_elections_queues_and_claims() {
     let pairs = [[RUST, python], [python, node], [node, RUST]];
     futures_util::future::join_all(pairs.map(scenarios::play_mixed)).await;
-}
-
-/// Four programs of each language count together, while the leader is killed again and again.
-#[tokio::test]
-#[ignore = "needs Node.js, and Python with msgpack and websockets"]
-async fn each_increment_of_each_language_is_counted_once() {
-    let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, QUICK);
-    cluster.leader().await;
-    let each = 1_000;
-    let kills = 20;
-    let commands = (0..4).flat_map(|_| [RUST(), python(), node()]);
-    let mut drivers: Vec<Driver> =
-        commands.map(|command| Driver::start(command, &cluster)).collect();
-    let mut ends = Vec::new();
-    for driver in &mut drivers {
-        // The short deadline is for the increments. Connecting may take longer.
-        wait_for("session", PATIENCE, async || driver.does(&json!(["open", 1_000])).await.ok())
-            .await;
-        ends.push(driver.begin(&json!(["increments", "sum", each, 4])));
-    }
-    let total = each * u64::try_from(drivers.len()).unwrap();
-    let client = cluster.client().await;
-    for kill in 1..=kills {
-        let leader = cluster.leader().await;
-        cluster.kill(leader);
-        cluster.start_node(leader);
-        // Wait for more increments before the next kill.
-        let enough = (total * kill / (kills + 1)).cast_signed();
-        let counted =
-            async || (client.increment("sum", 0).await.unwrap().number >= enough).then_some(());
-        wait_for(&format!("count of {enough} after kill {kill}"), PATIENCE, counted).await;
-    }
-    for end in ends {
-        let ended = tokio::time::timeout(PATIENCE, end).await.expect("every program ends");
-        assert_eq!(ended.unwrap(), Ok(Value::Null));
-    }
-    assert_eq!(client.increment("sum", 0).await.unwrap().number, total.cast_signed());
 }

@@ -107,6 +107,8 @@ impl Rust {
                 let by = what[2].as_str().map_or(1, |by| by.parse().unwrap());
                 store.increment(word(1), by).await.map(|sum| json!(sum.to_string()))
             }
+            "increment within" => increment_within(&client, what).await.ok_or("timeout")?,
+            "burst" => burst(&client, word(1), number(2)).await,
             "delete" => store.delete(word(1)).await.map(|entry| json!(entry.is_some())),
             "delete prefix" => {
                 store.delete_all(KeyRange::prefix(word(1))).await.map(|count| json!(count))
@@ -145,7 +147,7 @@ impl Rust {
                 client.call(op, None).await.map(|_| Value::Null)
             }
             "resolve" => return self.resolve(&client).await,
-            "fill" | "order" | "increments" => {
+            "fill" | "order" => {
                 return self.many(deed, client, word(1), number(2)).await;
             }
             _ => return self.coordination.lock().await.run(&client, what).await.map_err(lost),
@@ -190,14 +192,6 @@ impl Rust {
                     tasks.spawn(async { append.await.map(drop) });
                 }
             }
-            "increments" => {
-                for place in 0..8 {
-                    let client = client.clone();
-                    let key = key.clone();
-                    let part = (count + place) / 8;
-                    tasks.spawn(async move { increments(&client, &key, part).await });
-                }
-            }
             _ => panic!("nothing is known of \"{deed}\""),
         }
         while let Some(done) = tasks.join_next().await {
@@ -211,7 +205,13 @@ impl Rust {
         let done = match deed {
             "open" => {
                 let time = Duration::from_millis(what[1].as_u64().unwrap_or(10_000));
-                let builder = Client::builder().endpoint(&self.endpoints).deadline(time);
+                let mut builder = Client::builder().endpoint(&self.endpoints).deadline(time);
+                if let Some(file) = what[2].as_str() {
+                    builder = builder.token_file(file);
+                }
+                if let Some(relay) = what[3].as_bool() {
+                    builder = builder.relay(relay);
+                }
                 let client = builder.connect().await;
                 self.state.lock().await.client = Some(client.ok()?);
                 Ok(Value::Null)
@@ -272,6 +272,16 @@ impl Rust {
         Some(Ok(Value::Null))
     }
 
+    async fn take_lease(&self, what: &Value) -> Came {
+        let word = |place: usize| what[place].as_str().unwrap().to_owned();
+        let ttl = Duration::from_millis(what[1].as_u64().unwrap());
+        let lease = self.client().await?.lease_of(ttl).await.map_err(|error| how(&error))?;
+        let was_lost = lease.is_lost();
+        lease.put(word(2), word(3)).await.map_err(|error| how(&error))?;
+        self.state.lock().await.lease = Some(lease);
+        Ok(json!(was_lost.then_some("born lost")))
+    }
+
     async fn holding(&self, deed: &str, what: &Value) -> Option<Came> {
         let held = self.state.lock().await.held.clone();
         let done = match deed {
@@ -318,13 +328,9 @@ impl Rust {
                     Txn::new().put(what[1].as_str()?.to_owned(), what[2].as_str()?.to_owned());
                 held?.transaction(txn).await.map(|done| json!(done.succeeded)).map_err(lost)
             }
-            "take lease" => {
-                let ttl = Duration::from_millis(what[1].as_u64()?);
-                let lease = self.client().await.ok()?.lease_of(ttl).await.ok()?;
-                lease.put(what[2].as_str()?.to_owned(), what[3].as_str()?.to_owned()).await.ok()?;
-                self.state.lock().await.lease = Some(lease);
-                Ok(Value::Null)
-            }
+            "take lease" => self.take_lease(what).await,
+            "is lost" if what[1] == "lock" => Ok(json!(held?.is_lost())),
+            "is lost" => Ok(json!(self.state.lock().await.lease.as_ref()?.is_lost())),
             "release lease" => {
                 let lease = self.state.lock().await.lease.take()?;
                 lease.release().await.map(|()| Value::Null).map_err(|error| how(&error))
@@ -355,24 +361,32 @@ fn put(key: String, value: i64) -> quorate_client::Op {
     })
 }
 
-/// Increments a key exactly `count` times despite faults, by resolving each unknown outcome.
-async fn increments(client: &Client, key: &str, count: i64) -> Result<(), Error> {
-    for _ in 0..count {
-        let mut unknown = None;
-        loop {
-            let done = match &unknown {
-                Some(error) => client.resolve(error).await.map(drop),
-                None => client.increment(key.to_owned(), 1).await.map(drop),
-            };
-            match done {
-                Ok(()) => break,
-                Err(error @ Error::Unknown { .. }) => unknown = Some(error),
-                Err(error) if error.may_retry() => {}
-                Err(error) => return Err(error),
-            }
+/// Starts many increments at once, and returns their sums.
+async fn burst(client: &Client, key: String, count: i64) -> Result<Value, Error> {
+    let increment =
+        quorate_client::Op::Increment(quorate_client::Increment { key: key.into(), by: 1 });
+    let calls: Vec<_> = (0..count).map(|_| client.submit(increment.clone(), None)).collect();
+    let mut sums = Vec::new();
+    for call in calls {
+        if let quorate_client::Success::Increment { number, .. } = call.await? {
+            sums.push(number);
         }
     }
-    Ok(())
+    Ok(sums.into())
+}
+
+/// An increment that is given up after a time: by its deadline, or by dropping its future.
+async fn increment_within(client: &Client, step: &Value) -> Option<Result<Value, Error>> {
+    let key = step[1].as_str().unwrap();
+    let time = Duration::from_millis(step[2].as_u64().unwrap());
+    let sum = if step[3] == true {
+        // Dropping the future does not end the call, so its deadline follows soon.
+        let store = client.with_deadline(time + time / 10).store();
+        tokio::time::timeout(time, store.increment(key, 1)).await.ok()?
+    } else {
+        client.with_deadline(time).store().increment(key, 1).await
+    };
+    Some(sum.map(|sum| json!(sum.to_string())))
 }
 
 /// Begins a watch, and returns a task that reports each change in the format that scenarios expect.

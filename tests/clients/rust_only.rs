@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_client::{Builder, Client, Error, ErrorCode, LockError, Txn};
-use quorate_harness::{Cluster, free_addresses, wait_for, wait_until};
+use quorate_harness::{Cluster, free_addresses, wait_until};
 
-use super::{PATIENCE, QUICK, secured};
+use super::{QUICK, secured};
 
 fn node() -> Cluster {
     Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, QUICK)
@@ -17,30 +17,6 @@ fn node() -> Cluster {
 fn secure_builder(cluster: &Cluster) -> Builder {
     let builder = Client::builder().endpoints(cluster.endpoints()).ca(secured::ca(cluster));
     builder.token_file(secured::token_file(cluster))
-}
-
-#[tokio::test]
-async fn no_write_fails_or_is_doubled_while_the_token_is_replaced() {
-    let cluster = secured::start().await;
-    let client = secure_builder(&cluster).connect().await.unwrap();
-    let count = Cell::new(0);
-    let is_done = Cell::new(false);
-    let writers = join_all((0..32).map(async |_| {
-        while !is_done.get() {
-            client.increment("sum", 1).await.unwrap();
-            count.set(count.get() + 1);
-        }
-    }));
-    let operator = async {
-        let session = async || client.connection().await.unwrap().session.map(|it| it.session);
-        let old = session().await;
-        secured::issue_token(&cluster, "second").await;
-        wait_for("a new session", PATIENCE, async || (session().await != old).then_some(())).await;
-        secured::revoke_token(&cluster, "first").await;
-        is_done.set(true);
-    };
-    tokio::join!(writers, operator);
-    assert_eq!(client.store().increment("sum", 0).await.unwrap(), count.get());
 }
 
 #[tokio::test]

@@ -28,7 +28,7 @@ struct Stage<'a> {
 pub(crate) fn all() -> Vec<Value> {
     let text = std::fs::read_to_string(clients().join("scenarios.json")).unwrap();
     let scenarios: Vec<Value> = serde_json::from_str(&text).unwrap();
-    assert!(scenarios.len() >= 60, "{}", scenarios.len());
+    assert!(scenarios.len() >= 55, "{}", scenarios.len());
     scenarios
 }
 
@@ -84,8 +84,8 @@ impl<'a> Stage<'a> {
         Self::open(cluster, vec![driver], "open from environment").await
     }
 
-    async fn open(cluster: Cluster, mut drivers: Vec<Driver>, step: &str) -> Self {
-        for driver in &mut drivers {
+    async fn open(cluster: Cluster, drivers: Vec<Driver>, step: &str) -> Self {
+        for driver in &drivers {
             driver.does(&json!([step])).await.unwrap();
         }
         Self {
@@ -184,10 +184,6 @@ impl<'a> Stage<'a> {
                 let leader = self.cluster.leader().await;
                 self.failed_leader = self.cluster.endpoint(leader).to_owned();
                 self.cluster.kill(leader);
-            }
-            ("stop leader", _) => {
-                let leader = self.cluster.leader().await;
-                self.cluster.stop(leader);
             }
             ("kill each", _) => {
                 for id in self.cluster.ids() {

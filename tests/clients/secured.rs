@@ -39,6 +39,10 @@ pub(crate) async fn start() -> Cluster {
 pub(crate) async fn issue_token(cluster: &Cluster, name: &str) {
     let grant = Grant::of(quorate_client::Role::Writer);
     let token = cluster.client().await.create_token(name, grant, None).await.unwrap();
+    replace_token(cluster, &token);
+}
+
+pub(crate) fn replace_token(cluster: &Cluster, token: &str) {
     let staged = cluster.dir.path().join("staged.token");
     fs::write(&staged, format!("{token}\n")).unwrap();
     fs::rename(staged, token_file(cluster)).unwrap();

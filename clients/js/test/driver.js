@@ -46,8 +46,8 @@ const resolveUnknown = async (error) => {
 };
 
 const steps = {
-  open: async (deadline = 10_000) => {
-    db = await connect(endpoints, { deadline, log });
+  open: async (deadline = 10_000, tokenFile = undefined, relay = undefined) => {
+    db = await connect(endpoints, { deadline, log, tokenFile, relay });
   },
   "open from environment": async (deadline = 10_000) => {
     db = await connect(undefined, { deadline, log });
@@ -88,23 +88,11 @@ const steps = {
       .increment(target, amount);
     return (await db.transaction(txn)).succeeded;
   },
-  increments: async (key, count, atOnce) => {
-    let left = count;
-    await Promise.all(Array.from({ length: atOnce }, async () => {
-      while (left > 0) {
-        left -= 1;
-        for (let isDone = false; !isDone;) {
-          try {
-            await db.increment(key);
-            isDone = true;
-          } catch (error) {
-            if (error instanceof Unknown) isDone = (await resolveUnknown(error)) !== null;
-            else if (!error.mayRetry) throw error;
-          }
-        }
-      }
-    }));
+  "increment within": async (key, deadline, cancels) => {
+    const options = cancels ? { signal: AbortSignal.timeout(deadline) } : { deadline };
+    return String(await db.increment(key, 1, options));
   },
+  burst: (key, count) => together(count, () => db.increment(key).then(Number)),
   order: async (key, count) => {
     await together(count, (index) => db.append(key, `${index},`));
   },
@@ -144,9 +132,12 @@ const steps = {
   },
   "take lease": async (ttl, key, value) => {
     lease = await db.lease({ ttl });
+    const wasLost = lease.isLost;
     await lease.put(key, value);
+    return wasLost ? "born lost" : null;
   },
   "release lease": () => lease.release(),
+  "is lost": (kind) => ({ lock, lease })[kind].isLost,
   claim: (key, value) => lease.claim(key, value),
   campaign: async (name, value) => {
     leading = await db.election(name).campaign(value);

@@ -21,6 +21,11 @@ class Reconnects(logging.Handler):
         if "reconnecting" in record.getMessage():
             self.lines.append(record.getMessage())
 
+    def take(self):
+        lines = self.lines
+        self.lines = []
+        return lines
+
 
 def pair(entry):
     return f"{entry.key.decode()}={entry.text}"
@@ -41,8 +46,10 @@ class Driver:
         self.copy = None
         self.log = Reconnects()
 
-    async def open(self, deadline=10_000):
-        self.db = await quorate.connect(self.endpoints, deadline=deadline / 1_000)
+    async def open(self, deadline=10_000, token_file=None, relay=None):
+        self.db = await quorate.connect(
+            self.endpoints, deadline=deadline / 1_000, token_file=token_file, relay=relay
+        )
 
     async def close(self):
         await self.db.close()
@@ -100,25 +107,13 @@ class Driver:
         )
         return (await self.db.transaction(txn)).succeeded
 
-    async def increments(self, key, count, at_once):
-        """Count each increment once, resolving unknown outcomes."""
-        left = iter(range(count))
+    async def increment_within(self, key, deadline, cancels):
+        if cancels:
+            return await asyncio.wait_for(self.increment(key), deadline / 1_000)
+        return str(await self.db.within(deadline / 1_000).increment(key))
 
-        async def one_after_the_other():
-            for _ in left:
-                while True:
-                    try:
-                        await self.db.increment(key)
-                    except quorate.Unknown as unknown:
-                        if await self.resolve_with_retries(unknown) is None:
-                            continue
-                    except quorate.NotExecuted as refused:
-                        if not refused.may_retry:
-                            raise
-                        continue
-                    break
-
-        await asyncio.gather(*[one_after_the_other() for _ in range(at_once)])
+    async def burst(self, key, count):
+        return await asyncio.gather(*[self.db.increment(key) for _ in range(count)])
 
     async def resolve_with_retries(self, unknown):
         while True:
@@ -191,18 +186,21 @@ class Driver:
 
     async def take_lease(self, ttl, key, value):
         self.lease = await self.db.lease(ttl / 1_000).__aenter__()
+        was_lost = self.lease.is_lost
         await self.lease.put(key, value)
+        return "born lost" if was_lost else None
 
     async def release_lease(self):
         await self.lease.release()
+
+    async def is_lost(self, kind):
+        return self.held.done() or self.lock.is_lost if kind == "lock" else self.lease.is_lost
 
     async def open_from_environment(self):
         self.db = await quorate.connect()
 
     async def reconnects(self):
-        lines = self.log.lines
-        self.log.lines = []
-        return lines
+        return self.log.take()
 
     async def put_for(self, key, value, ttl):
         await self.db.put(key, value, ttl=ttl / 1_000)
@@ -336,8 +334,7 @@ async def do(driver, line):
     print(json.dumps({"tag": step["tag"], **result}), flush=True)
 
 
-async def main():
-    driver = Driver(sys.argv[1])
+async def serve(driver):
     tasks = set()
     reader = asyncio.StreamReader()
     loop = asyncio.get_running_loop()
@@ -347,4 +344,5 @@ async def main():
         task.add_done_callback(tasks.discard)
 
 
-asyncio.run(main())
+if __name__ == "__main__":
+    asyncio.run(serve(Driver(sys.argv[1])))
