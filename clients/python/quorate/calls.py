@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
+from .deadlines import Deadlines
 from .errors import NotExecuted, Unknown, failed, outcome
 from .wire import Arguments, Result, key_in, pack, request
 
@@ -159,8 +160,7 @@ class Calls:
         self._doubts: OrderedDict[tuple[int, int], Doubt] = OrderedDict()
         """By session and id."""
         self._sent_barriers: set[Call] = set()
-        self._untimed: dict[Call, float] = {}
-        """When each call that has no timer yet runs out of time."""
+        self._deadlines = Deadlines(self._on_deadline)
         self._last_id = 0
         self._refusal: str | None = None
         """The error code that holds back new calls, which keeps the writes in order."""
@@ -235,9 +235,11 @@ class Calls:
 
     def _finish(self, call: Call) -> None:
         self._remove(call)
-        self._untimed.pop(call, None)
-        if call.timer:
-            call.timer.cancel()
+        self._deadlines.stop(call)
+
+    @abstractmethod
+    def _on_deadline(self, call: Call) -> None:
+        """End a call that has run out of time."""
 
     def _open_calls(self) -> list[Call]:
         return [*self._sent.values(), *self._queue, *self._delayed]

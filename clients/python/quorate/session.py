@@ -39,8 +39,6 @@ SESSIONLESS_RETRIES = 25
 """After this many retries a sessionless stale read accepts an old answer: it needs no leader."""
 MOVE_SECONDS = 1.0
 """How long a move to a better node may hold back new calls."""
-UNTIMED_SECONDS = 0.25
-"""How long a call may be open before it gets a timer. Most calls end sooner, and need none."""
 TOKEN_SECONDS = 1.0
 """How often the source of the token is asked for a new one."""
 MAX_LOGGED = 64
@@ -81,7 +79,6 @@ class Session(Calls):
         """The failures that were logged since the last connection."""
         self._idle_socket: Socket | None = None
         """The connection, while its writer has nothing to do."""
-        self._sweep: asyncio.TimerHandle | None = None
         self._on_state = on_state
         self._is_needed = is_needed
         self._loop = asyncio.get_running_loop()
@@ -139,7 +136,7 @@ class Session(Calls):
         if self.state == "closed":
             self._fail(call, CLOSED, closed())
             return
-        self._limit_time(call)
+        self._deadlines.start(call)
         if call.stale and not call.is_barrier:
             call.stale.min_revision = 0 if call.stale.has_revision else self._revision
             if self._stale.take(call):
@@ -196,20 +193,6 @@ class Session(Calls):
         self._loop.call_later(CATCH_UP_SECONDS, self._take_back, call)
         return True
 
-    def _limit_time(self, call: Call) -> None:
-        if call.deadline <= UNTIMED_SECONDS:
-            call.timer = self._loop.call_later(call.deadline, self._on_deadline, call)
-        elif call.deadline < math.inf:
-            self._untimed[call] = self._loop.time() + call.deadline
-            if not self._sweep:
-                self._sweep = self._loop.call_later(UNTIMED_SECONDS, self._set_timers)
-
-    def _set_timers(self) -> None:
-        self._sweep = None
-        for call, end in self._untimed.items():
-            call.timer = self._loop.call_at(end, self._on_deadline, call)
-        self._untimed.clear()
-
     def _on_deadline(self, call: Call) -> None:
         reason = self.trouble
         for refusal in (self._turned_away, self.scout.refusal):
@@ -220,8 +203,7 @@ class Session(Calls):
 
     def _mark_closed(self) -> None:
         self._set_state("closed")
-        if self._sweep:
-            self._sweep.cancel()
+        self._deadlines.close()
         for call in [*self._open_calls(), *self._stale.pending.values()]:
             self._fail(call, CLOSED)
 
