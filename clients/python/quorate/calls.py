@@ -7,15 +7,16 @@ A write keeps its id however often it is sent, so the cluster executes it at mos
 from __future__ import annotations
 
 import asyncio
-import copy
 from abc import abstractmethod
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
 from .deadlines import Deadlines
+from .doubts import Doubts
 from .errors import NotExecuted, Unknown, failed, outcome
+from .room import Room
 from .wire import Arguments, Result, key_in, pack, request
 
 READS = frozenset(
@@ -54,10 +55,10 @@ ENVELOPE_BYTES = 32
 """The most that a request adds to its operation."""
 LEAVING = "leaving"
 """A value of `_refusal`: holds back new calls until all calls in flight are answered."""
-MAX_UNKNOWN = 4_096
-"""The most writes with an unknown outcome that a client remembers."""
-HOUSEKEEPING = frozenset({"bye", "lease_grant", "lease_revoke", "lease_end_when_empty"})
-"""Writes that need no resolving, because sessions and leases expire."""
+STILL_SERVING = (None, "overloaded", LEAVING)
+"""The values of `_refusal` with which the node still answers urgent calls."""
+URGENT_RETRY_SECONDS = 0.03
+"""The pause before an urgent call is repeated at an overloaded node."""
 
 Then: TypeAlias = Callable[[], Awaitable[None]]
 """Runs right after a call is queued. If it is interrupted, so is that call."""
@@ -104,7 +105,6 @@ class Call:
     in_doubt: bool = False
     """An earlier attempt may have been executed."""
     result: Result | None = None
-    was_refused: bool = False
     timer: asyncio.TimerHandle | None = None
     was_interrupted: bool = False
     """It was open when a connection ended."""
@@ -128,14 +128,6 @@ def new_call(name: str, arguments: Arguments, answer: Answer, deadline: float) -
     return call
 
 
-@dataclass(slots=True)
-class Doubt:
-    """A write that ended as unknown, and its result if that has arrived after all."""
-
-    unknown: Unknown
-    result: Result | None
-
-
 class Calls:
     """Numbers calls, matches replies to them, and decides which ones are sent again."""
 
@@ -144,42 +136,29 @@ class Calls:
         """The session. `None` asks the cluster for a new one."""
         self.limits: dict[str, int] = {}
         self.store = 0
+        self.doubts = Doubts()
         self._revision = 0
         """The newest revision of that store in any answer. Stale reads must not be older."""
         self._delayed: set[Call] = set()
-        """Stale reads that wait for their node to catch up."""
+        """Reads that are repeated after a pause."""
         self._sessionless = sessionless
         # Unlike dict, OrderedDict finds its first item in constant time after many removals.
         self._queue: OrderedDict[Call, None] = OrderedDict()
+        self._urgent: OrderedDict[Call, None] = OrderedDict()
         self._sent: OrderedDict[int, Call] = OrderedDict()
         self._sent_writes: OrderedDict[int, None] = OrderedDict()
-        self._owed: set[int] = set()
-        """Ids that this connection has yet to answer, even if their callers gave up."""
-        self._unresolved: set[int] = set()
-        """Ids that are not acknowledged, so that `resolve` can still ask about them."""
-        self._doubts: OrderedDict[tuple[int, int], Doubt] = OrderedDict()
-        """By session and id."""
+        """The ids of the writes in `_sent` or `_owed`."""
+        self._owed: dict[int, Call] = {}
+        """What this connection has yet to answer, even if the callers gave up."""
+        self._resends: deque[Call] = deque()
+        self._refused: set[int] = set()
+        """Writes that block later ones on this connection, until resent or acknowledged."""
+        self._room = Room()
         self._sent_barriers: set[Call] = set()
         self._deadlines = Deadlines(self._on_deadline)
         self._last_id = 0
         self._refusal: str | None = None
         """The error code that holds back new calls, which keeps the writes in order."""
-
-    def unresolved(self) -> list[Unknown]:
-        """Return the writes that ended as unknown, oldest first."""
-        return [doubt.unknown for doubt in self._doubts.values()]
-
-    def late_result(self, unknown: Unknown) -> Result | None:
-        """Return the result of a write if it arrived although the caller had given up."""
-        doubt = self._doubts.get((unknown.session, unknown.id))
-        # Without a session, the same id could belong to another client.
-        return doubt.result if doubt and unknown.session else None
-
-    def forget(self, unknown: Unknown) -> None:
-        """Let the cluster drop its record of a write that was resolved."""
-        self._doubts.pop((unknown.session, unknown.id), None)
-        if unknown.session == self.number:
-            self._unresolved.discard(unknown.id)
 
     def stale_reads(self) -> list[Call]:
         """Return the open calls that any node may answer."""
@@ -216,21 +195,23 @@ class Calls:
     def _window(self) -> int:
         return self.limits.get("window", MAX_SENT)
 
+    def _queue_of(self, call: Call) -> OrderedDict[Call, None]:
+        return self._urgent if call.name in URGENT else self._queue
+
     def _enqueue(self, call: Call) -> None:
-        self._queue[call] = None
-        if call.name in URGENT:
-            self._queue.move_to_end(call, last=False)
+        self._queue_of(call)[call] = None
 
     def _requeue(self, call: Call) -> None:
         self._remove(call)
         call.id = 0
-        self._queue[call] = None
-        self._queue.move_to_end(call, last=False)
+        self._enqueue(call)
+        self._queue_of(call).move_to_end(call, last=False)
 
     def _remove(self, call: Call) -> None:
-        self._queue.pop(call, None)
+        self._queue_of(call).pop(call, None)
         self._sent.pop(call.id, None)
-        self._sent_writes.pop(call.id, None)
+        if call.id not in self._owed:
+            self._sent_writes.pop(call.id, None)
         self._sent_barriers.discard(call)
 
     def _finish(self, call: Call) -> None:
@@ -242,100 +223,125 @@ class Calls:
         """End a call that has run out of time."""
 
     def _open_calls(self) -> list[Call]:
-        return [*self._sent.values(), *self._queue, *self._delayed]
+        return [*self._sent.values(), *self._urgent, *self._queue, *self._delayed]
 
     def _unknown(self, call: Call, reason: str) -> Unknown:
         unknown = call.unknown(call.id, reason)
-        if call.name in OPERATOR_COMMANDS:
-            return unknown
-        if call.session and call.session == self.number:
-            self._unresolved.add(call.id)
-        if call.name not in HOUSEKEEPING:
-            # A copy, because the raised error keeps the caller's frames alive.
-            self._doubts[call.session, call.id] = Doubt(copy.copy(unknown), call.result)
-            if len(self._doubts) > MAX_UNKNOWN:
-                self._doubts.popitem(last=False)
+        if call.name not in OPERATOR_COMMANDS:
+            self.doubts.add(unknown, self.number)
+        if call.result is not None:
+            self.doubts.on_reply(call.session, call.id, {"ok": call.result}, call.in_doubt)
         return unknown
+
+    def _may_be_executed(self, call: Call) -> bool:
+        return call.is_write and (call.in_doubt or call.id in self._owed or call.result is not None)
 
     def _fail(self, call: Call, reason: str, refusal: NotExecuted | None = None) -> None:
         """End a call: as `Unknown` if it may have been executed, else as `NotExecuted`."""
         self._finish(call)
         if call.answer.done():
             return
-        if call.is_write and (call.in_doubt or call.id in self._owed):
+        if self._may_be_executed(call):
             call.answer.set_exception(self._unknown(call, reason))
         else:
-            call.was_refused = True
             call.answer.set_exception(refusal or NotExecuted("unreachable", reason))
 
     def _has_room_for(self, call: Call) -> bool:
-        if call.name in URGENT:
+        if not self._owed:
             return True
-        if not self._sent:
-            return True
-        if self._sent_barriers and call.is_write:
+        if call.is_write and (self._sent_barriers or not self._room.has(len(call.encoded))):
             return False
         next_id = self._last_id + 1
         oldest_write = next(iter(self._sent_writes), next_id)
         is_in_window = next_id - oldest_write < self._window
-        return is_in_window and len(self._sent) < max(MAX_SENT, self._window)
+        return is_in_window and len(self._owed) < max(MAX_SENT, self._window)
 
-    def _take_ready(self) -> list[Call]:
-        """Give ids to the queued calls that may be sent now."""
-        ready = []
-        limit = self.limits.get("request_bytes", BATCH_BYTES)
-        while self._queue and not self._refusal and self._has_room_for(next(iter(self._queue))):
-            call, _ = self._queue.popitem(last=False)
-            size = len(call.encoded)
-            if size + ENVELOPE_BYTES > limit:
-                reason = f"{call.name}: the request has {size} bytes, the limit is {limit}"
-                self._fail(call, reason, NotExecuted("too_large", reason))
-            if call.answer.done():
-                continue
+    def _take_next(self) -> Call | None:
+        """Take the next call that may be sent now."""
+        if self._urgent and self._refusal in STILL_SERVING:
+            return self._urgent.popitem(last=False)[0]
+        if self._refusal:
+            return None
+        if self._resends:
+            has_room = self._room.has(len(self._resends[0].encoded))
+            return self._resends.popleft() if has_room else None
+        if self._queue and self._has_room_for(next(iter(self._queue))):
+            return self._queue.popitem(last=False)[0]
+        return None
+
+    def _give_id(self, call: Call, max_bytes: int) -> None:
+        size = len(call.encoded)
+        if size + ENVELOPE_BYTES > max_bytes:
+            reason = f"{call.name}: the request has {size} bytes, the limit is {max_bytes}"
+            self._fail(call, reason, NotExecuted("too_large", reason))
+        else:
             self._last_id += 1
             call.session = self.number or 0
             call.id = self._last_id
-            if call.answer.done():  # A blocking caller has just given up, and has seen no id.
-                continue
-            self._sent[call.id] = call
-            if call.is_write:
-                self._sent_writes[call.id] = None
-            elif call.is_barrier:
-                self._sent_barriers.add(call)
-            ready.append(call)
+
+    def _mark_sent(self, call: Call) -> None:
+        self._sent[call.id] = call
+        self._owed[call.id] = call
+        if call.is_write:
+            self._sent_writes[call.id] = None
+            self._refused.discard(call.id)
+            self._room.on_sent(call.id, len(call.encoded))
+        elif call.is_barrier:
+            self._sent_barriers.add(call)
+
+    def _take_ready(self) -> list[Call]:
+        """Take the calls for one message. From now on the connection owes their answers."""
+        ready = []
+        max_bytes = self.limits.get("request_bytes", BATCH_BYTES)
+        bytes_left = min(BATCH_BYTES, max_bytes)
+        while bytes_left > 0 and (call := self._take_next()):
+            if call.id not in self._sent and not call.answer.done():
+                self._give_id(call, max_bytes)
+            # Check again: a blocking caller may have just given up, and have seen no id.
+            if not call.answer.done():
+                self._mark_sent(call)
+                ready.append(call)
+                bytes_left -= len(call.encoded) + ENVELOPE_BYTES
         return ready
 
-    def _messages(self, calls: list[Call]) -> list[bytearray]:
-        """Encode calls into few messages. From now on the connection owes their answers."""
-        if not calls:
-            return []
-        limit = min(BATCH_BYTES, self.limits.get("request_bytes", BATCH_BYTES))
+    def _encode(self, calls: list[Call]) -> bytearray:
         acked = self._acked()
-        messages = [bytearray()]
-        for call in calls:
-            self._owed.add(call.id)
-            if len(messages[-1]) > limit:
-                messages.append(bytearray())
-            messages[-1] += request(call.id, call.encoded, acked)
-        return messages
+        return bytearray().join([request(call.id, call.encoded, acked) for call in calls])
 
     def _acked(self) -> int:
         """Return the id up to which the cluster may forget its replies."""
         oldest_sent = next(iter(self._sent), self._last_id + 1)
-        if not self._unresolved:
-            return oldest_sent - 1
-        too_old = self._last_id - self._window // 2
-        self._unresolved = {number for number in self._unresolved if number > too_old}
-        return min([oldest_sent, *self._unresolved]) - 1
+        return self.doubts.limit_acked(oldest_sent - 1, self._last_id - self._window // 2)
+
+    def _is_drained(self) -> bool:
+        """Return whether all calls are answered, apart from urgent ones, which never pause."""
+        return all(call.name in URGENT for call in self._owed.values())
+
+    def _resume(self) -> None:
+        """Send the unanswered writes again, and then new calls."""
+        self._refusal = None
+        self._resends = deque(call for call in self._sent.values() if call.id not in self._owed)
+
+    def _acknowledge_refused(self) -> bool:
+        """Acknowledge the refused writes that were given up. Return whether that is possible."""
+        given_up = self._refused - self._sent.keys()
+        if not given_up:
+            return True
+        self._refused -= given_up
+        self.doubts.acknowledge_known()
+        return max(given_up) <= self._acked()
 
     def _on_reply(self, number: int, result: Result) -> None:
-        if "event" in result:
-            return
-        self._owed.discard(number)
-        call = self._sent.get(number)
+        call = None if "event" in result else self._owed.pop(number, None)
         if call is None:
-            if doubt := self._doubts.get((self.number or 0, number)):
-                doubt.result = result.get("ok")
+            return
+        if call.is_write:
+            is_overloaded = "error" in result and _is_overloaded(result["error"])
+            self._room.on_answer(number, is_overloaded)
+            if is_overloaded:
+                self._refused.add(number)
+        if number not in self._sent:
+            self._on_late_reply(call, result)
             return
         if "error" in result:
             self._on_error(call, result["error"])
@@ -346,17 +352,35 @@ class Calls:
     def _delay_if_old(self, call: Call, stale: Staleness, ok: Result) -> bool:
         """Repeat a stale read later if its answer is too old. Return whether it is repeated."""
 
-    def _on_error(self, call: Call, error: dict[str, Any]) -> None:
-        refusal = failed(error)
-        verdict = outcome(refusal.code, str(error.get("message", "")))
+    @abstractmethod
+    def _delay(self, call: Call, seconds: float) -> None:
+        """Repeat a read after a pause."""
+
+    def _on_late_reply(self, call: Call, result: Result) -> None:
+        self._sent_writes.pop(call.id, None)
+        self.doubts.on_reply(call.session, call.id, result, call.in_doubt)
+        if "error" in result:
+            self._note_refusal(call, failed(result["error"]))
+
+    def _note_refusal(self, call: Call, refusal: NotExecuted) -> bool:
+        """Hold back new calls if an error asks for a retry. Return whether it does."""
+        verdict = outcome(refusal.code, refusal.message)
         if verdict in ("unknown", "again in doubt"):
             call.in_doubt = call.is_write
         if verdict in ("unknown", "not executed"):
-            self._fail(call, str(refusal), refusal)
-            return
-        if self._refusal in (None, "overloaded", LEAVING):
+            return False
+        if self._refusal in STILL_SERVING:
             self._refusal = refusal.code
-        self._prepare_retry(call, str(refusal))
+        return True
+
+    def _on_error(self, call: Call, error: dict[str, Any]) -> None:
+        refusal = failed(error)
+        if call.name in URGENT and _is_overloaded(error):
+            self._delay(call, URGENT_RETRY_SECONDS)
+        elif self._note_refusal(call, refusal):
+            self._prepare_retry(call, str(refusal))
+        else:
+            self._fail(call, str(refusal), refusal)
 
     def _prepare_retry(self, call: Call, reason: str) -> None:
         if not call.is_write:
@@ -380,11 +404,15 @@ class Calls:
         return any(call.is_write or call.name == "lease_keep_alive" for call in self._open_calls())
 
     def _on_disconnect(self) -> None:
-        for call in reversed(list(self._sent.values())):
-            if call.id in self._owed:
-                call.in_doubt = call.is_write
-            self._prepare_retry(call, "the connection was lost before the answer")
+        for call in self._owed.values():
+            call.in_doubt = call.is_write
         self._owed.clear()
+        for call in reversed(list(self._sent.values())):
+            self._prepare_retry(call, "the connection was lost before the answer")
+        self._sent_writes = OrderedDict.fromkeys(self._sent)
+        self._resends.clear()
+        self._refused.clear()
+        self._room.on_disconnect()
         if self._refusal == "session_expired":
             self._on_expiry()
         self._refusal = None
@@ -396,5 +424,11 @@ class Calls:
                 self._fail(call, "the session has expired")
             else:
                 self._requeue(call)
-        self._unresolved.clear()
+        self.doubts.on_new_session()
         self.number = 0 if self._sessionless else None
+
+
+def _is_overloaded(error: dict[str, Any]) -> bool:
+    """Return whether the node is busy. It uses the same code when it is out of space."""
+    refusal = failed(error)
+    return refusal.code == "overloaded" and outcome(refusal.code, refusal.message) == "again"

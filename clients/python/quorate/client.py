@@ -92,7 +92,7 @@ class Client:
         return self._session.post(name, arguments, self._deadline)
 
     def _forget(self, unknown: Unknown) -> None:
-        self._session.forget(unknown)
+        self._session.doubts.forget(unknown)
 
     async def close(self) -> None:
         """End the session with its watches, leases and locks. Closing twice does no harm."""
@@ -273,7 +273,7 @@ class Client:
 
     def unresolved(self) -> list[Unknown]:
         """Return the last 4,096 writes that timed out or were cancelled, and await `resolve`."""
-        return self._session.unresolved()
+        return self._session.doubts.unresolved()
 
     async def resolve(self, unknown: Unknown) -> dict[str, Any] | None:
         """Find out whether a write with an unknown outcome was executed.
@@ -283,11 +283,9 @@ class Client:
         """
         if not unknown.session:
             raise Unknown(0, unknown.id, "no session has recorded the outcome")
-        result = self._session.late_result(unknown)
-        if result is not None:
-            self._forget(unknown)
-            return result
-        answer = await self.call("resolve", {"session": unknown.session, "id": unknown.id})
+        answer = self._session.doubts.resolution(unknown)
+        if answer is None:
+            answer = await self.call("resolve", {"session": unknown.session, "id": unknown.id})
         self._forget(unknown)
         if answer["state"] == "forgotten":
             raise Unknown(

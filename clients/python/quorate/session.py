@@ -144,8 +144,8 @@ class Session(Calls):
         self._enqueue(call)
         socket = self._idle_socket
         if socket and not self._owed and socket.is_writable:
-            for message in self._outgoing(self._take_ready()):
-                socket.send_now(message)
+            if calls := self._take_ready():
+                socket.send_now(self._outgoing(calls))
         else:
             self._wake.set()
 
@@ -153,13 +153,13 @@ class Session(Calls):
         """Give up a call. Return its `Unknown` if it is a write that may have been executed."""
         self._finish(call)
         self._wake.set()
-        if call.is_write and call.id and not call.was_refused:
+        if self._may_be_executed(call):
             return self._unknown(call, "the call was cancelled")
         return None
 
     async def close(self) -> None:
         """End the session and its task. Open calls fail."""
-        if self.number and not self._refusal:
+        if self.number:
             with contextlib.suppress(QuorateError):
                 await self.call("bye", {}, 1)
         self._mark_closed()
@@ -175,7 +175,7 @@ class Session(Calls):
         return None if self._refusal or self._monitor.overdue.is_set() else self._socket
 
     def _take_back(self, call: Call) -> None:
-        """Queue a stale read that has no usable answer yet."""
+        """Queue a read that has no usable answer yet."""
         self._delayed.discard(call)
         if not call.answer.done() and call.id not in self._sent:
             self._enqueue(call)
@@ -188,10 +188,13 @@ class Session(Calls):
         if self._sessionless and stale.retries >= SESSIONLESS_RETRIES:
             return False
         stale.retries += 1
+        self._delay(call, CATCH_UP_SECONDS)
+        return True
+
+    def _delay(self, call: Call, seconds: float) -> None:
         self._remove(call)
         self._delayed.add(call)
-        self._loop.call_later(CATCH_UP_SECONDS, self._take_back, call)
-        return True
+        self._loop.call_later(seconds, self._take_back, call)
 
     def _on_deadline(self, call: Call) -> None:
         reason = self.trouble
@@ -303,6 +306,7 @@ class Session(Calls):
         self._logged.clear()
         self._socket = socket
         self._monitor.reset()
+        self._resume()
         self._set_state("connected")
         socket.on_replies = self._on_replies
         probes = Probes(socket, self._selector, self.scout, self._token)
@@ -318,7 +322,7 @@ class Session(Calls):
             )
         finally:
             socket.on_replies = None
-            self._socket = self._idle_socket = None
+            self._socket = None
             self._route.home.book.in_use = None
 
     async def _follow_new_leader(self, probes: Probes) -> None:
@@ -345,7 +349,7 @@ class Session(Calls):
     def _next_token(self) -> Token | None:
         """Return a new token, unless a write still needs the session of the old one."""
         token = self._tokens.current()
-        if token in (self._token, self._rejected_token) or self._unresolved:
+        if token in (self._token, self._rejected_token) or self.doubts.need_session():
             return None
         return None if any(call.in_doubt for call in self._sent.values()) else token
 
@@ -416,31 +420,41 @@ class Session(Calls):
 
     async def _write(self, socket: Socket) -> None:
         """Send calls until the node says that another one must be asked."""
-        await self._send(socket, list(self._sent.values()))
         while True:
-            self._wake.clear()
-            await self._send(socket, self._take_ready())
-            if not self._refusal or self._owed:
-                self._idle_socket = socket
-                await self._wake.wait()
-                self._idle_socket = None
-            elif self._refusal == "overloaded":
-                await asyncio.sleep(self._route.back_off())
-                self._refusal = None
-                await self._send(socket, list(self._sent.values()))
-            else:
+            await self._send_until(socket, lambda: bool(self._refusal) and self._is_drained())
+            if self._refusal == "overloaded":
+                await self._back_off(socket)
+            if self._refusal != "overloaded":
                 return
+            if not self._acknowledge_refused():
+                # Such a write blocks later ones, but only on this connection.
+                self._route.hint(socket.address)
+                return
+            self._resume()
 
-    async def _send(self, socket: Socket, calls: list[Call]) -> None:
-        for message in self._outgoing(calls):
-            await socket.send(message)
+    async def _back_off(self, socket: Socket) -> None:
+        """Send only urgent calls for a while."""
+        sending = self._send_until(socket, lambda: self._refusal != "overloaded")
+        await race(sending, asyncio.sleep(self._route.back_off()))
 
-    def _outgoing(self, calls: list[Call]) -> list[bytearray]:
+    async def _send_until(self, socket: Socket, is_done: Callable[[], bool]) -> None:
+        while not is_done():
+            if calls := self._take_ready():
+                await socket.send(self._outgoing(calls))
+                continue
+            self._wake.clear()
+            self._idle_socket = socket
+            try:
+                await self._wake.wait()
+            finally:
+                self._idle_socket = None
+
+    def _outgoing(self, calls: list[Call]) -> bytearray:
         for call in calls:
             if call.is_write or call.name == "ping":
                 self._kept_alive_at = now()
                 break
-        return self._messages(calls)
+        return self._encode(calls)
 
     async def _read(self, socket: Socket) -> None:
         while True:
@@ -462,7 +476,7 @@ class Session(Calls):
             self._monitor.on_answer()
             if not self._refusal:
                 self.trouble = "the cluster is slow to answer"
-        if self._queue or self._refusal:
+        if self._queue or self._resends or self._refusal:
             self._wake.set()
 
     async def _check_liveness(self, socket: Socket) -> None:

@@ -52,7 +52,7 @@ class StaleReads:
     def take(self, call: Call) -> bool:
         """Send a read if this connection is the better one. Return whether it was sent."""
         main = self._main()
-        if (main and not is_far(main)) or not self._is_enabled:
+        if (main and not is_far(main)) or not self._is_enabled or call.answer.done():
             return False
         if self._socket:
             return self._is_better(self._socket) and self._send(self._socket, call)

@@ -105,11 +105,12 @@ class DirectClient(Client):
         except BaseException as error:
             # Ctrl-C, or whatever a signal handler raises.
             if error is not answer.outcome and not answer.is_given_up:
-                self._background.clean_up(self._abandon(answer.call, error), CLEANUP_SECONDS)
+                self._background.clean_up(self._abandon(answer, error), CLEANUP_SECONDS)
             raise
 
-    async def _abandon(self, call: Call, interrupt: BaseException) -> None:
-        unknown = self._session.abandon(call)
+    async def _abandon(self, answer: BlockingAnswer, interrupt: BaseException) -> None:
+        answer.is_given_up = True
+        unknown = self._session.abandon(answer.call)
         interrupt.__cause__ = interrupt.__cause__ or unknown
 
     def _submit(self, call: Call) -> None:
@@ -122,7 +123,7 @@ class DirectClient(Client):
         return answer
 
     def _forget(self, unknown: Unknown) -> None:
-        self._background.post(partial(self._session.forget, unknown))
+        self._background.post(partial(self._session.doubts.forget, unknown))
 
 
 def complete(work: Awaitable[T]) -> T:
