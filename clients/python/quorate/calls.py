@@ -157,6 +157,8 @@ class Calls:
         self._sent_barriers: set[Call] = set()
         self._deadlines = Deadlines(self._on_deadline)
         self._last_id = 0
+        self._redirects = 0
+        """How many sessionless connections in a row were refused by a follower."""
         self._refusal: str | None = None
         """The error code that holds back new calls, which keeps the writes in order."""
 
@@ -392,14 +394,15 @@ class Calls:
     def _mark_interrupted(self) -> bool:
         """Note the end of a connection. Return whether any call also outlasted the previous one."""
         calls = self._open_calls()
-        is_stuck = any(call.was_interrupted for call in calls)
+        # Calls with short deadlines outlast no connection, so their refusals count too.
+        is_stuck = self._redirects > 1 or any(call.was_interrupted for call in calls)
         for call in calls:
             call.was_interrupted = True
         return is_stuck
 
     def _needs_leader(self) -> bool:
         """Return whether the calls need a leader. Sessionless reads do not."""
-        if not self._sessionless:
+        if not self._sessionless or self._redirects:
             return True
         return any(call.is_write or call.name == "lease_keep_alive" for call in self._open_calls())
 
@@ -413,6 +416,8 @@ class Calls:
         self._resends.clear()
         self._refused.clear()
         self._room.on_disconnect()
+        is_redirected = self._sessionless and self._refusal == "not_leader"
+        self._redirects = self._redirects + 1 if is_redirected else 0
         if self._refusal == "session_expired":
             self._on_expiry()
         self._refusal = None

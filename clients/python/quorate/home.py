@@ -62,6 +62,7 @@ class Home:
         self._store = KnownStore(self._listed)
         self._tls = tls
         self._most_patience = deadline / 2
+        """Lets `connect` succeed within its deadline. Later connections have no such limit."""
         self._named: dict[str, str] = {}
         """The name that each address gave last."""
         self._members: set[str] = set()
@@ -91,6 +92,7 @@ class Home:
         if objection:
             raise OtherClusterError(objection)
         if answer.code is None:
+            self._most_patience = math.inf
             self.book.update(socket, result["ok"].get("members"))
         return result
 

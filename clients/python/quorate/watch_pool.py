@@ -64,7 +64,10 @@ class WatchConnection:
         self._capacity = DEFAULT_CAPACITY
         self._subscriptions: dict[int, Subscription] = {}
         self._last_id = 0
-        self._outbox: asyncio.Queue[bytes] = asyncio.Queue()
+        self._unsent: dict[int, bytes] = {}
+        self._has_unsent = asyncio.Event()
+        self._owed: set[int] = set()
+        """The requests that the node has yet to answer, even if their watches have ended."""
         self._messages = 0
         self._silent_seconds = 0.0
         self.task = asyncio.create_task(self._run(delay), name="quorate watches")
@@ -86,7 +89,8 @@ class WatchConnection:
     def unsubscribe(self, subscription: Subscription, error: NotExecuted | None = None) -> None:
         """End a watch, unless it has ended already."""
         if self._subscriptions.pop(subscription.number, None):
-            self._request("unwatch", {"watch": subscription.number})
+            if not self._unsent.pop(subscription.number, None):
+                self._request("unwatch", {"watch": subscription.number})
             subscription.error = error
             subscription.ended.set()
 
@@ -98,7 +102,8 @@ class WatchConnection:
 
     def _request(self, name: str, arguments: Arguments) -> None:
         self._last_id += 1
-        self._outbox.put_nowait(encode(self._last_id, name, arguments))
+        self._unsent[self._last_id] = encode(self._last_id, name, arguments)
+        self._has_unsent.set()
 
     async def _run(self, delay: float) -> None:
         await asyncio.sleep(delay)
@@ -106,29 +111,40 @@ class WatchConnection:
         self._token = self._offered
         try:
             async with self._dialer.dial(self.address) as socket:
-                result = await self._home.hello(socket, 0, self._token)
+                result = await self._home.hello(socket, 0, self._token, {"signs": True})
                 if "error" in result and self._token != self._accepted():
                     # A new token that is wrong must not end watches while the old one works.
                     self._token = self._accepted()
-                    result = await self._home.hello(socket, 0, self._token)
+                    result = await self._home.hello(socket, 0, self._token, {"signs": True})
                 if "error" in result:
                     self.end(failed(result["error"]))
                     return
-                await race(self._write(socket), self._read(socket), self._monitor(socket))
+                await race(
+                    self._write(socket),
+                    self._read(socket),
+                    self._check_replies(socket),
+                    self._check_progress(socket),
+                )
         except Exception as error:  # Whatever one node does, the watches try the next one.
             reason = self._token.redact(f"{self.address}: {explain(error, self._tls is not None)}")
-            self.has_failed = bool(self._subscriptions)
-            if self.has_failed and self._messages:
+            self.has_failed = True
+            if self._subscriptions and self._messages:
                 log.info("watches are reconnecting: %s", reason)
             self.end(NotExecuted("unreachable", reason))
 
     async def _write(self, socket: Socket) -> None:
         while True:
-            await socket.send(await self._outbox.get())
+            await self._has_unsent.wait()
+            while self._unsent:
+                number = next(iter(self._unsent))
+                self._owed.add(number)
+                await socket.send(self._unsent.pop(number))
+            self._has_unsent.clear()
 
     async def _read(self, socket: Socket) -> None:
         while True:
             for number, result in await socket.replies():
+                self._owed.discard(number)
                 if "event" in result:
                     self._silent_seconds = 0.0
                 if subscription := self._subscriptions.get(number):
@@ -151,7 +167,18 @@ class WatchConnection:
         else:
             self.unsubscribe(subscription, error)
 
-    async def _monitor(self, socket: Socket) -> None:
+    async def _check_replies(self, socket: Socket) -> None:
+        """Leave a node that owes a reply and is silent, however briefly each watch waits."""
+        silent_seconds = 0.0
+        while silent_seconds < socket.patience:
+            was_owed = bool(self._owed)
+            received = socket.received_bytes
+            await asyncio.sleep(CHECK_SECONDS)
+            is_silent = was_owed and socket.received_bytes == received
+            silent_seconds = silent_seconds + CHECK_SECONDS if is_silent else 0.0
+        raise TimeoutError(f"no answer for {silent_seconds:g} s")
+
+    async def _check_progress(self, socket: Socket) -> None:
         """Leave a node that reports no progress: it may be cut off, even if it still answers."""
         while self._silent_seconds < PROGRESS_SECONDS + socket.patience:
             received = socket.received_bytes
@@ -160,7 +187,9 @@ class WatchConnection:
             is_in_long_message = socket.received_bytes > received and self._messages == messages
             if not is_in_long_message:
                 self._silent_seconds += CHECK_SECONDS
-        raise TimeoutError(f"no progress for {self._silent_seconds:g} s")
+        if self._subscriptions or self._owed:
+            raise TimeoutError(f"no progress for {self._silent_seconds:g} s")
+        self._capacity = 0
 
 
 class WatchPool:
