@@ -371,7 +371,7 @@ class Calls:
             call.in_doubt = call.is_write
         if verdict in ("unknown", "not executed"):
             return False
-        if self._refusal in STILL_SERVING:
+        if not self._refusal or (self._refusal in STILL_SERVING and refusal.code != "overloaded"):
             self._refusal = refusal.code
         return True
 

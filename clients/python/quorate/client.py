@@ -9,7 +9,7 @@ import operator
 import os
 import secrets
 import ssl
-from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable, Iterator
 from types import TracebackType
 from typing import Any, Literal, NoReturn, TypeAlias
 
@@ -66,9 +66,11 @@ class Client:
         self._deadline = deadline
         self._resources = Resources()
         self._line_reads: dict[bytes, asyncio.Task[Line | None]] = {}
-        session = Session(route, tokens, on_state, sessionless, self._resources.is_busy, relay)
+        session = Session(
+            route, tokens.current, on_state, sessionless, self._resources.is_busy, relay
+        )
         self._session = session
-        self._watches = WatchPool(route, session.scout, tokens, lambda: session._token)
+        self._watches = WatchPool(route, session.scout, session.rotation)
 
     @property
     def state(self) -> State:
@@ -93,6 +95,19 @@ class Client:
 
     def _forget(self, unknown: Unknown) -> None:
         self._session.doubts.forget(unknown)
+
+    @contextlib.contextmanager
+    def _housekeeping(self) -> Iterator[None]:
+        """Keep the writes of a block out of `unresolved`: the program did not make them."""
+        try:
+            yield
+        except BaseException as error:
+            if isinstance(error, Unknown):
+                self._forget(error)
+            elif isinstance(error.__cause__, Unknown):
+                self._forget(error.__cause__)
+                error.__cause__ = None
+            raise
 
     async def close(self) -> None:
         """End the session with its watches, leases and locks. Closing twice does no harm."""

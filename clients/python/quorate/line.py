@@ -58,7 +58,8 @@ class Place:
         await self.lease.__aenter__()
         self.key = self._prefix + f"{self.lease.number:0{LEASE_DIGITS}x}".encode()
         try:
-            self.fence = await self.lease.put(self.key, holder)
+            with self._client._housekeeping():
+                self.fence = await self.lease.put(self.key, holder)
         except NotExecuted as error:
             if error.code == "not_found":
                 raise Lost("the lease ended before its key was written") from error
@@ -119,7 +120,8 @@ class Place:
             entries, revision = await self._client.read_all(prefix=self._prefix)
             start = len(self._prefix)
             places = [entry for entry in entries if PLACE_NAME.fullmatch(entry.key, start)]
-            places = [place for place in places if place.lease or await self._repair(place)]
+            with self._client._housekeeping():
+                places = [place for place in places if place.lease or await self._repair(place)]
         except QuorateError as error:
             if is_temporary(error):
                 return None

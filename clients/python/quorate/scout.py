@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable
 
 from .clock import now, timeout
 from .errors import NotExecuted, failed
+from .rotation import Rotation
 from .route import MAX_PAUSE_SECONDS, Route
-from .secret import Token
 from .tasks import cancel
 from .transport import Socket
 from .wire import Result
@@ -27,12 +27,12 @@ REFRESH_SECONDS = 30.0
 class Scout:
     """Keeps the learned addresses of one client current, and confirms them."""
 
-    def __init__(self, route: Route, tokens: Callable[[], list[Token]]) -> None:
+    def __init__(self, route: Route, rotation: Rotation) -> None:
         self.refusal = ""
         """Why a learned address refused. Only reported: the node may be of another cluster."""
         self._route = route
         self._book = route.home.book
-        self._tokens = tokens
+        self._rotation = rotation
         self._asking: dict[str, asyncio.Task[None]] = {}
         self._unanswered: set[str] = set()
         self._has_news = asyncio.Event()
@@ -82,9 +82,7 @@ class Scout:
 
     async def _is_member(self, address: str) -> bool:
         async with self._route.dialer.dial(address) as socket:
-            for token in self._tokens():
-                result = await self._route.home.hello(socket, 0, token)
-                if "ok" in result:
-                    return True
-                self.refusal = f"{address}: {failed(result['error'])}"
-        return False
+            result = await self._rotation.hello(socket)
+        if "error" in result:
+            self.refusal = f"{address}: {failed(result['error'])}"
+        return "ok" in result

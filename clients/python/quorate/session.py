@@ -22,9 +22,10 @@ from .errors import CLOSED, NotExecuted, QuorateError, Unknown, closed, failed
 from .home import FINAL_REFUSALS, OtherClusterError
 from .monitor import Monitor, SilenceError
 from .probes import Probes
+from .rotation import Rotation
 from .route import Route
 from .scout import Scout
-from .secret import Token, TokenSource
+from .secret import Token
 from .selector import Selector
 from .stale import StaleReads
 from .tasks import CLEANUP_SECONDS, cancel, ignore_outcome, race
@@ -39,8 +40,6 @@ SESSIONLESS_RETRIES = 25
 """After this many retries a sessionless stale read accepts an old answer: it needs no leader."""
 MOVE_SECONDS = 1.0
 """How long a move to a better node may hold back new calls."""
-TOKEN_SECONDS = 1.0
-"""How often the source of the token is asked for a new one."""
 MAX_LOGGED = 64
 """The most different failures that are logged during one outage."""
 
@@ -51,7 +50,7 @@ class Session(Calls):
     def __init__(
         self,
         route: Route,
-        tokens: TokenSource,
+        read_token: Callable[[], Token],
         on_state: Callable[[State], None] | None,
         sessionless: bool,
         is_needed: Callable[[], bool],
@@ -70,11 +69,8 @@ class Session(Calls):
         self._stale = StaleReads(
             self, self._selector, lambda: self._token, self._working_socket, self._take_back
         )
-        self._tokens = tokens
-        self._token = tokens.current()
-        """The token that the session belongs to."""
-        self._rejected_token: Token | None = None
-        self.scout = Scout(route, self._possible_tokens)
+        self.rotation = Rotation(read_token, route)
+        self.scout = Scout(route, self.rotation)
         self._logged: set[str] = set()
         """The failures that were logged since the last connection."""
         self._idle_socket: Socket | None = None
@@ -92,6 +88,10 @@ class Session(Calls):
     def is_orphaned(self) -> bool:
         """Whether its event loop has ended, or was left in the parent process."""
         return self._loop.is_closed() or os.getpid() != self._process
+
+    @property
+    def _token(self) -> Token:
+        return self.rotation.token
 
     def check_usable(self) -> None:
         """Refuse at once if no answer could ever reach the caller."""
@@ -315,7 +315,7 @@ class Session(Calls):
                 self._write(socket),
                 self._read(socket),
                 self._check_liveness(socket),
-                self._poll_token(),
+                self.rotation.poll(socket.address, lambda: self._leave_for_token(socket)),
                 self._follow_new_leader(probes),
                 self._move_to_better_node(probes),
                 self.scout.refresh(socket, lambda: self.post("members", {}, math.inf)),
@@ -337,7 +337,7 @@ class Session(Calls):
                 self._leave(self._token.redact(f"{address} is faster"))
                 await asyncio.sleep(MOVE_SECONDS)
                 if self._refusal == LEAVING:
-                    self._refusal = None
+                    self._refusal = "overloaded" if self._refused else None
                     self._wake.set()
 
     def _leave(self, reason: str) -> None:
@@ -348,24 +348,15 @@ class Session(Calls):
 
     def _next_token(self) -> Token | None:
         """Return a new token, unless a write still needs the session of the old one."""
-        token = self._tokens.current()
-        if token in (self._token, self._rejected_token) or self.doubts.need_session():
+        if any(call.in_doubt for call in self._sent.values()):
             return None
-        return None if any(call.in_doubt for call in self._sent.values()) else token
+        return self.rotation.due(self.doubts.need_session())
 
-    def _possible_tokens(self) -> list[Token]:
-        current = self._tokens.current()
-        return [current] if current == self._token else [self._token, current]
-
-    async def _poll_token(self) -> None:
+    def _leave_for_token(self, socket: Socket) -> None:
         """Change sessions before the old token is revoked, which would leave writes unknown."""
-        while True:
-            await asyncio.sleep(TOKEN_SECONDS)
-            if not self._refusal and self._next_token():
-                self._leave("the token has changed")
-
-    def _is_outdated_token(self, code: str) -> bool:
-        return code == "unauthenticated" and self._tokens.current() != self._token
+        if self._refusal in (None, "overloaded") and self._next_token():
+            self._route.hint(socket.address)
+            self._leave("the token has changed")
 
     async def _hello(self, socket: Socket) -> Result:
         """Prefer a new token, but keep a working session if the cluster refuses that token."""
@@ -375,21 +366,18 @@ class Session(Calls):
             result = await home.hello(socket, 0 if self._sessionless else None, token, relay)
             if "ok" in result:
                 self._adopt(token)
-            elif result["error"]["code"] == "unauthenticated":
-                self._rejected_token = token
-                log.warning("the new token was refused: %s", result["error"]["message"])
+            elif self.rotation.note_refusal(token, result):
                 raise failed(result["error"])
             return result
         result = await home.hello(socket, self.number, self._token, relay)
-        if "error" in result and self._is_outdated_token(result["error"]["code"]):
-            self._adopt(self._tokens.current())
+        if "error" in result and self.rotation.is_outdated(result["error"]["code"]):
+            self._adopt(self.rotation.read())
             raise failed(result["error"])
         return result
 
     def _adopt(self, token: Token) -> None:
         self._on_expiry()
-        self._token = token
-        self._rejected_token = None
+        self.rotation.adopt(token)
 
     async def _greet(self, socket: Socket) -> bool:
         """Open or resume the session. Return whether this node serves it."""
@@ -464,7 +452,7 @@ class Session(Calls):
         has_succeeded = False
         for number, result in replies:
             if "error" in result:
-                if self._is_outdated_token(self._note_error(result["error"]).code):
+                if self.rotation.is_outdated(self._note_error(result["error"]).code):
                     # The call moves to the session of the new token.
                     result["error"]["code"] = "session_expired"
             elif "ok" in result:

@@ -12,9 +12,10 @@ from collections.abc import Callable, Collection
 
 from .clock import now
 from .errors import NotExecuted, closed, failed
+from .rotation import Rotation
 from .route import MAX_PAUSE_SECONDS, Route
 from .scout import Scout
-from .secret import Token, TokenSource
+from .secret import Token
 from .tasks import cancel, race
 from .transport import Socket, explain, log
 from .wire import Arguments, Result, encode
@@ -43,24 +44,14 @@ class Subscription:
 class WatchConnection:
     """A sessionless connection to one node. It ends at its first failure, or when it is idle."""
 
-    def __init__(
-        self,
-        address: str,
-        route: Route,
-        tokens: TokenSource,
-        delay: float,
-        accepted: Callable[[], Token],
-    ) -> None:
+    def __init__(self, address: str, route: Route, rotation: Rotation, delay: float) -> None:
         self.address = address
         self.has_failed = False
         self._tls = route.tls
-        self._home = route.home
         self._dialer = route.dialer
-        self._tokens = tokens
-        self._accepted = accepted
-        self._token = accepted()
-        self._offered = self._token
-        """The token that was current when the connection opened."""
+        self._rotation = rotation
+        self._tokens = (rotation.token, rotation.token)
+        """The session's token and the program's, when the connection opened."""
         self._capacity = DEFAULT_CAPACITY
         self._subscriptions: dict[int, Subscription] = {}
         self._last_id = 0
@@ -105,17 +96,15 @@ class WatchConnection:
         self._unsent[self._last_id] = encode(self._last_id, name, arguments)
         self._has_unsent.set()
 
+    def _current_tokens(self) -> tuple[Token, Token]:
+        return self._rotation.token, self._rotation.read()
+
     async def _run(self, delay: float) -> None:
         await asyncio.sleep(delay)
-        self._offered = self._tokens.current()
-        self._token = self._offered
+        self._tokens = self._current_tokens()
         try:
             async with self._dialer.dial(self.address) as socket:
-                result = await self._home.hello(socket, 0, self._token, {"signs": True})
-                if "error" in result and self._token != self._accepted():
-                    # A new token that is wrong must not end watches while the old one works.
-                    self._token = self._accepted()
-                    result = await self._home.hello(socket, 0, self._token, {"signs": True})
+                result = await self._rotation.hello(socket)
                 if "error" in result:
                     self.end(failed(result["error"]))
                     return
@@ -126,7 +115,9 @@ class WatchConnection:
                     self._check_progress(socket),
                 )
         except Exception as error:  # Whatever one node does, the watches try the next one.
-            reason = self._token.redact(f"{self.address}: {explain(error, self._tls is not None)}")
+            reason = f"{self.address}: {explain(error, self._tls is not None)}"
+            for token in self._tokens:
+                reason = token.redact(reason)
             self.has_failed = True
             if self._subscriptions and self._messages:
                 log.info("watches are reconnecting: %s", reason)
@@ -157,7 +148,7 @@ class WatchConnection:
                 self.unsubscribe(subscription)
             return
         error = failed(result["error"])
-        if error.code in TOKEN_ERRORS and self._offered != self._tokens.current():
+        if error.code in TOKEN_ERRORS and self._tokens != self._current_tokens():
             raise ConnectionError("the token has changed")
         if error.code == "bad_request" and "watches, the limit is" in error.message:
             # This node's limit is below the default.
@@ -195,14 +186,10 @@ class WatchConnection:
 class WatchPool:
     """Finds or opens a connection for each watch."""
 
-    def __init__(
-        self, route: Route, scout: Scout, tokens: TokenSource, accepted: Callable[[], Token]
-    ) -> None:
+    def __init__(self, route: Route, scout: Scout, rotation: Rotation) -> None:
         self.scout = scout
         self._route = route
-        self._tokens = tokens
-        self._accepted = accepted
-        """Returns the token of the client's session."""
+        self._rotation = rotation
         self._connections: list[WatchConnection] = []
         self._failed_at: dict[str, float] = {}
         self.is_closed = False
@@ -232,7 +219,7 @@ class WatchPool:
     def _open(self, address: str) -> WatchConnection:
         # Watches gather during the delay, so that they do not each dial a node that is down.
         delay = max(0.0, self._last_failure(address) + MAX_PAUSE_SECONDS / 2 - now())
-        connection = WatchConnection(address, self._route, self._tokens, delay, self._accepted)
+        connection = WatchConnection(address, self._route, self._rotation, delay)
         self._connections.append(connection)
         connection.task.add_done_callback(lambda _: self._on_end(connection))
         return connection

@@ -196,15 +196,10 @@ class Queue:
         `Unknown` becomes `NotExecuted`, because resolving this write would mislead the caller.
         """
         try:
-            return await self._client.call(name, arguments)
-        except Unknown as unknown:
-            self._client._forget(unknown)
+            with self._client._housekeeping():
+                return await self._client.call(name, arguments)
+        except Unknown:
             raise NotExecuted("unreachable", self._client._session.trouble) from None
-        except BaseException as interrupt:
-            if isinstance(interrupt.__cause__, Unknown):
-                self._client._forget(interrupt.__cause__)
-                interrupt.__cause__ = None
-            raise
 
     async def _take_until(self, until: float | None) -> Item:
         backoff = Backoff()

@@ -10,7 +10,7 @@ import pytest
 from support import fake_node
 
 import quorate
-from quorate import session, sync, testing
+from quorate import rotation, sync, testing
 
 
 def command(cluster, *words):
@@ -69,7 +69,7 @@ async def test_calls_watches_and_locks_outlive_a_revoked_token(cluster, admin, t
 
 
 async def test_a_token_changes_under_load_without_unknown_writes(cluster, admin, monkeypatch):
-    monkeypatch.setattr(session, "TOKEN_SECONDS", 0.02)
+    monkeypatch.setattr(rotation, "TOKEN_SECONDS", 0.02)
     token = "old-secret"
     async with quorate.connect(cluster.endpoints, token=lambda: token) as db:
         first_session = db._session.number
