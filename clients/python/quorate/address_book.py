@@ -27,8 +27,8 @@ class AddressBook:
     def __init__(self, listed: Iterable[str], learns: bool = True) -> None:
         self.learns = learns
         self.updated_at = -math.inf
-        self.in_use: str | None = None
-        """Where the session is connected."""
+        self.in_use: list[str] = []
+        """Where the session and the second connection of renewals are connected."""
         self._listed = list(listed)
         self._trusted = list(self._listed)
         """The listed addresses, then those of leaders that a node has named."""
@@ -59,13 +59,13 @@ class AddressBook:
         self.updated_at = now()
         given = [address for address in members[:MAX_ADDRESSES] if isinstance(address, str)]
         self._learned = [address for address in given if _may_lead_to(address, socket.address)]
-        kept = {*self._listed, *given, socket.address, self.in_use}
+        kept = {*self._listed, *given, socket.address, *self.in_use}
         self._trusted = [address for address in self._trusted if address in kept]
         self._confirmed_at = {key: at for key, at in self._confirmed_at.items() if key in kept}
 
     def _is_confirmed(self, address: str) -> bool:
         age = now() - self._confirmed_at.get(address, -math.inf)
-        return address == self.in_use or age < CONFIRMED_SECONDS
+        return address in self.in_use or age < CONFIRMED_SECONDS
 
 
 def _may_lead_to(member: str, reached: str) -> bool:

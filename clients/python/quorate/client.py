@@ -21,6 +21,7 @@ from .home import Home
 from .lease import Lease, checked_ttl_ms
 from .line import Line
 from .lock import Lock
+from .renewal import Renewals
 from .route import Route
 from .secret import TokenSource
 from .session import Session, State
@@ -70,6 +71,7 @@ class Client:
             route, tokens.current, on_state, sessionless, self._resources.is_busy, relay
         )
         self._session = session
+        self._renewals = Renewals(session, self._resources)
         self._watches = WatchPool(route, session.scout, session.rotation)
 
     @property

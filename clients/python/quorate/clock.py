@@ -16,6 +16,10 @@ else:
         """Can be caught as either class. Python 3.11 made them one."""
 
 
+LONGEST_SLEEP_SECONDS = 0.5
+"""The event loop's timers stand still during a suspend, so a sleeper reads the clock this often."""
+
+
 def now() -> float:
     """Return seconds on a clock that keeps running while the machine is suspended."""
     if sys.platform == "linux":
@@ -25,4 +29,10 @@ def now() -> float:
     return time.monotonic()
 
 
-__all__ = ["WaitTimeoutError", "now", "timeout"]
+async def sleep_until(moment: float) -> None:
+    """Sleep until `now` has reached that moment."""
+    while (left := moment - now()) > 0:  # noqa: ASYNC110 - no event reports a suspend
+        await asyncio.sleep(min(left, LONGEST_SLEEP_SECONDS))
+
+
+__all__ = ["WaitTimeoutError", "now", "sleep_until", "timeout"]

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 from collections.abc import Coroutine
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from .clock import now
+from .clock import now, sleep_until, timeout
 from .errors import Lost, NotExecuted, QuorateError, is_temporary
 from .route import Backoff
-from .tasks import cancel
+from .tasks import cancel, race
 from .wire import Data
 
 if TYPE_CHECKING:
@@ -22,6 +23,8 @@ T = TypeVar("T")
 
 TRUSTED_SHARE = 0.9
 """The part of its time to live for which a lease counts as held. The rest allows for drift."""
+RENEWAL_SHARE = 1 / 3
+"""The part of its time to live after which a lease is renewed."""
 RELEASE_SECONDS = 5.0
 """How long `release` waits. After that the lease is revoked in the background."""
 
@@ -104,32 +107,62 @@ class Lease:
     async def _grant(self) -> None:
         resources = self._client._resources
         resources.refuse_if_closing()
-        sent_at = now()
-        granted = await self._client.call("lease_grant", {"ttl_ms": round(self.ttl * 1_000)})
+        number, sent_at = await self._grant_alive()
         resources.refuse_if_closing()
-        self.number = granted["lease"]
+        self.number = number
         self._held_until = sent_at + TRUSTED_SHARE * self.ttl
         self._ended.clear()
-        self._renewal = asyncio.create_task(self._renew(sent_at), name="quorate lease")
+        self._renewal = asyncio.create_task(self._keep(number, sent_at), name="quorate lease")
         resources.open.add(self)
 
-    async def _renew(self, sent_at: float) -> None:
-        while not self.is_lost:
-            await asyncio.sleep(min(sent_at + self.ttl / 3, self._held_until) - now())
-            sent_at = now()
-            seconds_left = self._held_until - sent_at
-            if seconds_left <= 0:
-                break
-            try:
-                await self._client.call("lease_keep_alive", {"lease": self.number}, seconds_left)
-            except NotExecuted as error:
-                if error.code == "not_found":
+    async def _grant_alive(self) -> tuple[int, float]:
+        """Return a lease that has time left for its next renewal, and when its time began."""
+        deadline = self._client._deadline
+        until = now() + deadline
+        arguments = {"ttl_ms": round(self.ttl * 1_000)}
+        left = deadline
+        with contextlib.suppress(asyncio.TimeoutError):
+            while True:
+                sent_at = now()
+                number = (await self._client.call("lease_grant", arguments, left))["lease"]
+                if now() - sent_at <= RENEWAL_SHARE * self.ttl:
+                    return number, sent_at
+                async with timeout(until - now()):
+                    if (renewed_at := await self._catch_up(number)) is not None:
+                        return number, renewed_at
+                if (left := until - now()) <= 0:
                     break
-            else:
-                # Once `is_lost` was true, it stays true.
-                if not self.is_lost:
-                    self._held_until = sent_at + TRUSTED_SHARE * self.ttl
-        self._ended.set()
+        reason = f"the cluster answers too slowly for a `ttl` of {self.ttl:g} s"
+        raise NotExecuted("timeout", f"no lease within {deadline:g} s: {reason}")
+
+    async def _catch_up(self, number: int) -> float | None:
+        """Renew until an equally slow renewal would be in time. Return `None` if it has ended."""
+        try:
+            while True:
+                sent_at = await self._client._renewals.renew(number, self.ttl)
+                if sent_at is None or 2 * (now() - sent_at) <= TRUSTED_SHARE * self.ttl:
+                    return sent_at
+        finally:
+            self._client._renewals.forget(number)
+
+    async def _keep(self, number: int, sent_at: float) -> None:
+        try:
+            await race(self._renew(number, sent_at), self._wait_for_expiry())
+            self._ended.set()
+        finally:
+            self._client._renewals.forget(number)
+
+    async def _wait_for_expiry(self) -> None:
+        while not self.is_lost:
+            await sleep_until(self._held_until)
+
+    async def _renew(self, number: int, sent_at: float | None) -> None:
+        # Once `is_lost` was true, it stays true.
+        while sent_at is not None and not self.is_lost:
+            self._held_until = sent_at + TRUSTED_SHARE * self.ttl
+            await sleep_until(sent_at + RENEWAL_SHARE * self.ttl)
+            if not self.is_lost:
+                sent_at = await self._client._renewals.renew(number, self.ttl)
 
     async def _release(self, wait_seconds: float) -> None:
         # The revocation gets its own task before any `await`, so cancellation cannot stop it.

@@ -87,7 +87,6 @@ class Selector:
 
     def on_welcome(self, socket: Socket) -> None:
         """Note that a node serves the session."""
-        self.route.home.book.in_use = socket.address
         leader = socket.leader if socket.is_follower else None
         # Learn this address only from a follower: behind a proxy, it may not lead to the leader.
         if leader and "relay" in socket.relay:

@@ -28,7 +28,7 @@ from .scout import Scout
 from .secret import Token
 from .selector import Selector
 from .stale import StaleReads
-from .tasks import CLEANUP_SECONDS, cancel, ignore_outcome, race
+from .tasks import CLEANUP_SECONDS, ignore_outcome, race
 from .transport import CHECK_SECONDS, Socket, explain, log
 from .wire import Arguments, Result, leader_in
 
@@ -162,9 +162,21 @@ class Session(Calls):
         if self.number:
             with contextlib.suppress(QuorateError):
                 await self.call("bye", {}, 1)
-        self._mark_closed()
-        await cancel(self._task)
+        await asyncio.wait({self.stop()})
         await self._close_helpers()
+
+    def stop(self) -> asyncio.Task[None]:
+        """Fail the open calls and disconnect, without `bye`. Return the task that is ending."""
+        if self.state != "closed":
+            self._mark_closed()
+            self._task.cancel()
+        return self._task
+
+    def open_second(self) -> Session:
+        """Return a sessionless connection with the same token, starting at the same node."""
+        route = Route([], self._route.tls, self._route.home)
+        route.hint(self._socket.address if self._socket else None)
+        return Session(route, lambda: self._token, None, True, lambda: False, self._selector.relay)
 
     async def _close_helpers(self) -> None:
         await self._stale.close()
@@ -305,6 +317,7 @@ class Session(Calls):
         log.info("connected to %s", self._token.redact(socket.address))
         self._logged.clear()
         self._socket = socket
+        self._route.home.book.in_use.append(socket.address)
         self._monitor.reset()
         self._resume()
         self._set_state("connected")
@@ -323,7 +336,7 @@ class Session(Calls):
         finally:
             socket.on_replies = None
             self._socket = None
-            self._route.home.book.in_use = None
+            self._route.home.book.in_use.remove(socket.address)
 
     async def _follow_new_leader(self, probes: Probes) -> None:
         self._route.hint(await probes.find_new_leader(self._monitor.overdue))

@@ -45,7 +45,10 @@ class Resources:
 
     def spawn(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         """Start work that continues even if its caller is cancelled."""
-        task = asyncio.create_task(work, name=name)
+        return self.track(asyncio.create_task(work, name=name))
+
+    def track(self, task: asyncio.Task[T]) -> asyncio.Task[T]:
+        """Make `release` wait for a task."""
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(ignore_outcome)
@@ -73,13 +76,13 @@ async def cancel(*tasks: asyncio.Future[Any]) -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def race(*work: Coroutine[Any, Any, object]) -> None:
+async def race(*work: Coroutine[Any, Any, T]) -> T:
     """Run coroutines until the first one returns or raises, then cancel the others."""
     tasks = [asyncio.create_task(coroutine) for coroutine in work]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        for task in done:
-            task.result()
+        results = [task.result() for task in done]
+        return results[0]
     finally:
         await cancel(*tasks)
 
