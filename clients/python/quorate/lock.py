@@ -187,7 +187,9 @@ class Lock:
         if not hold.has_block:
             self._forget(hold)
         with self._noting_failure(caller):
-            await hold.release()
+            # Raising here would hide the error of a caller that releases in `finally`.
+            if await hold.release():
+                log.warning("%s was lost before it was released", self._name)
 
     @contextlib.contextmanager
     def _noting_failure(self, caller: object) -> Iterator[None]:

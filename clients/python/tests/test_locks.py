@@ -119,6 +119,15 @@ async def test_a_lock_that_was_removed_while_its_block_computed_raises_lost(endp
             assert not lock.is_lost
 
 
+async def test_release_warns_of_a_loss(endpoints, caplog):
+    async with quorate.connect(endpoints) as db:
+        lock = db.lock("unnoticed", ttl=LONG)
+        await lock.acquire()
+        await db.delete(lock.key)
+        await lock.release()
+    assert "lock/unnoticed/ was lost before it was released" in caplog.text
+
+
 async def test_releasing_inside_the_block_is_not_a_loss(endpoints):
     async with quorate.connect(endpoints) as db, db.lock("early") as lock:
         await lock.release()
