@@ -13,11 +13,13 @@ import math
 import os
 import sys
 import threading
+import weakref
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from .client import Client
+from .dropping import disconnect
 from .errors import CLOSED, NotExecuted, Unknown, closed
 from .tasks import CLEANUP_SECONDS, cancel, ignore_outcome
 from .threads import Loop, Signal, new_signal, original, start_thread
@@ -261,6 +263,16 @@ class Background:
                 return
         self._stop(CLEANUP_SECONDS)
 
+    def drop(self) -> None:
+        """End the session and the thread of a client that nothing refers to, without waiting."""
+
+        def end() -> None:
+            session = self.client._session
+            session._task.add_done_callback(lambda _: self._stop(0))
+            disconnect(session)
+
+        self.post(end)
+
     def leave_lines(self) -> None:
         """End every wait for a lock or an item. The client stays usable for other exit handlers."""
 
@@ -351,6 +363,12 @@ def _end_tasks(loop: Loop) -> None:
             with contextlib.suppress(SystemExit, KeyboardInterrupt):
                 loop.run_until_complete(cancel(*tasks))
         loop.run_until_complete(loop.shutdown_asyncgens())
+
+
+def drop_soon(reference: weakref.ref[Background]) -> None:
+    """Call `drop`, unless the thread has ended and was freed."""
+    if background := reference():
+        background.drop()
 
 
 @atexit.register

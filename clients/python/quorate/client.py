@@ -9,12 +9,14 @@ import operator
 import os
 import secrets
 import ssl
+import weakref
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable, Iterator
 from types import TracebackType
 from typing import Any, Literal, NoReturn, TypeAlias
 
 from . import listing
 from .calls import Then
+from .dropping import Lifetime, disconnect_soon
 from .election import Election
 from .errors import NotExecuted, QuorateError, Unknown, failed
 from .home import Home
@@ -30,7 +32,7 @@ from .settings import Settings
 from .streams import Follow, Watch
 from .tasks import Resource, Resources
 from .transport import FileName, Trust
-from .txn import Committed, Txn
+from .txn import Committed, Txn, only_if
 from .view import View
 from .watch import Watcher
 from .watch_pool import WatchPool
@@ -73,6 +75,8 @@ class Client:
         self._session = session
         self._renewals = Renewals(session, self._resources)
         self._watches = WatchPool(route, session.scout, session.rotation)
+        self._lifetime = Lifetime()
+        self._lifetime.at_end(disconnect_soon, weakref.ref(session))
 
     @property
     def state(self) -> State:
@@ -238,7 +242,7 @@ class Client:
         """Set a key if it is absent (`None`), has that value, or is unchanged since that entry."""
         if not lease and ttl is None:
             return await self._swap(key, expect, as_bytes(value))
-        txn = _only_if(key, expect).put(key, value, lease=lease)
+        txn = only_if(key, expect).put(key, value, lease=lease)
         if ttl is None:
             return (await self.transaction(txn)).succeeded
         put = txn.arguments["success"][0]["put"]
@@ -400,14 +404,6 @@ async def _explain_missing_lease(grant: Awaitable[Result]) -> NoReturn:
     with contextlib.suppress(Unknown):
         await grant
     raise NotExecuted("timeout", "the lease for `ttl` ended before the write arrived")
-
-
-def _only_if(key: Data, expect: Data | Entry | None) -> Txn:
-    if expect is None:
-        return Txn().if_absent(key)
-    if isinstance(expect, Entry):
-        return Txn().if_unchanged(key, expect.mod_revision)
-    return Txn().if_present(key).if_value(key, expect)
 
 
 class Connecting:

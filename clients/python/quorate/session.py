@@ -40,6 +40,8 @@ SESSIONLESS_RETRIES = 25
 """After this many retries a sessionless stale read accepts an old answer: it needs no leader."""
 MOVE_SECONDS = 1.0
 """How long a move to a better node may hold back new calls."""
+BYE_SECONDS = 1.0
+"""How long closing waits for the cluster to end the session."""
 MAX_LOGGED = 64
 """The most different failures that are logged during one outage."""
 
@@ -161,7 +163,7 @@ class Session(Calls):
         """End the session and its task. Open calls fail."""
         if self.number:
             with contextlib.suppress(QuorateError):
-                await self.call("bye", {}, 1)
+                await self.call("bye", {}, BYE_SECONDS)
         await asyncio.wait({self.stop()})
         await self._close_helpers()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from .wire import Arguments, Data, as_bytes, keys_of
+from .wire import Arguments, Data, Entry, as_bytes, keys_of
 
 
 class Held(Protocol):
@@ -110,3 +110,12 @@ class Committed:
     revision: int
     results: list[dict[str, Any]]
     """The result of each operation, as described in docs/protocol.md."""
+
+
+def only_if(key: Data, expect: Data | Entry | None) -> Txn:
+    """Return a transaction with the condition of `put_if`."""
+    if expect is None:
+        return Txn().if_absent(key)
+    if isinstance(expect, Entry):
+        return Txn().if_unchanged(key, expect.mod_revision)
+    return Txn().if_present(key).if_value(key, expect)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import math
+import weakref
 from collections.abc import Callable, Coroutine, Generator, Iterable
 from types import TracebackType
 from typing import Any, TypeVar
 
 from .. import client as asynchronous
-from ..background import Background, PerProcess, Undo
+from ..background import Background, PerProcess, Undo, drop_soon
 from ..client import Consistency
+from ..dropping import Lifetime
 from ..errors import Unknown
 from ..session import State
 from ..transport import FileName
@@ -26,11 +28,19 @@ T = TypeVar("T")
 class Client:
     """A session with the cluster, made by `connect`. See `quorate.Client`."""
 
-    def __init__(self, backgrounds: PerProcess[Background], deadline: float) -> None:
+    def __init__(
+        self, backgrounds: PerProcess[Background], deadline: float, lifetime: Lifetime
+    ) -> None:
+        def new_view() -> asynchronous.Client:
+            view = backgrounds.get().client.within(deadline)
+            view._lifetime = lifetime
+            return view
+
+        self._lifetime = lifetime
         self._backgrounds = backgrounds
         self._deadline = deadline
-        self._views = PerProcess(lambda: backgrounds.get().client.within(deadline))
-        self._directs = PerProcess(lambda: DirectClient(backgrounds.get(), deadline))
+        self._views = PerProcess(new_view)
+        self._directs = PerProcess(lambda: DirectClient(backgrounds.get(), deadline, lifetime))
 
     @property
     def _direct(self) -> DirectClient:
@@ -204,7 +214,7 @@ class Client:
 
     def within(self, deadline: float) -> Client:
         """Return a view of this client with another deadline, as in `db.within(0.5).get("a")`."""
-        return Client(self._backgrounds, deadline)
+        return Client(self._backgrounds, deadline, self._lifetime)
 
     def close(self) -> None:
         """End the session and its thread. A forked child leaves its parent's session alone."""
@@ -251,7 +261,14 @@ def connect(
         learn_members=learn_members,
         on_state=on_state,
     )
-    client = Client(PerProcess(lambda: Background(connecting._make, deadline)), deadline)
+    lifetime = Lifetime()
+
+    def start() -> Background:
+        background = Background(connecting._make, deadline)
+        lifetime.at_end(drop_soon, weakref.ref(background))
+        return background
+
+    client = Client(PerProcess(start), deadline, lifetime)
     try:
         client.call("ping", {})
     except BaseException:

@@ -14,6 +14,7 @@ from ..background import STUCK, STUCK_SECONDS, WAITS_FOR_ITSELF, Background
 from ..calls import Call, Then, new_call
 from ..client import Client
 from ..clock import now
+from ..dropping import Lifetime
 from ..errors import NotExecuted, QuorateError, Unknown
 from ..tasks import CLEANUP_SECONDS
 from ..threads import new_signal
@@ -83,7 +84,8 @@ class BlockingAnswer:
 class DirectClient(Client):
     """A client whose calls block. Watches, leases and locks must not be made from it."""
 
-    def __init__(self, background: Background, deadline: float) -> None:
+    def __init__(self, background: Background, deadline: float, lifetime: Lifetime) -> None:
+        self._lifetime = lifetime
         self._background = background
         self._session = background.client._session
         self._deadline = deadline
