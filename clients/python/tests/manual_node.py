@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 from dataclasses import dataclass
 
 import msgpack
@@ -79,6 +80,8 @@ async def manual_node(*held, **limits):
     async with serve(node.handle, "127.0.0.1", 0, max_size=None) as server:
         node.address = f"127.0.0.1:{next(iter(server.sockets)).getsockname()[1]}"
         yield node
+        # asyncio leaves the socket of a cancelled dial to the collector. The server waits for it.
+        gc.collect()
 
 
 async def given_up(node, call):

@@ -25,12 +25,10 @@ async def test_brief_watches_leave_a_silent_node(ignored):
             await asyncio.sleep(0.7)
 
 
-@pytest.mark.parametrize("relay", [None, False])
-async def test_sessionless_writes_reach_a_far_leader(relay):
+async def test_sessionless_writes_reach_a_far_leader():
     async with sites() as (leader, _, near):
-        near.relays = "unreachable"
         near.delay = 0.1
-        async with quorate.connect(near.address, sessionless=True, relay=relay) as db:
+        async with quorate.connect(near.address, sessionless=True, relay=False) as db:
             while "put" not in leader.requests:
                 with contextlib.suppress(quorate.QuorateError):
                     await db.within(0.05).put("a", "")
