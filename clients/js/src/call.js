@@ -41,7 +41,10 @@ export class Call {
   wasUnauthenticated = false;
   /** It was open when a connection ended. */
   wasInterrupted = false;
+  /** Its caller has a result or an error. The node may still owe a reply. */
   hasEnded = false;
+  /** It has ended as `Unknown`, and the program may ask for its outcome. */
+  isResolvable = false;
   /** @type {{minRevision: number, retries: number} | undefined} Set for a stale read. */
   stale;
   /** @type {SharedDeadline | undefined} */
@@ -63,6 +66,7 @@ export class Call {
     /** @type {Uint8Array} */
     this.op = encode(args, name);
     this.isWrite = !READS.has(name);
+    this.isRenewal = name === "lease_keep_alive";
     /** @type {Promise<Arguments>} */
     this.answer = new Promise((resolve, reject) => {
       this.#resolve = resolve;

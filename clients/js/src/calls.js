@@ -1,17 +1,24 @@
-// How the calls of a session end when they get no answer: as unknown, or as not executed.
+// How the calls of a session end, and what is remembered of those that were given up.
 
 import { OPERATOR_COMMANDS } from "./call.js";
 import { NotExecuted, Unknown, errorFrom } from "./errors.js";
 import { Outbox } from "./outbox.js";
+import { Outcomes } from "./outcomes.js";
 
 /**
  * @import { Call } from "./call.js"
  * @import { Failure } from "./errors.js"
+ * @import { Arguments } from "./wire.js"
  */
 
 export class Calls extends Outbox {
   /** @type {number | null} Null until the cluster has made the session; 0 if sessionless. */
   session;
+  outcomes = new Outcomes();
+  /** Without a session: a call that needs the leader has failed, and none has succeeded since. */
+  missesLeader = false;
+  /** The highest id of a write that this connection may expect again, but will never get. */
+  #droppedId = 0;
 
   /**
    * @param {boolean} isSessionless
@@ -27,7 +34,14 @@ export class Calls extends Outbox {
   /** Without a session any node answers reads, even if there is no leader. */
   get needsLeader() {
     if (!this.isSessionless) return true;
-    return this.all().some((call) => call.isWrite || call.name === "lease_keep_alive");
+    const calls = this.all();
+    if (calls.length === 0) return this.missesLeader;
+    return calls.some((call) => call.isWrite || call.isRenewal);
+  }
+
+  /** Whether the node waits for a dropped write, which `acked` cannot cover before a `resolve`. */
+  get isBlocked() {
+    return [...this.unresolved].some((id) => id <= this.#droppedId);
   }
 
   /**
@@ -57,6 +71,7 @@ export class Calls extends Outbox {
    */
   #unknown(call, reason) {
     const session = OPERATOR_COMMANDS.has(call.name) ? 0 : this.session;
+    call.isResolvable = Boolean(session);
     return new Unknown(session ?? 0, call.id, reason);
   }
 
@@ -65,10 +80,70 @@ export class Calls extends Outbox {
    * @param {unknown} error
    */
   fail(call, error) {
-    const mayBeExecuted = this.mayBeExecuted(call);
-    if (this.remove(call) && mayBeExecuted) this.unresolved.add(call.id);
     call.fail(error);
+    if (this.isSessionless && (call.isWrite || call.isRenewal)) this.missesLeader = true;
+    this.#drop(call);
     this.onChange();
+  }
+
+  /** @param {Call} call one that has ended without a result */
+  #drop(call) {
+    this.withdraw(call);
+    if (!call.isWrite || this.inFlight.has(call)) return;
+    this.#droppedId = Math.max(this.#droppedId, call.id);
+    if (!call.isResolvable || this.outcomes.get(this.session, call.id)) return;
+    if (call.inDoubt) this.unresolved.add(call.id);
+    else this.settle(call.id, { state: "not_executed" });
+  }
+
+  /**
+   * Keeps the outcome of a write that was unknown, and lets the cluster forget it.
+   * @param {number} id
+   * @param {Arguments} outcome
+   */
+  settle(id, outcome) {
+    this.unresolved.delete(id);
+    if (!this.outcomes.get(this.session, id)) this.outcomes.set(this.session, id, outcome);
+  }
+
+  /**
+   * @param {Call} call
+   * @param {Arguments} ok
+   */
+  onResult(call, ok) {
+    this.remove(call);
+    if (call.isWrite) this.raiseLimit(call);
+    if (call.isWrite || call.isRenewal) this.missesLeader = false;
+    if (call.isResolvable) this.settle(call.id, { state: "executed", reply: { ok } });
+  }
+
+  /**
+   * @param {Call} call
+   * @param {Failure} failure
+   */
+  onFinalFailure(call, failure) {
+    this.endFlight(call);
+    if (call.inDoubt && call.hasEnded) return this.#drop(call);
+    if (call.inDoubt) return this.abandon(call, `${failure.code}: ${failure.message}`);
+    this.remove(call);
+    const error = errorFrom(failure);
+    call.fail(error);
+    if (!call.isResolvable) return;
+    // If `resolve` threw an error with `mayRetry`, the program would ask again for ever.
+    const state = error.mayRetry ? "not_executed" : "executed";
+    this.settle(call.id, { state, reply: { error: failure } });
+  }
+
+  /**
+   * Notes that an attempt was refused or lost. The call stays if it may be sent again.
+   * @param {Call} call
+   * @param {string} reason
+   */
+  onNoResult(call, reason) {
+    this.endFlight(call);
+    if (call.hasEnded) this.#drop(call);
+    // Without a session, a retry could execute the write twice.
+    else if (this.isSessionless && call.inDoubt) this.abandon(call, reason);
   }
 
   /** @param {Failure} failure */
@@ -86,15 +161,17 @@ export class Calls extends Outbox {
     return isStuck;
   }
 
+  onConnected() {
+    this.#droppedId = 0;
+    this.retryUnanswered();
+  }
+
   /** The writes that the connection has not answered are now in doubt. */
   onDisconnect() {
     for (const call of this.inFlight) {
       call.inDoubt = call.isWrite;
-      if (this.isSessionless && call.inDoubt) {
-        this.abandon(call, "the connection was lost before the answer");
-      }
+      this.onNoResult(call, "the connection was lost before the answer");
     }
-    this.inFlight.clear();
   }
 
   /** Writes in doubt stay unknown. All other calls move to the next session. */

@@ -48,7 +48,7 @@ export class Client extends Store {
     this.#security = opened.security;
     this.#isSessionless = opened.sessionless;
     const { route, session, dialNode, log } = opened;
-    this.#watches = new WatchPool(route, session.scout, dialNode, this.#closed.signal, log);
+    this.#watches = new WatchPool(route, session, dialNode, this.#closed.signal, log);
   }
 
   /** @deprecated Keep the token yourself. It is left out when a client is printed or copied. */

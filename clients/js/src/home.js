@@ -111,7 +111,7 @@ export class Home {
   async #checkStore({ address, openingMs }, told, dial, signal) {
     const witnesses = this.#store.witnesses(address, told);
     if (witnesses.length > 0) {
-      const limitMs = Math.max(Math.min(PATIENCE_MS, this.#mostPatienceMs), 3 * openingMs);
+      const limitMs = Math.max(PATIENCE_MS, 3 * openingMs);
       const done = new AbortController();
       const unlink = link(done, signal);
       await waitAtMost(limitMs, new Promise((resolve) => {
@@ -222,7 +222,9 @@ export class Home {
   }
 
   #patienceMs() {
-    const hasMajority = !this.#name && 2 * this.#unaccounted().length < this.#listed.length;
+    if (this.#name) return PATIENCE_MS;
+    // At first contact, one silent address must not make `connect` miss its deadline.
+    const hasMajority = 2 * this.#unaccounted().length < this.#listed.length;
     return Math.min(hasMajority ? SHORT_PATIENCE_MS : PATIENCE_MS, this.#mostPatienceMs);
   }
 

@@ -143,6 +143,16 @@ export class Selector {
     if (!socket.isFollower) this.unreachable = socket.leader;
   }
 
+  /**
+   * Makes the session dial this address next, without a pause.
+   * @param {string} address
+   */
+  onMove(address) {
+    this.reset();
+    this.route.succeeded();
+    this.route.hint(address);
+  }
+
   /** Gives every node a new chance, after a connection that has worked. */
   reset() {
     this.#avoided.clear();

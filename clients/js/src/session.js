@@ -6,32 +6,29 @@
 import { Call } from "./call.js";
 import { Calls } from "./calls.js";
 import { SharedDeadline } from "./deadlines.js";
-import { SetupError, closedError, errorFrom, outcome } from "./errors.js";
+import { SetupError, closedError } from "./errors.js";
+import { Exchange } from "./exchange.js";
 import { FINAL_CODES } from "./home.js";
-import { CHECK_MS, Monitor, Silence } from "./monitor.js";
+import { Monitor, Silence } from "./monitor.js";
 import { Probes } from "./probes.js";
 import { Refusal } from "./refusal.js";
 import { withoutCredentials } from "./route.js";
 import { Scout } from "./scout.js";
 import { Selector } from "./selector.js";
 import { StaleReads } from "./stale.js";
-import { Trouble } from "./trouble.js";
+import { SLOW, Trouble } from "./trouble.js";
 import { onAbort, sleep } from "./waiting.js";
 
 /**
- * @import { Failure } from "./errors.js"
  * @import { Route } from "./route.js"
- * @import { Dial, Dialer, Result, Socket } from "./socket.js"
+ * @import { Dial, Dialer, Socket } from "./socket.js"
  * @import { Arguments } from "./wire.js"
  */
 /** @typedef {"connecting" | "connected" | "closed"} State */
 
 const BYE_DEADLINE_MS = 1000;
-/** A value of `#refusal`: holds back new calls until all calls in flight are answered. */
-const MOVING = "another node is faster";
 /** How long a move may hold back new calls. */
 const MOVE_MS = 1000;
-const SLOW = "the cluster is slow to answer";
 
 export class Session {
   /** @type {State} */
@@ -53,8 +50,10 @@ export class Session {
   #monitor = new Monitor();
   /** @type {Socket | undefined} */
   #socket;
-  /** @type {string | undefined} The code of a temporary refusal that stops new requests. */
-  #refusal;
+  /** @type {Exchange | undefined} Set while a node serves the session. */
+  #exchange;
+  /** @type {string | undefined} A faster node, while the session tries to move there. */
+  #betterNode;
   #trouble = new Trouble();
   #isFlushScheduled = false;
 
@@ -115,26 +114,49 @@ export class Session {
   }
 
   /**
-   * Lets the cluster forget a write whose outcome is now known.
+   * Finds out the outcome of a write, from its late reply or else from the cluster.
    * @param {number} session
    * @param {number} id
+   * @param {() => Promise<Arguments>} ask sends `resolve`
    */
-  forget(session, id) {
-    if (session === this.#calls.session) this.#calls.unresolved.delete(id);
+  async resolve(session, id, ask) {
+    // The reply may also arrive, and be acknowledged, while the question is on its way.
+    const known = () => this.#calls.outcomes.get(session, id);
+    const outcome = known() ?? (await ask().catch((error) => {
+      const late = known();
+      if (!late) throw error;
+      return late;
+    }));
+    if (outcome.state === "forgotten") return known() ?? outcome;
+    if (session === this.#calls.session) this.#calls.settle(id, outcome);
+    return outcome;
+  }
+
+  /** Makes the node owe a reply, so that the session leaves it if it is silent. */
+  checkNode() {
+    if (this.#calls.inFlight.size === 0) this.#exchange?.ping();
   }
 
   /** Ends the session and fails the calls that still wait. It is safe to call this twice. */
   async close() {
     this.#isClosing = true;
     if (this.state !== "closed") {
-      const canSayBye = this.#calls.session && this.#socket && !this.#refusal;
-      // Without a `bye`, the session expires by itself.
-      if (canSayBye) await this.call("bye", {}, BYE_DEADLINE_MS).catch(() => {});
+      if (this.#calls.session && this.#socket && !this.#exchange?.mustLeave) await this.#sayBye();
       this.#setState("closed");
       this.#closed.abort();
       for (const call of this.#calls.all()) this.#calls.abandon(call, "this client was closed");
     }
     await this.#running;
+  }
+
+  /** Without a `bye`, the session expires by itself. */
+  async #sayBye() {
+    const bye = () => this.call("bye", {}, BYE_DEADLINE_MS).catch(() => {});
+    if (await bye()) return;
+    // A backlog must keep neither the session nor its locks alive.
+    const backlog = this.#calls.all().filter(({ id, name }) => !id && name !== "lease_revoke");
+    for (const call of backlog) this.#calls.abandon(call, "this client was closed");
+    if (backlog.length > 0) await bye();
   }
 
   /** @param {State} state */
@@ -145,7 +167,7 @@ export class Session {
   }
 
   get #takesCalls() {
-    return this.state === "connected" && !this.#refusal;
+    return this.state === "connected" && Boolean(this.#exchange?.takesCalls);
   }
 
   async #run() {
@@ -173,12 +195,19 @@ export class Session {
   async #use(socket, dial) {
     let problem;
     try {
-      if (await this.#greet(socket)) await this.#serve(socket, dial);
+      const move = (await this.#greet(socket)) && (await this.#serve(socket, dial));
+      if (move) {
+        this.#selector.onMove(move.address);
+        return this.#report(socket.address, move.reason);
+      }
     } catch (error) {
       problem = error;
     }
-    if (this.state === "connected" && !this.#calls.markInterrupted()) this.#selector.reset();
-    else this.#selector.onRefused(socket.address, problem);
+    const hasServed = this.state === "connected" && !this.#calls.markInterrupted();
+    if (hasServed) this.#selector.reset();
+    // Calls with short deadlines never outlast two connections, but need the leader all the same.
+    const isRedirected = this.#calls.missesLeader && this.#exchange?.mustLeave;
+    if (!hasServed || isRedirected) this.#selector.onRefused(socket.address, problem);
     if (problem instanceof Silence) this.#selector.onSilence(socket);
     this.#report(socket.address, problem);
   }
@@ -194,7 +223,8 @@ export class Session {
     if (error instanceof SetupError) {
       this.#calls.refuseAll({ code: "bad_request", message: error.message });
     }
-    if (!this.#isClosing) this.#log(`reconnecting: ${this.#trouble.at(address, this.#refusal)}`);
+    if (this.#isClosing) return;
+    this.#log(`reconnecting: ${this.#trouble.at(address, this.#exchange?.refusal)}`);
   }
 
   /**
@@ -224,30 +254,44 @@ export class Session {
    * Sends and receives until the connection ends or another node must be tried.
    * @param {Socket} socket
    * @param {Dial} dial
+   * @returns {Promise<{address: string, reason: string} | undefined>} set for a planned move
    */
   async #serve(socket, dial) {
     this.#log(withoutCredentials(`connected to ${this.#route.current}`));
-    this.#monitor.onConnected();
+    const calls = this.#calls;
+    const monitor = this.#monitor;
+    const exchange =
+      new Exchange(socket, calls, monitor, this.#selector, this.#stale, this.#trouble);
+    this.#exchange = exchange;
     this.#setState("connected");
-    this.#resend();
     const { signal } = this.connection;
     const probes = new Probes(socket, this.#selector, this.scout, dial, signal);
     this.#moveToBetterNode(probes, signal);
     this.scout.refresh(socket, async () => this.call("members", {}, Infinity, signal), signal);
     while (this.state !== "closed") {
-      const replies = await socket.replies(CHECK_MS);
-      if (replies.length > 0) this.#monitor.onReplies();
-      for (const [id, result] of replies) this.#receive(id, result);
-      if (this.#refusal && this.#calls.inFlight.size === 0) {
-        if (this.#refusal !== "overloaded") return;
-        await sleep(this.#route.backOff(), this.#closed.signal);
-        this.#resend();
-      } else {
-        if (this.#monitor.check(socket, this.#calls.inFlight)) this.#ping();
-        if (this.#monitor.isOverdue) this.#askOtherNodes(socket, probes);
-        this.#flush();
-      }
+      exchange.flush();
+      await exchange.receive();
+      if (exchange.mustLeave && !calls.awaitsReply) break;
+      const move = this.#planMove(exchange, socket);
+      if (move) return move;
+      if (monitor.check(socket, calls.inFlight)) exchange.ping();
+      if (monitor.isOverdue) this.#askOtherNodes(socket, probes);
     }
+    return undefined;
+  }
+
+  /**
+   * Holds back new calls if another connection would be better. Returns the move once it is due.
+   * @param {Exchange} exchange
+   * @param {Socket} socket
+   */
+  #planMove(exchange, { address }) {
+    if (exchange.recoverFromOverload() && this.#calls.isBlocked) {
+      return { address, reason: "the node waits for a write that was given up" };
+    }
+    exchange.isDraining = Boolean(this.#betterNode);
+    if (!this.#betterNode || exchange.refusal || this.#calls.awaitsReply) return undefined;
+    return { address: this.#betterNode, reason: "another node is faster" };
   }
 
   /**
@@ -269,20 +313,10 @@ export class Session {
   async #moveToBetterNode(probes, signal) {
     for await (const address of probes.betterNodes()) {
       if (!this.#takesCalls) continue;
-      this.#route.hint(address);
-      this.#refusal = MOVING;
+      this.#betterNode = address;
       await sleep(MOVE_MS, signal);
-      if (this.#refusal === MOVING) this.#refusal = undefined;
+      this.#betterNode = undefined;
     }
-  }
-
-  #ping() {
-    if (this.#refusal) return;
-    const ping = new Call("ping", {});
-    // Any reply shows that the node is alive.
-    ping.answer.catch(() => {});
-    this.#calls.assignId(ping);
-    this.#send([ping]);
   }
 
   /** Calls that are made without an `await` between them share a message. */
@@ -291,83 +325,8 @@ export class Session {
     this.#isFlushScheduled = true;
     Promise.resolve().then(() => {
       this.#isFlushScheduled = false;
-      this.#flush();
+      this.#exchange?.flush();
     });
-  }
-
-  #flush() {
-    if (this.#takesCalls) this.#send(this.#calls.admit());
-  }
-
-  /** Sends the unanswered writes again, before anything new. */
-  #resend() {
-    this.#refusal = undefined;
-    this.#calls.requeueReads();
-    this.#send(this.#calls.numbered());
-    this.#flush();
-  }
-
-  /** @param {Call[]} calls */
-  #send(calls) {
-    if (!this.#socket || calls.length === 0) return;
-    const wasIdle = this.#calls.inFlight.size === 0;
-    const acked = this.#calls.acked();
-    const now = performance.now();
-    const requests = [];
-    for (const call of calls) {
-      const tooLarge = !call.inDoubt && this.#socket.sizeError(call.name, call.op.length);
-      if (tooLarge) {
-        this.#calls.fail(call, tooLarge);
-        continue;
-      }
-      this.#calls.inFlight.add(call);
-      requests.push(call);
-      if (call.isWrite || call.name === "ping") this.#monitor.keptAliveAt = now;
-    }
-    this.#socket.send(requests, acked);
-    if (wasIdle) this.#monitor.silentSince = performance.now();
-  }
-
-  /**
-   * @param {number} id
-   * @param {Result} result
-   */
-  #receive(id, { ok, error }) {
-    const call = this.#calls.find(id);
-    if (call && error) {
-      this.#receiveFailure(call, error);
-    } else if (call && ok) {
-      this.#calls.remove(call);
-      this.#route.succeeded();
-      this.#trouble.latest = SLOW;
-      this.#stale.noteRevision(ok);
-      if (call.stale && this.#socket?.isFollower && this.#stale.delayIfOld(call, ok)) return;
-      call.succeed(ok);
-    }
-  }
-
-  /**
-   * @param {Call} call
-   * @param {Failure} failure
-   */
-  #receiveFailure(call, failure) {
-    this.#calls.inFlight.delete(call);
-    this.#trouble.latest = `${failure.code}: ${failure.message}`;
-    // The next connection presents the current token, which may be a new one.
-    const needsNewToken = failure.code === "unauthenticated" && !call.wasUnauthenticated;
-    call.wasUnauthenticated ||= needsNewToken;
-    const meaning = needsNewToken ? "again" : outcome(failure.code, failure.message);
-    call.inDoubt ||= call.isWrite && (meaning === "again in doubt" || meaning === "unknown");
-    if (meaning === "not executed" || meaning === "unknown") {
-      if (call.inDoubt) this.#calls.abandon(call, this.#trouble.latest);
-      else this.#calls.fail(call, errorFrom(failure));
-      return;
-    }
-    // To keep the order of writes, nothing new is sent until all calls in flight are answered.
-    if ([undefined, MOVING, "overloaded"].includes(this.#refusal)) this.#refusal = failure.code;
-    this.#selector.onLeaderNamed(failure.leader);
-    // Without a session, a retry could execute the write twice.
-    if (this.#calls.isSessionless && call.inDoubt) this.#calls.abandon(call, this.#trouble.latest);
   }
 
   #disconnect() {
@@ -377,8 +336,8 @@ export class Session {
     this.connection.abort();
     this.connection = new AbortController();
     this.#calls.onDisconnect();
-    if (this.#refusal === "session_expired") this.#calls.expire();
-    this.#refusal = undefined;
+    if (this.#exchange?.refusal === "session_expired") this.#calls.expire();
+    this.#exchange = undefined;
     this.#setState("connecting");
     this.#stale.rescue();
   }

@@ -220,7 +220,7 @@ export class StaleReads {
     this.#pending.delete(id);
     if (!ok || !this.#isRecent(call, ok)) return this.#giveBack(call);
     this.noteRevision(ok);
-    this.#calls.remove(call);
+    this.#calls.withdraw(call);
     call.succeed(ok);
   }
 }

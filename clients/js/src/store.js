@@ -204,13 +204,14 @@ export class Store {
    * @param {Options} [options]
    * @returns {Promise<Arguments | null>} its result, or null if it will never be executed
    */
-  async resolve({ session, id }, options) {
+  async resolve({ session, id }, options = {}) {
+    checkOptions(options, CALL_OPTIONS);
     if (session === 0) throw new Unknown(0, id, "no session has recorded the outcome");
-    const { state, reply } = await this.call("resolve", { session, id }, options);
+    const ask = () => this.call("resolve", { session, id }, options);
+    const { state, reply } = await this.#session.resolve(session, id, ask);
     if (state === "forgotten") {
       throw new Unknown(session, id, "the cluster has forgotten the write's outcome");
     }
-    this.#session.forget(session, id);
     if (state === "not_executed") return null;
     if (reply.error) throw errorFrom(reply.error);
     return reply.ok;

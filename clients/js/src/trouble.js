@@ -4,6 +4,8 @@ import { OtherCluster } from "./home.js";
 import { Refusal } from "./refusal.js";
 import { withoutCredentials } from "./route.js";
 
+export const SLOW = "the cluster is slow to answer";
+
 export class Trouble {
   latest = "no node has answered yet";
   /** @type {string | undefined} Why a node was unusable. Followers' replies overwrite `latest`. */

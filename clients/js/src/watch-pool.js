@@ -10,7 +10,7 @@ import { Route } from "./route.js";
 import { onAbort, sleep, unlessAborted } from "./waiting.js";
 
 /**
- * @import { Scout } from "./scout.js"
+ * @import { Session } from "./session.js"
  * @import { Dial, Result, Socket } from "./socket.js"
  * @import { Arguments } from "./wire.js"
  */
@@ -29,18 +29,20 @@ export class WatchPool {
   #connections = new Set();
   /** @type {Map<string, number>} */
   #capacities = new Map();
+  #session;
   #sessionRoute;
   #dial;
 
   /**
    * @param {Route} sessionRoute
-   * @param {Scout} scout
+   * @param {Session} session
    * @param {Dial} dial
    * @param {AbortSignal} closed aborted when the client is closed
    * @param {(message: string) => void} log
    */
-  constructor(sessionRoute, scout, dial, closed, log) {
-    this.scout = scout;
+  constructor(sessionRoute, session, dial, closed, log) {
+    this.scout = session.scout;
+    this.#session = session;
     this.log = log;
     this.#sessionRoute = sessionRoute;
     this.#dial = dial;
@@ -63,9 +65,12 @@ export class WatchPool {
    */
   async subscribe(address, request, receive, signal) {
     for (;;) {
+      const connection = this.#connectionTo(address);
       try {
-        await this.#connectionTo(address).subscribe(request, receive, signal);
+        await connection.subscribe(request, receive, signal);
       } catch (error) {
+        // The next watch starts at the session's node, which an idle session would not leave.
+        if (connection.isInDoubt) this.#session.checkNode();
         const [, limit] = CONNECTION_FULL.exec(String(error)) ?? [];
         if (!limit) throw error;
         this.#capacities.set(address, Number(limit));
@@ -112,6 +117,8 @@ class Connection {
   #endReason;
   #lastId = 0;
   #silentMs = 0;
+  /** A watch was requested, and nothing has arrived since. It may have been given up. */
+  isInDoubt = false;
 
   /**
    * @param {string} address
@@ -128,7 +135,8 @@ class Connection {
    * @param {AbortSignal} signal
    */
   async subscribe(request, receive, signal) {
-    if (this.users === 0) this.#silentMs = 0;
+    if (this.users === 0 && !this.isInDoubt) this.#silentMs = 0;
+    this.isInDoubt = true;
     this.users += 1;
     let stopListening = () => {};
     try {
@@ -163,7 +171,9 @@ class Connection {
   /** @param {Socket} socket */
   async #receive(socket) {
     const start = performance.now();
-    const replies = await socket.replies(PROGRESS_MS);
+    const limitMs = PROGRESS_MS + socket.patienceMs;
+    const replies = await socket.replies(Math.min(PROGRESS_MS, limitMs - this.#silentMs));
+    if (replies.length > 0) this.isInDoubt = false;
     // Time beyond the limit means that this program was busy, so it does not count as silence.
     this.#silentMs += Math.min(performance.now() - start, PROGRESS_MS);
     for (const [id, result] of replies) {
@@ -180,7 +190,7 @@ class Connection {
       }
     }
     if (replies.length === 0 && this.users === 0) throw new Error("the connection is unused");
-    if (this.#silentMs >= PROGRESS_MS + socket.patienceMs) throw new Error("the node is silent");
+    if (this.#silentMs >= limitMs) throw new Error("the node is silent");
   }
 
   /**

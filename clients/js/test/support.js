@@ -60,6 +60,47 @@ export async function mockServer(t, onMessage) {
   return `127.0.0.1:${server.address().port}`;
 }
 
+/**
+ * Starts a mock node and its client. The node records each request, and answers it with a plain ok
+ * unless `takes` returns true. The test can then call the request's `ok` or `refuse` at any time.
+ */
+export async function scripted(t, takes, { limits = {}, ...settings } = {}) {
+  const requests = [];
+  let db = null;
+  t.after(() => db?.close());
+  const address = await mockServer(t, (socket, data) => {
+    for (const [id, op, acked = 0] of decode(data)) {
+      const [[name, args]] = Object.entries(op);
+      if (name === "hello") socket.hello = args;
+      const ok = (result = {}) => socket.send(encode([id, { ok: result }]));
+      const refuse = (code, more) => {
+        socket.send(encode([id, { error: { code, message: "on purpose", ...more } }]));
+      };
+      const request = { id, name, args, acked, socket, ok, refuse };
+      const number = requests.push(request);
+      if (!takes(request)) ok({ session: args.session ?? number, limits, lease: number });
+    }
+  });
+  const all = (name) => requests.filter((request) => request.name === name);
+  /** Waits for a request with that name, counted from 1. */
+  const nth = async (name, count) => {
+    await eventually(() => all(name).length >= count);
+    return all(name)[count - 1];
+  };
+  const defaults = { deadline: 30_000, relay: false, learnMembers: false };
+  db = await connect(address, { ...defaults, ...settings });
+  return { db, address, all, nth };
+}
+
+/** Starts an increment at a `scripted` node, and gives it up once it has arrived. */
+export async function giveUp({ db, all, nth }) {
+  const stop = new AbortController();
+  const ending = db.increment("n", 1, { signal: stop.signal }).catch((error) => error);
+  const request = await nth("increment", all("increment").length + 1);
+  stop.abort();
+  return { request, unknown: await ending };
+}
+
 /** Starts a mock node. `answer` returns the result for an operation, or nothing for a plain ok. */
 export function mockNode(t, answer) {
   return mockServer(t, (socket, data) => {
