@@ -1,7 +1,7 @@
 // Checks and converts the arguments of the client's methods.
 
 import { checkOptions } from "./errors.js";
-import { checkTtl } from "./lease.js";
+import { checkTtl } from "./ttl.js";
 import { Txn } from "./txn.js";
 import { Entry, asBytes } from "./wire.js";
 

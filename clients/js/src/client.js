@@ -8,6 +8,7 @@ import { RangeReader } from "./list.js";
 import { Contender, hold, watchForLoss } from "./lock.js";
 import { addDisposeFallback } from "./platform.js";
 import { Queue } from "./queue.js";
+import { Renewals, renewalsOf } from "./renewals.js";
 import { Store, openSession } from "./store.js";
 import { stream, withStart } from "./stream.js";
 import { View } from "./view.js";
@@ -49,6 +50,7 @@ export class Client extends Store {
     this.#isSessionless = opened.sessionless;
     const { route, session, dialNode, log } = opened;
     this.#watches = new WatchPool(route, session, dialNode, this.#closed.signal, log);
+    renewalsOf.set(this, new Renewals(opened.openSecond));
   }
 
   /** @deprecated Keep the token yourself. It is left out when a client is printed or copied. */

@@ -2,11 +2,12 @@
 
 import { Lost, NotExecuted, Unknown, hasCode, isTemporary } from "./errors.js";
 import { Stopwatch, addDisposeFallback } from "./platform.js";
+import { Renewals, renewalsOf } from "./renewals.js";
 import { sleep, waitAtMost } from "./waiting.js";
 
 /**
  * @import { Client } from "./client.js"
- * @import { Options, PutOptions, Store } from "./store.js"
+ * @import { Options } from "./store.js"
  * @import { Data } from "./wire.js"
  */
 
@@ -14,7 +15,8 @@ import { sleep, waitAtMost } from "./waiting.js";
 const TRUSTED_SHARE = 0.9;
 /** The longest that `release` waits for the cluster. */
 const RELEASE_WAIT_MS = 5000;
-const MIN_TTL_MS = 1000;
+/** The longest wait without reading the clock: timers stop while the machine sleeps. */
+const CLOCK_MS = 500;
 /** The pause before a failed request is made again. */
 export const RETRY_MS = 100;
 
@@ -33,6 +35,7 @@ export class Lease {
   #sinceRenewal;
   /** @type {Promise<void> | undefined} */
   #releasing;
+  #renewals;
 
   /**
    * @param {Client} client
@@ -42,6 +45,7 @@ export class Lease {
     this.client = client;
     this.ttl = ttl;
     this.number = 0;
+    this.#renewals = renewalsOf.get(client) ?? new Renewals();
   }
 
   /**
@@ -49,14 +53,24 @@ export class Lease {
    * @param {Options} [options]
    * @returns {Promise<this>}
    */
-  async begin(options) {
-    this.#sinceRenewal = new Stopwatch();
-    const granted = await this.client.call("lease_grant", { ttl_ms: this.ttl }, options);
-    this.number = granted.lease;
-    if (this.#leftMs() < this.ttl / 3) {
-      // The grant has waited for a leader, and has used up most of its time.
-      this.#sinceRenewal = new Stopwatch();
-      await this.client.call("lease_keep_alive", { lease: this.number }, options);
+  async begin(options = {}) {
+    const { deadline = this.client.deadline, signal } = options;
+    await this.#grant(options);
+    const sinceGrant = new Stopwatch();
+    const timeLeft = () => {
+      const leftMs = deadline - sinceGrant.elapsedMs;
+      if (leftMs > 0) return leftMs;
+      const message = `the cluster answers too slowly to keep a lease of ${this.ttl} ms`;
+      throw new NotExecuted("timeout", message);
+    };
+    try {
+      while (!(await this.#confirm(timeLeft, signal))) {
+        await this.#grant({ deadline: timeLeft(), signal });
+      }
+    } catch (error) {
+      this.#renewals.forget(this);
+      this.#revoke(this.number);
+      throw error;
     }
     this.renewing = this.#keepAlive();
     this.client.leases.add(this);
@@ -100,7 +114,8 @@ export class Lease {
    */
   async release() {
     this.#markLost();
-    this.#releasing ??= waitAtMost(Math.min(this.ttl, RELEASE_WAIT_MS), this.#revoke());
+    const limitMs = Math.min(this.ttl, RELEASE_WAIT_MS);
+    this.#releasing ??= waitAtMost(limitMs, this.#revoke(this.number));
     await this.#releasing;
     this.client.leases.delete(this);
   }
@@ -109,39 +124,89 @@ export class Lease {
     return this.release();
   }
 
+  #ageMs() {
+    return this.#sinceRenewal?.elapsedMs ?? Infinity;
+  }
+
   #leftMs() {
-    return TRUSTED_SHARE * this.ttl - (this.#sinceRenewal?.elapsedMs ?? Infinity);
+    return TRUSTED_SHARE * this.ttl - this.#ageMs();
+  }
+
+  /** @param {Options} options */
+  async #grant(options) {
+    this.#sinceRenewal = new Stopwatch();
+    try {
+      this.number = (await this.client.call("lease_grant", { ttl_ms: this.ttl }, options)).lease;
+    } catch (error) {
+      // If this fails, the unused lease expires by itself.
+      if (error instanceof Unknown) this.#undoGrant(error).catch(() => {});
+      throw error;
+    }
+  }
+
+  /** @param {Unknown} unknown */
+  async #undoGrant(unknown) {
+    const granted = await this.client.resolve(unknown, { deadline: this.ttl });
+    if (granted) await this.#revoke(granted.lease);
+  }
+
+  /**
+   * Renews after a slow grant, until an answer leaves time for another renewal that is as slow.
+   * @param {() => number} timeLeft throws at the deadline
+   * @param {AbortSignal} [signal]
+   * @returns {Promise<boolean>} false if the lease has ended
+   */
+  async #confirm(timeLeft, signal) {
+    if (this.#ageMs() <= this.ttl / 3) return true;
+    try {
+      do {
+        this.#sinceRenewal = await this.#renewals.renew(this, timeLeft(), signal);
+      } while (this.#ageMs() > this.#leftMs());
+      return true;
+    } catch (error) {
+      if (hasCode(error, "not_found")) return false;
+      throw error;
+    }
   }
 
   async #keepAlive() {
-    while (this.client.state !== "closed") {
-      const dueInMs = this.ttl / 3 - (this.#sinceRenewal?.elapsedMs ?? 0);
-      await sleep(Math.min(Math.max(dueInMs, RETRY_MS), this.#leftMs()), this.signal);
-      if (this.isLost) break;
-      const sinceSent = new Stopwatch();
-      try {
-        const options = { deadline: this.#leftMs(), signal: this.signal };
-        await this.client.call("lease_keep_alive", { lease: this.number }, options);
-        // The program may already have seen `isLost`, which must not become false again.
-        if (!this.isLost) this.#sinceRenewal = sinceSent;
-      } catch (error) {
-        if (hasCode(error, "not_found")) break;
-      }
+    /** @type {Promise<unknown> | undefined} */
+    let renewal;
+    while (!this.isLost && this.client.state !== "closed") {
+      const dueInMs = this.ttl / 3 - this.#ageMs();
+      if (dueInMs <= 0) renewal ??= this.#renew().then(() => (renewal = undefined));
+      if (renewal) await waitAtMost(Math.min(CLOCK_MS, this.#leftMs()), renewal);
+      else await sleep(Math.min(CLOCK_MS, dueInMs), this.signal);
     }
     this.#markLost();
+  }
+
+  /** Needs no deadline, because the loss of the lease aborts it. */
+  async #renew() {
+    try {
+      const sinceSent = await this.#renewals.renew(this, Infinity, this.signal);
+      // The program may already have seen `isLost`, which must not become false again.
+      if (!this.isLost) this.#sinceRenewal = sinceSent;
+    } catch (error) {
+      if (hasCode(error, "not_found")) this.#markLost();
+      await sleep(Math.min(this.ttl / 30, CLOCK_MS), this.signal);
+    }
   }
 
   #markLost() {
     const reason = "could not be renewed in time, or was ended by somebody else";
     this.#lost.abort(new Lost(`lease ${this.number} ${reason}`));
+    this.#renewals.forget(this);
   }
 
-  /** Retries without a deadline: a lease does not expire in an outage, and would block others. */
-  async #revoke() {
-    const request = { lease: this.number };
+  /**
+   * Retries without a deadline: a lease does not expire in an outage, and would block others.
+   * @param {number} lease
+   */
+  async #revoke(lease) {
     for (let attempt = 1; this.client.state !== "closed"; attempt += 1) {
       const { deleted, error } = await this.client
-        .call("lease_revoke", request, { deadline: Infinity })
+        .call("lease_revoke", { lease }, { deadline: Infinity })
         .catch((reason) => ({ deleted: undefined, error: reason }));
       const wasEmpty = deleted === 0 || hasCode(error, "not_found");
       if (wasEmpty && attempt === 1 && this.#leftMs() > 0) foundEmpty.add(this);
@@ -152,48 +217,3 @@ export class Lease {
 }
 
 addDisposeFallback(Lease.prototype, Lease.prototype.release);
-
-/** @param {number | undefined} ttl */
-export function checkTtl(ttl) {
-  if (ttl === undefined || (Number.isSafeInteger(ttl) && ttl >= MIN_TTL_MS)) return;
-  const limit = ttl > Number.MAX_SAFE_INTEGER ? "below 2^53" : `at least ${MIN_TTL_MS}`;
-  throw new RangeError(`ttl must be a whole number of milliseconds, ${limit}, not ${ttl}`);
-}
-
-/**
- * Makes a write with a new lease that ends with its key. The client chooses the lease's number, so
- * the write need not wait for the grant, and keeps its place among the client's other writes.
- * @template T
- * @param {Store} client
- * @param {PutOptions} options
- * @param {(options: PutOptions) => Promise<T>} write returns false if it wrote nothing
- * @returns {Promise<T>}
- */
-export async function writeWithTtl(client, { ttl, lease: given, ...options }, write) {
-  checkTtl(ttl);
-  if (given) throw new TypeError("`ttl` makes its own lease: pass either `ttl` or `lease`");
-  const [high, low] = crypto.getRandomValues(new Uint32Array(2));
-  const lease = 2 ** 52 + (high >>> 12) * 2 ** 32 + low;
-  const granting = client.call("lease_grant", { lease, ttl_ms: ttl }, options);
-  const grantError = granting.then(() => undefined, (error) => error);
-  const writing = write({ ...options, lease });
-  // Nodes up to 0.3.0 refuse this. The lease then lasts for its whole time to live.
-  const marking = client.call("lease_end_when_empty", { lease }, options);
-  const [, { status }] = await Promise.allSettled([writing, marking]);
-  const revoke = () => {
-    if (status === "fulfilled") return;
-    // If this fails, the unused lease expires by itself.
-    granting.then(() => client.call("lease_revoke", { lease })).catch(() => {});
-  };
-  try {
-    const result = await writing;
-    if (result === false) revoke();
-    return result;
-  } catch (error) {
-    if (!(error instanceof Unknown)) revoke();
-    if (!hasCode(error, "not_found")) throw error;
-    const cause = await grantError;
-    if (cause instanceof NotExecuted) throw cause;
-    throw new NotExecuted("timeout", "the ttl ran out before the key was written");
-  }
-}

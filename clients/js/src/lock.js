@@ -32,6 +32,11 @@ export const DEFAULT_HOLDER = "a program in JavaScript";
 
 /** A lock, a leadership or an item of a queue, while this program holds it. */
 export class Lock {
+  /** After `release`: whether it had been lost before, even if nobody had noticed. */
+  wasLost = false;
+  /** @type {Promise<void> | undefined} */
+  #releasing;
+
   /**
    * @param {Lease} lease
    * @param {Uint8Array} key
@@ -57,7 +62,14 @@ export class Lock {
 
   /** Lets the next program have it. `Client.lock` and `Election.run` do this themselves. */
   release() {
-    return this.lease.release();
+    this.#releasing ??= this.#release();
+    return this.#releasing;
+  }
+
+  async #release() {
+    const { isLost } = this;
+    await this.lease.release();
+    this.wasLost = isLost || foundEmpty.has(this.lease);
   }
 
   [Symbol.asyncDispose]() {
@@ -166,8 +178,7 @@ export class Contender {
     const interrupted = new AbortController();
     const { signal } = interrupted;
     const unlink = link(interrupted, this.#stopped.signal, lease.signal);
-    // The grant gets no signal, because only its answer names the lease to revoke.
-    const options = { deadline: this.#deadline };
+    const options = { deadline: this.#deadline, signal };
     const granting = lease.begin(options);
     try {
       await unlessAborted(granting, signal);
@@ -251,7 +262,7 @@ export async function hold(lock, work) {
     if (lease.isLost) throw lockLost();
   } finally {
     stopListening();
-    await lease.release();
+    await lock.release();
   }
   if (foundEmpty.has(lease)) throw lockLost();
   return result;

@@ -60,12 +60,16 @@ export class Taken extends Lock {
    * @returns {Promise<Committed>}
    */
   async acknowledge(txn = new Txn(), options) {
+    let isDone = false;
     try {
       const both = new Txn().delete(this.entry.key).delete(this.key).transaction(txn);
       const { revision, results: [, , inner] } = await this.transaction(both, options);
+      isDone = true;
       return { succeeded: inner.succeeded, revision, results: inner.results };
     } finally {
       await this.release();
+      // The claim is gone because this call has deleted it.
+      if (isDone) this.wasLost = false;
     }
   }
 }

@@ -4,12 +4,12 @@ import { AddressBook } from "./address-book.js";
 import { CALL_OPTIONS, expectation, onlyIf } from "./arguments.js";
 import { Unknown, checkOptions, errorFrom } from "./errors.js";
 import { Home } from "./home.js";
-import { writeWithTtl } from "./lease.js";
 import { Route } from "./route.js";
 import { Session } from "./session.js";
 import { configure } from "./settings.js";
 import { SlowDials } from "./slow-dials.js";
 import { dialer } from "./socket.js";
+import { writeWithTtl } from "./ttl.js";
 import { asBytes, asField, entryOrNull, keysOf } from "./wire.js";
 
 /**
@@ -49,7 +49,14 @@ export function openSession(endpoints, settings) {
   const prepare = (signal) => dialer(checked.security, home, slowDials, signal);
   /** @type {Dial} */
   const dialNode = async (address, signal) => (await prepare(signal))(address, signal);
-  return { ...checked, route, dialNode, session: new Session(route, prepare, checked) };
+  /** A sessionless connection with its own route, which starts at the session's node. */
+  const openSecond = () => {
+    const known = new AddressBook([...book.usable(), ...book.spare()], false);
+    const second = new Route(known, (address) => home.isForeign(address));
+    second.prefer(route.current);
+    return new Session(second, prepare, { ...checked, sessionless: true, onState() {}, log() {} });
+  };
+  return { ...checked, route, dialNode, openSecond, session: new Session(route, prepare, checked) };
 }
 
 /** Each method checks and copies its arguments before it returns. */

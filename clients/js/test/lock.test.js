@@ -166,3 +166,17 @@ test("a place without a lease is deleted, and other keys are left alone", async 
   assert.deepEqual(triedLeases, [5]);
   assert.deepEqual(entries.map((entry) => entry.create_revision), [1, 4]);
 });
+
+test("`release` records whether a leadership or an item had been lost", async (t) => {
+  const { db } = await setUp(t);
+  for (const isTakenAway of [false, true]) {
+    const leading = await db.election("job", { ttl }).campaign("me");
+    await Promise.all([isTakenAway && db.delete(leading.key), leading.release()]);
+    assert.equal(leading.wasLost, isTakenAway);
+  }
+  await db.queue("job").put("one");
+  const item = await db.queue("job", { ttl }).take();
+  await item.acknowledge();
+  await item.release();
+  assert.equal(item.wasLost, false);
+});

@@ -1,0 +1,52 @@
+// Keys that expire.
+
+import { NotExecuted, Unknown, hasCode } from "./errors.js";
+
+/** @import { PutOptions, Store } from "./store.js" */
+
+const MIN_TTL_MS = 1000;
+
+/** @param {number | undefined} ttl */
+export function checkTtl(ttl) {
+  if (ttl === undefined || (Number.isSafeInteger(ttl) && ttl >= MIN_TTL_MS)) return;
+  const limit = ttl > Number.MAX_SAFE_INTEGER ? "below 2^53" : `at least ${MIN_TTL_MS}`;
+  throw new RangeError(`ttl must be a whole number of milliseconds, ${limit}, not ${ttl}`);
+}
+
+/**
+ * Makes a write with a new lease that ends with its key. The client chooses the lease's number, so
+ * the write need not wait for the grant, and keeps its place among the client's other writes.
+ * @template T
+ * @param {Store} client
+ * @param {PutOptions} options
+ * @param {(options: PutOptions) => Promise<T>} write returns false if it wrote nothing
+ * @returns {Promise<T>}
+ */
+export async function writeWithTtl(client, { ttl, lease: given, ...options }, write) {
+  checkTtl(ttl);
+  if (given) throw new TypeError("`ttl` makes its own lease: pass either `ttl` or `lease`");
+  const [high, low] = crypto.getRandomValues(new Uint32Array(2));
+  const lease = 2 ** 52 + (high >>> 12) * 2 ** 32 + low;
+  const granting = client.call("lease_grant", { lease, ttl_ms: ttl }, options);
+  const grantError = granting.then(() => undefined, (error) => error);
+  const writing = write({ ...options, lease });
+  // Nodes up to 0.3.0 refuse this. The lease then lasts for its whole time to live.
+  const marking = client.call("lease_end_when_empty", { lease }, options);
+  const [, { status }] = await Promise.allSettled([writing, marking]);
+  const revoke = () => {
+    if (status === "fulfilled") return;
+    // If this fails, the unused lease expires by itself.
+    granting.then(() => client.call("lease_revoke", { lease })).catch(() => {});
+  };
+  try {
+    const result = await writing;
+    if (result === false) revoke();
+    return result;
+  } catch (error) {
+    if (!(error instanceof Unknown)) revoke();
+    if (!hasCode(error, "not_found")) throw error;
+    const cause = await grantError;
+    if (cause instanceof NotExecuted) throw cause;
+    throw new NotExecuted("timeout", "the ttl ran out before the key was written");
+  }
+}
