@@ -11,6 +11,18 @@ import { Outcomes } from "./outcomes.js";
  * @import { Arguments } from "./wire.js"
  */
 
+/** @type {WeakMap<Unknown, () => void>} */
+const dismissals = new WeakMap();
+
+/**
+ * If the error is `Unknown`, notes that nobody will resolve its write. Returns the error.
+ * @param {unknown} error
+ */
+export function dismiss(error) {
+  if (error instanceof Unknown) dismissals.get(error)?.();
+  return error;
+}
+
 export class Calls extends Outbox {
   /** @type {number | null} Null until the cluster has made the session; 0 if sessionless. */
   session;
@@ -72,7 +84,13 @@ export class Calls extends Outbox {
   #unknown(call, reason) {
     const session = OPERATOR_COMMANDS.has(call.name) ? 0 : this.session;
     call.isResolvable = Boolean(session);
-    return new Unknown(session ?? 0, call.id, reason);
+    const error = new Unknown(session ?? 0, call.id, reason);
+    dismissals.set(error, () => {
+      const inFlight = this.find(error.id);
+      if (inFlight) inFlight.isResolvable = false;
+      this.unresolved.delete(error.id);
+    });
+    return error;
   }
 
   /**

@@ -63,7 +63,7 @@ export class Client extends Store {
   }
 
   /**
-   * Sets the token for new connections. Open ones switch to it when the old token ends.
+   * Sets a new token. The client moves to it within seconds, unless the cluster refuses it.
    * @param {Settings["token"]} token
    */
   setToken(token) {

@@ -22,6 +22,8 @@ export class Exchange {
   refusal;
   /** Holds back new calls, because the session wants another connection. */
   isDraining = false;
+  /** Whether the next connection needs a new session. */
+  hasSessionEnded = false;
   /** When the pause after an overload ends. */
   #resendAt = Infinity;
   #socket;
@@ -71,6 +73,17 @@ export class Exchange {
     // Any reply shows that the node is alive.
     ping.answer.catch(() => {});
     this.#send([this.#calls.dispatch(ping)]);
+  }
+
+  /** Gives up the session. If it has unknown writes, the cluster keeps it until it expires. */
+  endSession() {
+    this.hasSessionEnded = true;
+    const calls = this.#calls;
+    if (!calls.session || calls.unresolved.size > 0 || calls.hasWritesInFlight) return;
+    const bye = new Call("bye", {});
+    // Nobody waits for the reply.
+    bye.succeed({});
+    this.#send([calls.dispatch(bye)]);
   }
 
   /** Waits a moment for replies, and passes them to their calls. */
@@ -152,6 +165,7 @@ export class Exchange {
     if (failure.code === "overloaded") this.#onOverload(call);
     // To keep the order of writes, nothing new is sent until the writes in flight are answered.
     if (!this.mustLeave) this.refusal = failure.code;
+    this.hasSessionEnded ||= this.refusal === "session_expired";
     this.#selector.onLeaderNamed(failure.leader);
   }
 

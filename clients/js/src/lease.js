@@ -1,5 +1,6 @@
 // Leases: keys that disappear when this program does.
 
+import { dismiss } from "./calls.js";
 import { Lost, NotExecuted, Unknown, hasCode, isTemporary } from "./errors.js";
 import { Stopwatch, addDisposeFallback } from "./platform.js";
 import { Renewals, renewalsOf } from "./renewals.js";
@@ -139,7 +140,7 @@ export class Lease {
       this.number = (await this.client.call("lease_grant", { ttl_ms: this.ttl }, options)).lease;
     } catch (error) {
       // If this fails, the unused lease expires by itself.
-      if (error instanceof Unknown) this.#undoGrant(error).catch(() => {});
+      if (error instanceof Unknown) this.#undoGrant(error).catch(() => dismiss(error));
       throw error;
     }
   }
@@ -207,7 +208,7 @@ export class Lease {
     for (let attempt = 1; this.client.state !== "closed"; attempt += 1) {
       const { deleted, error } = await this.client
         .call("lease_revoke", { lease }, { deadline: Infinity })
-        .catch((reason) => ({ deleted: undefined, error: reason }));
+        .catch((reason) => ({ deleted: undefined, error: dismiss(reason) }));
       const wasEmpty = deleted === 0 || hasCode(error, "not_found");
       if (wasEmpty && attempt === 1 && this.#leftMs() > 0) foundEmpty.add(this);
       if (!isTemporary(error)) return;

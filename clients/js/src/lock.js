@@ -1,5 +1,6 @@
 // Locks, shared with the clients in other languages and with the command line.
 
+import { dismiss } from "./calls.js";
 import { Compacted, Lost, hasCode, isTemporary } from "./errors.js";
 import { Lease, RETRY_MS, foundEmpty } from "./lease.js";
 import { placeKey, readLine, repairPlace } from "./line.js";
@@ -183,7 +184,9 @@ export class Contender {
     try {
       await unlessAborted(granting, signal);
       const key = placeKey(this.#prefix, lease.number);
-      const fence = await unlessAborted(lease.put(key, this.#holder, options), signal);
+      const joining = lease.put(key, this.#holder, options);
+      joining.catch(dismiss);
+      const fence = await unlessAborted(joining, signal);
       await this.#waitForTurn(key, fence, signal);
       signal.throwIfAborted();
       if (lease.isLost) throw placeLost();

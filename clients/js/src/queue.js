@@ -3,6 +3,7 @@
 // `queue/NAME` counts the items, and `queue/NAME/NUMBER` is an item. A worker claims it with the
 // key `queue/NAME/NUMBER/taker`, which belongs to the worker's lease.
 
+import { dismiss } from "./calls.js";
 import { Compacted, NotExecuted, Unknown, checkOptions, hasCode, isTemporary } from "./errors.js";
 import { RETRY_MS } from "./lease.js";
 import { RangeReader } from "./list.js";
@@ -148,6 +149,7 @@ export class Queue {
   async #nextItem(options) {
     const number = await this.#client.increment(this.#counter, 1, options).catch((error) => {
       if (!(error instanceof Unknown)) throw error;
+      dismiss(error);
       // Hide `Unknown`: resolving the increment would wrongly suggest that the item was added.
       throw error.cause ?? new NotExecuted("unreachable", "no answer: the item was not added");
     });
@@ -258,6 +260,7 @@ export class Queue {
     } catch (error) {
       if (!(error instanceof Unknown)) throw error;
       // The release below undoes a claim that may have been executed.
+      if (lease) dismiss(error);
       throw error.cause ?? new NotExecuted("unreachable", "no answer: no item was taken");
     } finally {
       if (!taken) lease?.release();

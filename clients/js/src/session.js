@@ -12,6 +12,7 @@ import { FINAL_CODES } from "./home.js";
 import { Monitor, Silence } from "./monitor.js";
 import { Probes } from "./probes.js";
 import { Refusal } from "./refusal.js";
+import { Rotation } from "./rotation.js";
 import { withoutCredentials } from "./route.js";
 import { Scout } from "./scout.js";
 import { Selector } from "./selector.js";
@@ -22,6 +23,7 @@ import { onAbort, sleep } from "./waiting.js";
 /**
  * @import { Route } from "./route.js"
  * @import { Dial, Dialer, Socket } from "./socket.js"
+ * @import { Tokens } from "./tokens.js"
  * @import { Arguments } from "./wire.js"
  */
 /** @typedef {"connecting" | "connected" | "closed"} State */
@@ -46,6 +48,7 @@ export class Session {
   #running;
   #closed = new AbortController();
   #calls;
+  #rotation;
   #stale;
   #monitor = new Monitor();
   /** @type {Socket | undefined} */
@@ -63,11 +66,13 @@ export class Session {
    * @param {object} options
    * @param {boolean} options.sessionless
    * @param {boolean | undefined} options.relay
+   * @param {Tokens} options.tokens
    * @param {(state: State) => void} options.onState
    * @param {(text: string) => void} options.log
    */
-  constructor(route, dialer, { sessionless, relay, onState, log }) {
+  constructor(route, dialer, { sessionless, relay, tokens, onState, log }) {
     this.#calls = new Calls(sessionless, () => this.#scheduleFlush());
+    this.#rotation = new Rotation(tokens, this.#calls);
     this.#route = route;
     this.#selector = new Selector(route, relay);
     this.#dialer = dialer;
@@ -233,8 +238,10 @@ export class Session {
    */
   async #greet(socket) {
     const relay = this.#selector.relayArguments(this.#calls.needsLeader);
-    const { ok, error } = await socket.hello(this.#calls.session, relay);
+    const token = this.#calls.session ? this.#rotation.token : undefined;
+    const { ok, error } = await socket.hello(this.#calls.session, relay, token);
     if (!error) {
+      this.#rotation.token = socket.token;
       this.#calls.session = ok.session;
       this.#calls.window = socket.limits.window ?? this.#calls.window;
       this.#selector.onWelcome(socket);
@@ -267,6 +274,7 @@ export class Session {
     const { signal } = this.connection;
     const probes = new Probes(socket, this.#selector, this.scout, dial, signal);
     this.#moveToBetterNode(probes, signal);
+    this.#rotation.follow(dial, socket.address, signal);
     this.scout.refresh(socket, async () => this.call("members", {}, Infinity, signal), signal);
     while (this.state !== "closed") {
       exchange.flush();
@@ -289,9 +297,12 @@ export class Session {
     if (exchange.recoverFromOverload() && this.#calls.isBlocked) {
       return { address, reason: "the node waits for a write that was given up" };
     }
-    exchange.isDraining = Boolean(this.#betterNode);
-    if (!this.#betterNode || exchange.refusal || this.#calls.awaitsReply) return undefined;
-    return { address: this.#betterNode, reason: "another node is faster" };
+    exchange.isDraining = !this.#isClosing && (Boolean(this.#betterNode) || this.#rotation.isDue);
+    if (!exchange.isDraining || exchange.refusal || this.#calls.awaitsReply) return undefined;
+    if (this.#betterNode) return { address: this.#betterNode, reason: "another node is faster" };
+    if (!this.#rotation.isDrained) return undefined;
+    exchange.endSession();
+    return { address, reason: "the token has changed" };
   }
 
   /**
@@ -336,7 +347,7 @@ export class Session {
     this.connection.abort();
     this.connection = new AbortController();
     this.#calls.onDisconnect();
-    if (this.#exchange?.refusal === "session_expired") this.#calls.expire();
+    if (this.#exchange?.hasSessionEnded) this.#calls.expire();
     this.#exchange = undefined;
     this.#setState("connecting");
     this.#stale.rescue();

@@ -9,7 +9,7 @@ import { addresses, withoutSecrets } from "./route.js";
  * @typedef {object} Settings Files need Node.js, and are read again for each connection.
  * @property {string} [cluster] the cluster's name; by default, that of the first one reached
  * @property {string | (() => string | Promise<string>)} [token] for clusters that require one
- * @property {string} [tokenFile] a file with the token
+ * @property {string} [tokenFile] a file with the token, which is also read every second
  * @property {boolean} [tls] encrypt connections, as addresses with `wss://` do
  * @property {string} [ca] a file with the cluster's CA; turns `tls` on
  * @property {string} [cert] a file with a client certificate; turns `tls` on
@@ -101,10 +101,14 @@ function guarded(name, callback) {
 export class Security {
   /** @type {Settings["token"]} */
   #token;
+  /** Whether the token is a function that was called since it was set. */
+  hasCalledTokenFunction = false;
   #files;
   #log;
   /** @type {Map<string, string | undefined>} The last usable contents of each file. */
   #contents = new Map();
+  /** @type {Set<string>} The files that are unusable, which is logged once. */
+  #unusable = new Set();
 
   /**
    * @param {Settings} settings
@@ -135,11 +139,13 @@ export class Security {
       throw new TypeError(`a token must be text, not ${typeof token}`);
     }
     this.#token = token;
+    this.hasCalledTokenFunction = false;
   }
 
   async token() {
     const source = this.#token ?? (await this.#read("tokenFile", this.#files.tokenFile));
     if (typeof source !== "function") return source?.trim();
+    this.hasCalledTokenFunction = true;
     const token = await source();
     if (typeof token !== "string") throw new SetupError("the function `token` returned no text");
     return token.trim();
@@ -165,9 +171,12 @@ export class Security {
   async #read(name, path, label) {
     try {
       this.#contents.set(name, await read(name, path, label));
+      this.#unusable.delete(name);
     } catch (error) {
       if (!this.#contents.has(name)) throw error;
-      this.#log(`${/** @type {Error} */ (error).message}: using its earlier contents`);
+      const { message } = /** @type {Error} */ (error);
+      if (!this.#unusable.has(name)) this.#log(`${message}: using its earlier contents`);
+      this.#unusable.add(name);
     }
     return this.#contents.get(name);
   }

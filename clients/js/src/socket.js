@@ -5,13 +5,14 @@ import { Writer, encode } from "./encode.js";
 import { NotExecuted } from "./errors.js";
 import { webSocketOpener } from "./platform.js";
 import { connectionProblem, refusalAt, refusalIn } from "./refusal.js";
-import { Wakeup, onAbort, startTimer, unlessAborted, waitAtMost } from "./waiting.js";
+import { Wakeup, onAbort, waitAtMost } from "./waiting.js";
 
 /**
  * @import { Failure } from "./errors.js"
  * @import { Home } from "./home.js"
  * @import { Security } from "./settings.js"
  * @import { SlowDials } from "./slow-dials.js"
+ * @import { Token, Tokens } from "./tokens.js"
  */
 /** @typedef {{ok?: any, error?: Failure, event?: any}} Result */
 /** @typedef {[number, Result]} Reply */
@@ -22,7 +23,6 @@ export const PATIENCE_MS = 2000;
 const BATCH_BYTES = 1 << 20;
 /** The most that an id and an acknowledgement add to an operation. */
 const ENVELOPE_BYTES = 32;
-const TOKEN_WAIT_MS = 10_000;
 const ARRAY_OF_TWO = 0x92;
 const ARRAY_OF_THREE = 0x93;
 const CLIENT_NAME = "quorate-js/0.7.0";
@@ -35,21 +35,26 @@ const batch = new Writer();
  * Reads the token and the certificates in advance, so that a dial's duration depends only on the
  * node.
  * @param {Security} security
+ * @param {Tokens} tokens
  * @param {Home} home
  * @param {SlowDials} slowDials
  * @param {AbortSignal} stop
  * @returns {Promise<Dial>}
  */
-export async function dialer(security, home, slowDials, stop) {
-  const token = await currentToken(security, stop);
+export async function dialer(security, tokens, home, slowDials, stop) {
+  await tokens.read(stop);
   const open = await webSocketOpener(await security.certificates());
   /** @type {Judge} */
-  const judge = (socket, result, isNew) => home.judge(socket, result, isNew, dial, stop);
+  const judge = async (socket, result, isNew) => {
+    // The token may have been replaced and revoked since it was read.
+    if (result.error?.code === "unauthenticated") await tokens.poll(stop);
+    return home.judge(socket, result, isNew, dial, stop);
+  };
   /** @type {Dial} */
   const dial = async (address, signal, limitMs = PATIENCE_MS) => {
     signal.throwIfAborted();
     const url = `${security.encrypted ? "wss" : "ws"}://${address}/v1/session`;
-    const socket = new Socket(open(url), address, token, judge);
+    const socket = new Socket(open(url), address, tokens, judge);
     try {
       return await slowDials.opened(socket, limitMs, signal, stop);
     } catch (error) {
@@ -57,20 +62,6 @@ export async function dialer(security, home, slowDials, stop) {
     }
   };
   return dial;
-}
-
-/**
- * A token function that never returns must not stop the client from trying again.
- * @param {Security} security
- * @param {AbortSignal} signal
- * @returns {Promise<string | undefined>}
- */
-function currentToken(security, signal) {
-  return new Promise((resolve, reject) => {
-    const giveUp = () => reject(new Error("the token function or file did not respond in time"));
-    const cancel = startTimer(TOKEN_WAIT_MS, giveUp);
-    unlessAborted(security.token(), signal).finally(cancel).then(resolve, reject);
-  });
 }
 
 /**
@@ -104,7 +95,9 @@ export class Socket {
   #socket;
   /** @type {number | undefined} When a request was sent, until the next message arrives. */
   #askedAt;
-  #token;
+  /** @type {Token} */
+  #token = null;
+  #tokens;
   #judge;
   #stopListening = () => {};
   /** @type {Reply[]} */
@@ -116,13 +109,13 @@ export class Socket {
   /**
    * @param {any} socket a WebSocket; programs for Node.js may not have that type
    * @param {string} address
-   * @param {string | undefined} token
+   * @param {Tokens} tokens
    * @param {Judge} judge
    */
-  constructor(socket, address, token, judge) {
+  constructor(socket, address, tokens, judge) {
     this.#socket = socket;
     this.address = address;
-    this.#token = token;
+    this.#tokens = tokens;
     this.#judge = judge;
     this.#socket.binaryType = "arraybuffer";
     // Only `ws` has this event.
@@ -147,6 +140,11 @@ export class Socket {
 
   get isOpen() {
     return !this.#closeReason && this.#socket.readyState === this.#socket.OPEN;
+  }
+
+  /** The token of the latest `hello`. */
+  get token() {
+    return this.#token;
   }
 
   get closeReason() {
@@ -184,21 +182,26 @@ export class Socket {
    * Sends `hello` and returns the answer. Throws `OtherCluster` if that cannot be believed.
    * @param {number | null} session the session to resume, null for a new one, or 0 for none
    * @param {Relay} [relay] when a follower should serve the connection
+   * @param {Token} [token] if it is refused, a better one is tried
    * @returns {Promise<Result>}
    */
-  async hello(session, relay) {
-    return this.#judge(this, await this.greet(session, relay), session === null);
+  async hello(session, relay, token = this.#tokens.best) {
+    const answer = await this.greet(session, relay, token);
+    const result = await this.#judge(this, answer, session === null);
+    return this.#tokens.onAnswer(token, result) ? this.hello(session, relay) : result;
   }
 
   /**
    * Like `hello`, but returns the answer of any cluster.
    * @param {number | null} session
    * @param {Relay} [relay]
+   * @param {Token} [token]
    * @returns {Promise<Result>}
    */
-  async greet(session, relay) {
+  async greet(session, relay, token = this.#tokens.best) {
+    this.#token = token;
     this.relay = relay;
-    const hello = { session, token: this.#token ?? null, client: CLIENT_NAME, ...relay };
+    const hello = { session, token, client: CLIENT_NAME, ...relay };
     this.send([{ id: 0, op: encode({ hello }) }]);
     const reply = await this.firstReply();
     if (!reply) return { error: { code: "timeout", message: "no answer to hello" } };

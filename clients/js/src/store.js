@@ -9,6 +9,7 @@ import { Session } from "./session.js";
 import { configure } from "./settings.js";
 import { SlowDials } from "./slow-dials.js";
 import { dialer } from "./socket.js";
+import { Tokens } from "./tokens.js";
 import { writeWithTtl } from "./ttl.js";
 import { asBytes, asField, entryOrNull, keysOf } from "./wire.js";
 
@@ -45,8 +46,10 @@ export function openSession(endpoints, settings) {
   const home = new Home(checked.cluster, book, checked.deadline, checked.warn);
   const route = new Route(book, (address) => home.isForeign(address));
   const slowDials = new SlowDials();
+  const tokens = new Tokens(checked.security, checked.warn);
+  const options = { ...checked, tokens };
   /** @param {AbortSignal} signal */
-  const prepare = (signal) => dialer(checked.security, home, slowDials, signal);
+  const prepare = (signal) => dialer(checked.security, tokens, home, slowDials, signal);
   /** @type {Dial} */
   const dialNode = async (address, signal) => (await prepare(signal))(address, signal);
   /** A sessionless connection with its own route, which starts at the session's node. */
@@ -54,9 +57,9 @@ export function openSession(endpoints, settings) {
     const known = new AddressBook([...book.usable(), ...book.spare()], false);
     const second = new Route(known, (address) => home.isForeign(address));
     second.prefer(route.current);
-    return new Session(second, prepare, { ...checked, sessionless: true, onState() {}, log() {} });
+    return new Session(second, prepare, { ...options, sessionless: true, onState() {}, log() {} });
   };
-  return { ...checked, route, dialNode, openSecond, session: new Session(route, prepare, checked) };
+  return { ...checked, route, dialNode, openSecond, session: new Session(route, prepare, options) };
 }
 
 /** Each method checks and copies its arguments before it returns. */

@@ -1,5 +1,6 @@
 // Keys that expire.
 
+import { dismiss } from "./calls.js";
 import { NotExecuted, Unknown, hasCode } from "./errors.js";
 
 /** @import { PutOptions, Store } from "./store.js" */
@@ -28,15 +29,16 @@ export async function writeWithTtl(client, { ttl, lease: given, ...options }, wr
   const [high, low] = crypto.getRandomValues(new Uint32Array(2));
   const lease = 2 ** 52 + (high >>> 12) * 2 ** 32 + low;
   const granting = client.call("lease_grant", { lease, ttl_ms: ttl }, options);
-  const grantError = granting.then(() => undefined, (error) => error);
+  const grantError = granting.then(() => undefined, dismiss);
   const writing = write({ ...options, lease });
   // Nodes up to 0.3.0 refuse this. The lease then lasts for its whole time to live.
   const marking = client.call("lease_end_when_empty", { lease }, options);
+  marking.catch(dismiss);
   const [, { status }] = await Promise.allSettled([writing, marking]);
   const revoke = () => {
     if (status === "fulfilled") return;
     // If this fails, the unused lease expires by itself.
-    granting.then(() => client.call("lease_revoke", { lease })).catch(() => {});
+    granting.then(() => client.call("lease_revoke", { lease })).catch(dismiss);
   };
   try {
     const result = await writing;
