@@ -1,6 +1,7 @@
 // The client: a store with lists, watches, leases, locks, elections and queues.
 
 import { CALL_OPTIONS, checkNameAndTtl, deferErrors, prefixOf } from "./arguments.js";
+import { closeWhenDropped } from "./dropped.js";
 import { Election } from "./election.js";
 import { checkOptions, closedError } from "./errors.js";
 import { Lease } from "./lease.js";
@@ -48,9 +49,12 @@ export class Client extends Store {
     this.#session = opened.session;
     this.#security = opened.security;
     this.#isSessionless = opened.sessionless;
-    const { route, session, dialNode, log } = opened;
+    const { route, session, dialNode, log, warn } = opened;
     this.#watches = new WatchPool(route, session, dialNode, this.#closed.signal, log);
     renewalsOf.set(this, new Renewals(opened.openSecond));
+    const isObserved = Boolean(settings.onState);
+    const remains = { session, watches: this.#watches, closed: this.#closed, warn, isObserved };
+    closeWhenDropped(this, remains);
   }
 
   /** @deprecated Keep the token yourself. It is left out when a client is printed or copied. */

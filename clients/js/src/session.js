@@ -89,6 +89,11 @@ export class Session {
     return this.#stale.store;
   }
 
+  /** Whether any caller waits for an answer. */
+  get hasCalls() {
+    return this.#calls.all().length > 0 || this.#stale.hasCalls;
+  }
+
   /**
    * Sends a request and waits for its answer.
    * @param {string} name

@@ -38,6 +38,8 @@ export class StaleReads {
   /** @type {Set<string>} */
   #avoided = new Set();
   #isRunning = false;
+  /** How many reads wait for a follower to catch up. */
+  #delayed = 0;
   #lastId = 0;
   #nextSearchAt = 0;
 
@@ -59,6 +61,10 @@ export class StaleReads {
   /** The number of the session's store, or 0 if no node has reported it. */
   get store() {
     return this.#store;
+  }
+
+  get hasCalls() {
+    return this.#pending.size + this.#delayed > 0;
   }
 
   /** @param {Socket} socket the session's new connection */
@@ -108,7 +114,11 @@ export class StaleReads {
     if (!call.stale || this.#isRecent(call, ok)) return false;
     if (this.#calls.isSessionless && call.stale.retries >= SESSIONLESS_RETRIES) return false;
     call.stale.retries += 1;
-    sleep(CATCH_UP_MS, this.#closed).then(() => this.#giveBack(call));
+    this.#delayed += 1;
+    sleep(CATCH_UP_MS, this.#closed).then(() => {
+      this.#delayed -= 1;
+      this.#giveBack(call);
+    });
     return true;
   }
 

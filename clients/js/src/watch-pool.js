@@ -25,6 +25,8 @@ const CONNECTION_FULL = /this connection has \d+ watches, the limit is ([1-9]\d*
 const REDIAL_MS = 100;
 
 export class WatchPool {
+  /** @type {Set<object>} The watches that have not ended. */
+  active = new Set();
   /** @type {Set<Connection>} */
   #connections = new Set();
   /** @type {Map<string, number>} */

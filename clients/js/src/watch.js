@@ -69,6 +69,7 @@ export class Watch {
    */
   constructor(pool, request, fromRevision, signal) {
     this.#pool = pool;
+    pool.active.add(this);
     this.#route = pool.route();
     this.#request = request;
     for (const source of [signal, pool.closed]) {
@@ -79,6 +80,7 @@ export class Watch {
 
   /** @param {unknown} [reason] thrown to the reader after the buffered changes */
   end(reason) {
+    this.#pool.active.delete(this);
     this.#ended.abort(reason);
     this.#subscription.abort(this.#ended.signal.reason);
     for (const cleanup of this.#cleanups) cleanup();
