@@ -15,6 +15,7 @@ test("`await using` and the exported types compile without further libraries", (
   tsc();
   const flags = "--ignoreConfig --noEmit --strict --module nodenext --target es2022";
   tsc(...flags.split(" "), "test/types.mts");
+  tsc(...`${flags} --allowJs --checkJs --types node examples/frozen-leader.js`.split(" "));
   // Before version 5.7, TypeScript refuses a type argument here.
   const folder = new URL("../types/", import.meta.url);
   for (const name of readdirSync(new URL("../src/", import.meta.url))) {
