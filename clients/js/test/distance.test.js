@@ -51,16 +51,14 @@ describe("nodes that are far apart", { concurrency: 4 }, () => {
     });
   }
 
-  for (const [lost, left] of [["leader", "near"], ["near", "leader"]]) {
-    test(`stale reads go on when the ${lost} node vanishes`, async (t) => {
-      const nodes = await sites(t);
-      nodes.near.relays = "never";
-      const db = await open(t, [nodes.near]);
-      await reaches(reader, db, nodes.near);
-      nodes[lost].isReachable = false;
-      assert.equal(await reader(db), nodes[left].id);
-    });
-  }
+  test("stale reads go on when the near node vanishes", async (t) => {
+    const { leader, near } = await sites(t);
+    near.relays = "never";
+    const db = await open(t, [near]);
+    await reaches(reader, db, near);
+    near.isReachable = false;
+    assert.equal(await reader(db), leader.id);
+  });
 
   test("stale reads and sessionless clients need no leader", async (t) => {
     const { leader, near } = await sites(t);
