@@ -16,7 +16,8 @@ const askAgainAfter = 10 * time.Second
 
 // A client holds the sessions of one connection.
 type client struct {
-	conn *grpc.ClientConn
+	conn   *grpc.ClientConn
+	router *router
 	// lifetime ends when the connection is closed.
 	lifetime context.Context
 	// opening is a lock that a caller can stop waiting for.
@@ -38,9 +39,10 @@ type client struct {
 	doubts map[string]login
 }
 
-func newClient(lifetime context.Context, conn *grpc.ClientConn, isStrict bool) *client {
+func newClient(lifetime context.Context, conn *grpc.ClientConn, router *router, isStrict bool) *client {
 	return &client{
 		conn:     conn,
+		router:   router,
 		lifetime: lifetime,
 		opening:  make(chan struct{}, 1),
 		sessions: map[login]*session{},

@@ -10,6 +10,7 @@ const (
 	renewMethod  = "/quorate.Session/Renew"
 	closeMethod  = "/quorate.Session/Close"
 	revokeMethod = "/quorate.Retry/LeaseRevoke"
+	probeMethod  = "/grpc.health.v1.Health/Check"
 
 	keyHeader   = "idempotency-key"
 	ackedHeader = "idempotency-acked"
@@ -48,6 +49,17 @@ var writes = map[string]writeKind{
 	"/v3electionpb.Election/Resign": {
 		keyedMethod: "/quorate.Retry/Resign", isOfLine: true, releases: true,
 	},
+}
+
+// repeatable has the calls that are safe to repeat without an idempotency key.
+var repeatable = map[string]bool{
+	"/etcdserverpb.KV/Range":              true,
+	"/etcdserverpb.Lease/LeaseTimeToLive": true,
+	"/etcdserverpb.Lease/LeaseLeases":     true,
+	"/etcdserverpb.Cluster/MemberList":    true,
+	"/etcdserverpb.Auth/Authenticate":     true,
+	"/v3electionpb.Election/Leader":       true,
+	renewMethod:                           true,
 }
 
 // onlyReads recognizes a transaction without a write at any depth. It uses the getters that every
@@ -102,3 +114,15 @@ type message struct {
 func (m *message) Reset()         { *m = message{} }
 func (m *message) String() string { return fmt.Sprintf("%+v", *m) }
 func (*message) ProtoMessage()    {}
+
+type healthRequest struct {
+	Service string `protobuf:"bytes,1,opt,name=service,proto3"`
+}
+
+// newProbe asks about a service that does not exist. A server needs no token, leader or disk to
+// answer that.
+func newProbe() *healthRequest { return &healthRequest{Service: "quorate.probe"} }
+
+func (r *healthRequest) Reset()         { *r = healthRequest{} }
+func (r *healthRequest) String() string { return r.Service }
+func (*healthRequest) ProtoMessage()    {}

@@ -6,25 +6,25 @@
 // until a node answers or the context ends. The cluster executes a key at most once.
 //
 // If a server has no sessions, as with etcd, each write is sent only once. With RequireProtection,
-// it is not sent at all. The package changes no read, and does not import etcd's client, so it
-// works with any version of that client.
+// it is not sent at all.
+//
+// Reads and writes avoid a node that has stopped answering. The package does not import etcd's
+// client, so it works with any version of that client.
 package quorate
 
 import (
 	"context"
 	"reflect"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 )
 
 // ExactlyOnce returns the dial option. Several clients may share it, and each gets its own session.
 // Put it after any interceptor that retries, because it must see every attempt.
 func ExactlyOnce(options ...Option) grpc.DialOption {
-	i := &interceptor{attemptTimeout: time.Second, clients: map[*grpc.ClientConn]*client{}}
+	i := &interceptor{attemptTimeout: time.Second}
 	for _, option := range options {
 		option(i)
 	}
@@ -65,48 +65,35 @@ type ownSessions struct{ message }
 type interceptor struct {
 	attemptTimeout time.Duration
 	isStrict       bool
-
-	mutex   sync.Mutex
-	clients map[*grpc.ClientConn]*client
+	clients        perConnection[client]
 }
 
 func (i *interceptor) intercept(
 	ctx context.Context, method string, request, reply any,
 	conn *grpc.ClientConn, invoker grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {
+	client := i.clients.get(conn, func(lifetime context.Context) *client {
+		probe := func(ctx context.Context, options ...grpc.CallOption) error {
+			return invoker(ctx, probeMethod, newProbe(), &message{}, conn, options...)
+		}
+		return newClient(lifetime, conn, newRouter(lifetime, probe), i.isStrict)
+	})
+	sender := sender{
+		conn: conn, router: client.router, invoker: invoker, options: options, step: i.attemptTimeout,
+	}
 	_, isClosing := request.(*ownSessions)
 	kind, isWrite := writes[method]
-	isWrite = isWrite && len(outgoing(ctx, keyHeader)) == 0 && !onlyReads(reflect.ValueOf(request))
-	if !isClosing && !isWrite {
-		return invoker(ctx, method, request, reply, conn, options...)
-	}
-	sender := sender{conn: conn, invoker: invoker, options: options, step: i.attemptTimeout}
-	if isClosing {
-		return i.clientOf(conn).closeSessions(ctx, &sender)
+	switch {
+	case isClosing:
+		return client.closeSessions(ctx, &sender)
+	case repeatable[method], isWrite && onlyReads(reflect.ValueOf(request)):
+		return sender.read(ctx, method, request, reply)
+	case !isWrite, len(outgoing(ctx, keyHeader)) > 0:
+		_, err := sender.sendOnce(ctx, method, request, reply)
+		return err
 	}
 	w := write{sender: sender, kind: kind, method: method, request: request, reply: reply}
-	return w.run(ctx, i.clientOf(conn))
-}
-
-func (i *interceptor) clientOf(conn *grpc.ClientConn) *client {
-	i.mutex.Lock()
-	defer i.mutex.Unlock()
-	if i.clients[conn] == nil {
-		lifetime, end := context.WithCancel(context.Background())
-		i.clients[conn] = newClient(lifetime, conn, i.isStrict)
-		go i.forgetWhenClosed(conn, end)
-	}
-	return i.clients[conn]
-}
-
-func (i *interceptor) forgetWhenClosed(conn *grpc.ClientConn, end context.CancelFunc) {
-	for state := conn.GetState(); state != connectivity.Shutdown; state = conn.GetState() {
-		conn.WaitForStateChange(context.Background(), state)
-	}
-	end()
-	i.mutex.Lock()
-	defer i.mutex.Unlock()
-	delete(i.clients, conn)
+	return w.run(ctx, client)
 }
 
 func outgoing(ctx context.Context, header string) []string {

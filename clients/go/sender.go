@@ -20,6 +20,9 @@ const (
 	// the server, but this many attempts are enough to find the one node that serves a call among
 	// proxies and older nodes.
 	mostOddAnswers = 20
+	// mostMoves limits how often one call is interrupted at a silent node. On a narrow link, the call's
+	// own bytes may be what delays the probe.
+	mostMoves = 3
 )
 
 // errClosed has the code and the text by which etcd's client recognizes a closed connection.
@@ -29,6 +32,7 @@ var errClosed = status.Error(codes.Canceled, "grpc: the client connection is clo
 // next node that it is connected to.
 type sender struct {
 	conn    *grpc.ClientConn
+	router  *router
 	invoker grpc.UnaryInvoker
 	options []grpc.CallOption
 	// step is the time limit of the first attempt, and what each timeout adds to it.
@@ -36,20 +40,48 @@ type sender struct {
 	added           time.Duration
 	nextPause       time.Duration
 	hasMetOddAnswer bool
+	moves           int
 	// server is the address that got the latest attempt.
 	server string
 }
 
-// send makes an attempt that lasts as long as ctx.
+// read repeats a call only if its node is silent. Other failures are left to etcd's client.
+func (s *sender) read(ctx context.Context, method string, request, reply any) error {
+	for {
+		if _, err := s.send(ctx, method, request, reply); err != errSilent {
+			return err
+		}
+	}
+}
+
+// send makes an attempt that lasts until ctx ends or the node is silent.
 func (s *sender) send(ctx context.Context, method string, request, reply any) (verdict, error) {
+	result, err := s.invoke(ctx, s.moves < mostMoves, method, request, reply)
+	if err == errSilent {
+		s.moves++
+	}
+	return result, err
+}
+
+// sendOnce is for a call that cannot be repeated. Once it is sent, it waits even for a silent node.
+func (s *sender) sendOnce(ctx context.Context, method string, request, reply any) (verdict, error) {
+	return s.invoke(ctx, false, method, request, reply)
+}
+
+func (s *sender) invoke(
+	ctx context.Context, isMovable bool, method string, request, reply any,
+) (verdict, error) {
 	var node peer.Peer
+	start := func(ctx context.Context, options ...grpc.CallOption) error {
+		return s.invoker(ctx, method, request, reply, s.conn, options...)
+	}
 	options := append([]grpc.CallOption{grpc.Peer(&node)}, s.options...)
-	err := s.invoker(ctx, method, request, reply, s.conn, options...)
+	err := s.router.invoke(ctx, isMovable, start, options)
 	s.server = fmt.Sprint(node.Addr)
 	return judge(err, node.Addr != nil, request), err
 }
 
-// attempt is like send, with a time limit: a frozen node keeps its connection and never answers.
+// attempt is like send, with a time limit: a node that answers probes may still be unable to write.
 func (s *sender) attempt(ctx context.Context, method string, request, reply any) (verdict, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.step+s.added)
 	defer cancel()
@@ -110,16 +142,11 @@ func (s *sender) pause(ctx context.Context, failure error) error {
 	if textOf(failure) == noLeader && len(outgoing(ctx, "hasleader")) > 0 {
 		return failure
 	}
-	timer := time.NewTimer(s.nextPause/2 + time.Duration(rand.Int63n(int64(s.nextPause/2)+1)))
-	defer timer.Stop()
+	wait := s.nextPause/2 + time.Duration(rand.Int63n(int64(s.nextPause/2)+1))
 	if s.nextPause = 2*s.nextPause + firstPause; s.nextPause > longestPause {
 		s.nextPause = longestPause
 	}
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	if ctx.Err() != nil {
+	if !sleep(ctx, wait) {
 		return ended(ctx)
 	}
 	if s.conn.GetState() == connectivity.Shutdown {

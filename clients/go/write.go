@@ -107,7 +107,7 @@ func (w *write) underKey(ctx context.Context, client *client, session *session) 
 
 // withoutKey sends the write once.
 func (w *write) withoutKey(ctx context.Context) error {
-	result, err := w.send(ctx, w.method, w.request, w.reply)
+	result, err := w.sendOnce(ctx, w.method, w.request, w.reply)
 	// Return these errors unchanged. ErrUnknownOutcome would stop etcd's client from retrying lease
 	// calls. And etcd gives every error of a lock the code Unknown, so that code does not mean a lost
 	// answer.
