@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	"quorate"
 )
@@ -106,6 +107,33 @@ func TestWritesRunOnceAndGoOnWhileTheLeaderIsFrozen(t *testing.T) {
 	load.advance()
 	equal(t, "unknown outcomes", load.finish(), 0)
 	equal(t, "has retried", c.retries() > 0, true)
+}
+
+func TestWatchesAndRenewalsLeaveAFrozenLeader(t *testing.T) {
+	t.Parallel()
+	cluster := start(t, 3, "")
+	leader := cluster.leader()
+	c := connect(t, clientv3.Config{
+		Endpoints:   []string{cluster.endpoints[leader]},
+		DialOptions: []grpc.DialOption{quorate.StreamFailover()},
+		DialTimeout: patience, // This also limits the wait for a lease's first renewal.
+	})
+	renew := func() {
+		lease, err := c.Grant(c.ctx, 600)
+		check(t, err)
+		renewals, err := c.KeepAlive(c.ctx, lease.ID)
+		check(t, err)
+		equal(t, "is renewed", <-renewals != nil, true)
+	}
+	// All leases of a client share the stream that the first one opens.
+	renew()
+	watch := c.Watch(c.ctx, "a", clientv3.WithCreatedNotify())
+	equal(t, "is created", (<-watch).Created, true)
+	c.SetEndpoints(cluster.endpoints...)
+	cluster.freeze(leader)
+	check(t, c.put("a"))
+	renew()
+	equal(t, "events", len((<-watch).Events), 1)
 }
 
 func TestAWriteWaitsForTheQuorumUnlessItRequiresALeader(t *testing.T) {
