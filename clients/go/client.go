@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -20,14 +19,15 @@ type client struct {
 	router *router
 	// lifetime ends when the connection is closed.
 	lifetime context.Context
-	// opening is a lock that a caller can stop waiting for.
-	opening chan struct{}
+	// asking is a lock that an opening can stop waiting for.
+	asking chan struct{}
 	// isStrict says that no write may be sent without an idempotency key.
 	isStrict bool
 
 	mutex sync.Mutex
 	// A session belongs to the token that opened it.
 	sessions map[login]*session
+	openings map[opener]*opening
 	askAfter time.Time
 	// linesAfter is when lock and election calls get idempotency keys again, after no server has
 	// accepted such a key.
@@ -44,52 +44,12 @@ func newClient(lifetime context.Context, conn *grpc.ClientConn, router *router, 
 		conn:     conn,
 		router:   router,
 		lifetime: lifetime,
-		opening:  make(chan struct{}, 1),
+		asking:   make(chan struct{}, 1),
 		sessions: map[login]*session{},
+		openings: map[opener]*opening{},
 		doubts:   map[string]login{},
 		isStrict: isStrict,
 	}
-}
-
-// session returns the caller's session, and opens it if necessary. If no session can be opened, it
-// returns nil. It then also returns an error, unless the write may be sent without a key.
-func (c *client) session(ctx context.Context, sender *sender) (*session, error) {
-	login := loginOf(ctx)
-	hasRefused := map[string]bool{}
-	for odd := new(oddAnswers); ; {
-		if session, isKnown := c.known(login); isKnown {
-			return session, nil
-		}
-		result, err := c.open(ctx, sender, login)
-		if result == loggedOut {
-			return nil, err
-		}
-		if result == answered {
-			continue
-		}
-		// If the same server refuses again, all have been asked. A client that may write without a
-		// session then stops asking, so that writes to etcd are not delayed.
-		hasAskedAll := result == unserved && hasRefused[sender.server] && !c.isStrict
-		hasRefused[sender.server] = result == unserved
-		if hasAskedAll || !odd.allowAnother(result) {
-			return nil, c.doWithoutSession(err)
-		}
-		if err := sender.pauseAfter(ctx, result, err); err != nil {
-			return nil, err
-		}
-	}
-}
-
-// doWithoutSession stops asking for a session for a while. It returns an error instead if every
-// write must have a key.
-func (c *client) doWithoutSession(cause error) error {
-	if c.isStrict {
-		return unprotected{cause}
-	}
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	c.askAfter = time.Now().Add(askAgainAfter)
-	return nil
 }
 
 // noteLineAttempt records an attempt of a lock or election call. It returns false once such calls
@@ -118,44 +78,6 @@ func (c *client) hasKeysForLines() bool {
 	return !time.Now().Before(c.linesAfter)
 }
 
-// known returns false if the server must be asked for a session.
-func (c *client) known(login login) (*session, bool) {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	if session := c.sessions[login]; session != nil && session.lifetime.Err() == nil {
-		return session, true
-	}
-	return nil, c.lifetime.Err() != nil || time.Now().Before(c.askAfter)
-}
-
-// open makes one attempt to get a session, unless another write has just done so.
-func (c *client) open(ctx context.Context, sender *sender, login login) (verdict, error) {
-	select {
-	case c.opening <- struct{}{}:
-		defer func() { <-c.opening }()
-	case <-ctx.Done():
-		return busy, ended(ctx)
-	}
-	if _, isKnown := c.known(login); isKnown {
-		return answered, nil
-	}
-	var opened message
-	result, err := sender.attempt(ctx, openMethod, &message{}, &opened)
-	if err == nil && (opened.ID == 0 || opened.TTLMs == 0 || opened.Window == 0) {
-		return refused, errors.New("the server has not described its session")
-	}
-	if err != nil {
-		if result == answered {
-			result = refused
-		}
-		return result, err
-	}
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	c.sessions[login] = c.start(opened, login)
-	return answered, nil
-}
-
 func (c *client) start(opened message, login login) *session {
 	s := &session{
 		id:     opened.ID,
@@ -180,6 +102,9 @@ func (c *client) start(opened message, login login) *session {
 // session that it fails to close expires by itself.
 func (c *client) closeSessions(ctx context.Context, sender *sender) (failure error) {
 	c.mutex.Lock()
+	for _, opening := range c.openings {
+		opening.cancel()
+	}
 	sessions := c.sessions
 	c.sessions = map[login]*session{}
 	c.mutex.Unlock()

@@ -139,7 +139,7 @@ func (s *sender) pauseAfter(ctx context.Context, result verdict, failure error) 
 // may be made.
 func (s *sender) pause(ctx context.Context, failure error) error {
 	// A caller that uses WithRequireLeader wants to hear of this at once.
-	if textOf(failure) == noLeader && len(outgoing(ctx, "hasleader")) > 0 {
+	if textOf(failure) == noLeader && requiresLeader(ctx) {
 		return failure
 	}
 	wait := s.nextPause/2 + time.Duration(rand.Int63n(int64(s.nextPause/2)+1))
@@ -154,6 +154,8 @@ func (s *sender) pause(ctx context.Context, failure error) error {
 	}
 	return nil
 }
+
+func requiresLeader(ctx context.Context) bool { return len(outgoing(ctx, "hasleader")) > 0 }
 
 // ended is the error of gRPC for a context that has ended.
 func ended(ctx context.Context) error { return status.FromContextError(ctx.Err()).Err() }

@@ -148,3 +148,28 @@ func TestEachWriteAcknowledgesTheEarlierOnes(t *testing.T) {
 	equal(t, "a reply is counted", one > 0, true)
 	equal(t, "only the last reply is kept", cluster.status(0).Parts.Replies < 2*one, true)
 }
+
+func TestASessionOpensAlthoughItsWriteWasGivenUp(t *testing.T) {
+	t.Parallel()
+	node := startFake(t)
+	c := connectFakes(t, nil, node)
+	release := node.hold("Open")
+	until(t, "a write is given up", func() bool { return !c.writeBriefly() && node.got("Open") > 0 })
+	release()
+	check(t, c.put("a"))
+	equal(t, "sessions", node.got("Open"), 1)
+	equal(t, "writes", node.got("Put"), 1)
+}
+
+func TestAWriteWhoseContextHasEndedIsNotSent(t *testing.T) {
+	t.Parallel()
+	c := connectFakes(t, nil, startFake(t))
+	check(t, c.put("a"))
+	ctx, cancel := context.WithCancel(c.ctx)
+	cancel()
+	for writes := 0; writes < 20; writes++ {
+		_, err := c.Put(ctx, "a", "")
+		equal(t, "error", err, context.Canceled)
+	}
+	equal(t, "attempts", c.sent("/Put"), 1)
+}
