@@ -15,8 +15,9 @@ const askAgainAfter = 10 * time.Second
 
 // A client holds the sessions of one connection.
 type client struct {
-	conn   *grpc.ClientConn
-	router *router
+	conn     *grpc.ClientConn
+	router   *router
+	throttle *throttle
 	// lifetime ends when the connection is closed.
 	lifetime context.Context
 	// asking is a lock that an opening can stop waiting for.
@@ -43,6 +44,7 @@ func newClient(lifetime context.Context, conn *grpc.ClientConn, router *router, 
 	return &client{
 		conn:     conn,
 		router:   router,
+		throttle: newThrottle(),
 		lifetime: lifetime,
 		asking:   make(chan struct{}, 1),
 		sessions: map[login]*session{},

@@ -40,7 +40,10 @@ const (
 
 func (v verdict) mayHaveExecuted() bool { return v == lost || v == garbled || v == unanswerable }
 
-const noLeader = "etcdserver: no leader"
+const (
+	noLeader   = "etcdserver: no leader"
+	overloaded = "etcdserver: too many requests"
+)
 
 // etcd's clients compare these texts too, so they do not change.
 var verdictsByText = map[string]verdict{
@@ -54,7 +57,7 @@ var verdictsByText = map[string]verdict{
 	`"leader" field must be provided`:                          answered,
 	noLeader:                                                   busy,
 	"there is no connection available":                         busy,
-	"etcdserver: too many requests":                            busy,
+	overloaded:                                                 busy,
 	"etcdserver: invalid auth token":                           loggedOut,
 	"etcdserver: user name is empty":                           loggedOut,
 }

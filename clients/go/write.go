@@ -75,7 +75,7 @@ func (w *write) underKey(ctx context.Context, client *client, session *session) 
 	if err != nil {
 		return refused, err
 	}
-	attempt := w.attempt
+	attempt := client.throttle.around(w.attempt)
 	if w.kind.waits {
 		// A waiter has no time limit, so it leaves the window, where it would hold up other writes. The
 		// session need not keep its reply.
