@@ -2,10 +2,15 @@ package quorate
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 )
+
+// mostIdleRenewals is how often a session is renewed without a write: for ten minutes by default.
+// The module cannot see that a program has dropped its client, which must not keep a session for ever.
+const mostIdleRenewals = 30
 
 // A session is the cluster's memory of a client's writes.
 type session struct {
@@ -18,16 +23,32 @@ type session struct {
 	lifetime context.Context
 	// abandon keeps new writes out of the session, and ends its renewal.
 	abandon context.CancelFunc
+	// writes counts the unfinished writes, including the waiters for locks.
+	writes       atomic.Int64
+	idleRenewals atomic.Int64
 }
 
-// keepAlive renews the session until its lifetime ends, or a renewal fails for a lasting reason.
+// use keeps the session from counting as idle until done is called.
+func (s *session) use() (done func()) {
+	s.writes.Add(1)
+	return func() {
+		s.idleRenewals.Store(0)
+		s.writes.Add(-1)
+	}
+}
+
+func (s *session) isIdle() bool {
+	return s.writes.Load() == 0 && s.idleRenewals.Load() >= mostIdleRenewals
+}
+
+// keepAlive renews the session until its lifetime ends, it is idle, or a renewal fails for good.
 // Without renewals, a write could still replace an expired session, but only if its first attempt
 // is answered.
 func (s *session) keepAlive() {
 	defer s.abandon()
 	timer := time.NewTimer(s.ttl / 3)
 	defer timer.Stop()
-	for failures := 0; failures < mostOddAnswers; {
+	for failures := 0; failures < mostOddAnswers && !s.isIdle(); {
 		select {
 		case <-timer.C:
 		case <-s.lifetime.Done():
@@ -38,6 +59,7 @@ func (s *session) keepAlive() {
 		switch result := judge(err, true, nil); {
 		case err == nil:
 			failures = 0
+			s.idleRenewals.Add(1)
 			next = s.ttl / 3
 		case result == unserved, result == garbled:
 			failures++

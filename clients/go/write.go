@@ -71,6 +71,8 @@ func (w *write) run(ctx context.Context, client *client) error {
 // underKey repeats attempts under one key for as long as another attempt can help. It returns the
 // last verdict, and the reason to stop.
 func (w *write) underKey(ctx context.Context, client *client, session *session) (verdict, error) {
+	done := session.use()
+	defer done()
 	id, err := session.window.enter(ctx)
 	if err != nil {
 		return refused, err

@@ -5,6 +5,7 @@ import (
 	"net"
 	"path"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,9 +18,9 @@ import (
 // A fake is a server that answers every call with an empty response, and opens sessions.
 type fake struct {
 	address string
+	ttlMs   atomic.Uint64
 
 	mutex  sync.Mutex
-	ttlMs  uint64
 	counts map[string]int
 	before hook
 }
@@ -40,7 +41,8 @@ func (*opened) ProtoMessage()  {}
 func startFake(t *testing.T) *fake {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
-	f := &fake{address: listener.Addr().String(), ttlMs: 600_000, counts: map[string]int{}}
+	f := &fake{address: listener.Addr().String(), counts: map[string]int{}}
+	f.ttlMs.Store(600_000)
 	server := grpc.NewServer(grpc.UnknownServiceHandler(f.serve))
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
@@ -60,7 +62,6 @@ func (f *fake) serve(_ any, stream grpc.ServerStream) error {
 	f.mutex.Lock()
 	f.counts[method]++
 	before := f.before
-	session := &opened{ID: 1, TTLMs: f.ttlMs, Window: 1024}
 	f.mutex.Unlock()
 	if before != nil {
 		if err := before(stream.Context(), method); err != nil {
@@ -68,7 +69,7 @@ func (f *fake) serve(_ any, stream grpc.ServerStream) error {
 		}
 	}
 	if method == "Open" {
-		return stream.SendMsg(session)
+		return stream.SendMsg(&opened{ID: 1, TTLMs: f.ttlMs.Load(), Window: 1024})
 	}
 	return stream.SendMsg(&ignored{})
 }

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
 	"quorate"
@@ -114,16 +116,45 @@ func TestCloseSessionEndsItAtOnce(t *testing.T) {
 	equal(t, "sessions", cluster.status(0).Sessions, 1)
 }
 
+// isRunning says whether a goroutine is in this function of the module.
+func isRunning(function string) bool {
+	stacks := make([]byte, 1<<20)
+	return strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), "\nquorate."+function)
+}
+
+// This test is not parallel, so no other client's goroutines are running.
+func TestOnlyAnUnusedSessionStopsBeingRenewed(t *testing.T) {
+	var renewals atomic.Int64
+	// Renewals are answered here, because no real call is sure to meet so short a time limit.
+	hurry := func(
+		ctx context.Context, method string, request, reply any,
+		conn *grpc.ClientConn, invoker grpc.UnaryInvoker, options ...grpc.CallOption,
+	) error {
+		if strings.HasSuffix(method, "/Renew") {
+			renewals.Add(1)
+			return nil
+		}
+		return invoker(ctx, method, request, reply, conn, options...)
+	}
+	node := startFake(t)
+	node.ttlMs.Store(30)
+	c := connectFakes(t, []grpc.DialOption{grpc.WithChainUnaryInterceptor(hurry)}, node)
+	release := node.hold("Lock")
+	waiter := background(func() error { _, err := c.lock(c.ctx, 0); return err })
+	until(t, "a waiter keeps its session", func() bool { return renewals.Load() > 40 })
+	release()
+	check(t, waiter())
+	until(t, "the renewals end", func() bool { return !isRunning("(*session).keepAlive") })
+	check(t, c.put("a"))
+	equal(t, "has a new session", node.got("Open") > 1, true)
+}
+
 // This test is not parallel, so no other client's goroutines are running.
 func TestClosingTheClientEndsItsRenewalAndItsRetries(t *testing.T) {
 	cluster := start(t, 1, "[session]\nttl_ms = 3_600_000\n")
 	c := cluster.connect()
 	check(t, c.put("a"))
-	has := func(function string) bool {
-		stacks := make([]byte, 1<<20)
-		return strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), "\nquorate."+function)
-	}
-	until(t, "the session is kept alive", func() bool { return has("(*session).keepAlive") })
+	until(t, "the session is kept alive", func() bool { return isRunning("(*session).keepAlive") })
 	cluster.freeze(0)
 	retries := c.retries()
 	result := background(func() error { return c.put("a") })
@@ -133,7 +164,7 @@ func TestClosingTheClientEndsItsRenewalAndItsRetries(t *testing.T) {
 	err := c.put("a")
 	equal(t, fmt.Sprint(err), err != nil && !errors.Is(err, quorate.ErrUnknownOutcome), true)
 	equal(t, "the context's error", c.ctx.Err(), nil)
-	until(t, "no goroutine is left", func() bool { return !has("") })
+	until(t, "no goroutine is left", func() bool { return !isRunning("") })
 }
 
 func TestEachWriteAcknowledgesTheEarlierOnes(t *testing.T) {
