@@ -109,6 +109,7 @@ export class Calls extends Outbox {
     this.withdraw(call);
     if (!call.isWrite || this.inFlight.has(call)) return;
     this.#droppedId = Math.max(this.#droppedId, call.id);
+    for (const id of this.answeredLate) if (id < call.id) this.answeredLate.delete(id);
     if (!call.isResolvable || this.outcomes.get(this.session, call.id)) return;
     if (call.inDoubt) this.unresolved.add(call.id);
     else this.settle(call.id, { state: "not_executed" });
@@ -121,6 +122,7 @@ export class Calls extends Outbox {
    */
   settle(id, outcome) {
     this.unresolved.delete(id);
+    this.answeredLate.delete(id);
     if (!this.outcomes.get(this.session, id)) this.outcomes.set(this.session, id, outcome);
   }
 
@@ -132,7 +134,18 @@ export class Calls extends Outbox {
     this.remove(call);
     if (call.isWrite) this.raiseLimit(call);
     if (call.isWrite || call.isRenewal) this.missesLeader = false;
-    if (call.isResolvable) this.settle(call.id, { state: "executed", reply: { ok } });
+    if (call.isResolvable) this.#keepLate(call.id, { state: "executed", reply: { ok } });
+  }
+
+  /**
+   * Keeps a late outcome. The cluster keeps it too, unless that would block later writes.
+   * @param {number} id
+   * @param {Arguments} outcome
+   */
+  #keepLate(id, outcome) {
+    const isResolved = this.outcomes.get(this.session, id);
+    this.settle(id, outcome);
+    if (!isResolved && id > this.#droppedId) this.answeredLate.add(id);
   }
 
   /**
@@ -149,7 +162,7 @@ export class Calls extends Outbox {
     if (!call.isResolvable) return;
     // If `resolve` threw an error with `mayRetry`, the program would ask again for ever.
     const state = error.mayRetry ? "not_executed" : "executed";
-    this.settle(call.id, { state, reply: { error: failure } });
+    this.#keepLate(call.id, { state, reply: { error: failure } });
   }
 
   /**
@@ -199,6 +212,7 @@ export class Calls extends Outbox {
     }
     this.requeue(this.numbered());
     this.unresolved.clear();
+    this.answeredLate.clear();
     this.session = this.isSessionless ? 0 : null;
   }
 }

@@ -79,7 +79,8 @@ export class Exchange {
   endSession() {
     this.hasSessionEnded = true;
     const calls = this.#calls;
-    if (!calls.session || calls.unresolved.size > 0 || calls.hasWritesInFlight) return;
+    const mayBeAskedFor = calls.unresolved.size + calls.answeredLate.size > 0;
+    if (!calls.session || mayBeAskedFor || calls.hasWritesInFlight) return;
     const bye = new Call("bye", {});
     // Nobody waits for the reply.
     bye.succeed({});

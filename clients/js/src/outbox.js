@@ -12,6 +12,8 @@ export class Outbox {
   inFlight = new Set();
   /** @type {Set<number>} Ids of writes with an unknown outcome, kept for `resolve`. */
   unresolved = new Set();
+  /** @type {Set<number>} Ids with a late result, which another client may still `resolve`. */
+  answeredLate = new Set();
   /** @type {Set<Call>} Calls without an id, oldest first. */
   #queued = new Set();
   /** @type {Map<number, Call>} Calls with an id, in the order of the ids. */
@@ -191,9 +193,11 @@ export class Outbox {
   /** The id up to which the cluster may forget its replies. */
   acked() {
     let [oldest = this.#lastId + 1] = this.#numbered.keys();
-    for (const id of this.unresolved) {
-      if (id <= this.#lastId - this.window / 2) this.unresolved.delete(id);
-      else oldest = Math.min(oldest, id);
+    for (const kept of [this.unresolved, this.answeredLate]) {
+      for (const id of kept) {
+        if (id <= this.#lastId - this.window / 2) kept.delete(id);
+        else oldest = Math.min(oldest, id);
+      }
     }
     return oldest - 1;
   }

@@ -35,14 +35,16 @@ test("watches that are given up early leave a silent node", async (t) => {
   });
 });
 
-test("a late result is kept for `resolve`, and acknowledged", async (t) => {
+test("a late result is kept for `resolve`, and acknowledged only then", async (t) => {
   const node = await scripted(t, increments);
   const { request, unknown } = await giveUp(node);
   request.ok({ number: 5 });
   await node.db.status();
   await node.db.put("a", "1");
-  assert.ok(node.all("put")[0].acked >= request.id);
+  assert.ok(node.all("put")[0].acked < request.id, "another client may resolve it");
   assert.equal((await node.db.resolve(unknown)).number, 5);
+  await node.db.put("a", "2");
+  assert.ok(node.all("put")[1].acked >= request.id);
 });
 
 for (const code of ["not_leader", "no_leader", "session_expired"]) {

@@ -32,7 +32,13 @@ test("a change of tokens waits for writes in flight, and keeps a late result", a
   request.ok({ number: 1 });
   assert.equal(await writingToken(node), "new");
   assert.equal((await node.db.resolve(unknown)).number, 1);
-  assert.equal((await node.nth("bye", 1)).socket, request.socket);
+  assert.equal(node.count("bye"), 0, "another client may resolve the write");
+});
+
+test("a change of tokens ends a session that has nothing to resolve", async (t) => {
+  const node = await scripted(t, increments, { token: "old" });
+  await replaceToken(node);
+  assert.equal((await node.nth("bye", 1)).socket, node.all("ping")[0].socket);
 });
 
 test("an unknown write delays a new token for a bounded time", async (t) => {
