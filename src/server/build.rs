@@ -24,7 +24,14 @@ fn main() {
 fn prepare() -> Result<(), Box<dyn Error>> {
     write("index.html", &read("index.html")?)?;
     write("style.css", &style_sheets()?)?;
-    write("main.js", &bundle::join("main.js", &read)?)
+    write("main.js", &bundle::join("main.js", &read)?.lines().map(tight).collect::<String>())
+}
+
+/// Removes the spaces around a script's punctuation, up to where a string or a pattern may begin.
+fn tight(line: &str) -> String {
+    let (code, rest) = line.split_at(line.find(['"', '\'', '`', '/']).unwrap_or(line.len()));
+    let marks = [" {", "{ ", " }", "} ", " (", ") ", " =", "= ", "=> ", ", ", ": ", " && ", " || "];
+    marks.iter().fold(code.to_owned(), |code, mark| code.replace(mark, mark.trim())) + rest + "\n"
 }
 
 /// Joins all style sheets: `style.css` first, so that the others can override it, then by name.
