@@ -94,16 +94,21 @@ impl Session {
 
     /// Sends all calls that are ready, in as few messages as the size limit allows.
     pub(super) fn flush(&mut self) {
-        if !matches!(self.link, Link::Open { leaving: None, .. }) || self.pause_until > self.now {
+        let Link::Open { leaving, .. } = &self.link else { return };
+        if leaving.as_ref().is_some_and(|plan| !plan.is_optional) {
             return;
         }
+        let is_paused = leaving.is_some() || self.pause_until > self.now;
+        if self.book.is_blocked() && !is_paused && !self.book.owes() && self.book.has_unsent() {
+            // A node keeps the order of writes for each connection, so a new one is not blocked.
+            return self.depart(Some(self.here()));
+        }
         let limits = self.limits();
-        let window = self.config.window.min(limits.window);
         let largest = usize::try_from(self.largest(&limits)).unwrap_or(usize::MAX);
         let mut acked = self.book.acked();
         let mut out = BytesMut::new();
         let owed = self.book.owes();
-        while let Some((id, token)) = self.book.next(window) {
+        while let Some((id, token)) = self.next_request(limits.window.max(1), is_paused) {
             if let Some(failure) = self.book.too_late(token, self.now) {
                 let message = format!("too little time is left to try again; {failure}");
                 let failure = Failure { message, ..failure.clone() };
@@ -132,6 +137,21 @@ impl Session {
         }
     }
 
+    /// The id and token of the next call to send. A node reads nothing more while `window` requests
+    /// are unanswered, so only renewals may go beyond that.
+    fn next_request(&mut self, window: u64, is_paused: bool) -> Option<(u64, u64)> {
+        let in_flight = self.book.in_flight();
+        if in_flight / 2 < window
+            && let Some(renewal) = self.book.next_renewal(is_paused)
+        {
+            return Some(renewal);
+        }
+        if is_paused || in_flight >= window {
+            return None;
+        }
+        self.book.next(self.config.window.min(window))
+    }
+
     fn send(&mut self, message: Bytes, owed: bool) {
         if !owed {
             self.patience.progress = self.now;
@@ -155,7 +175,7 @@ impl Session {
             return Some(Failure::new(ErrorCode::BadRequest, message));
         }
         let queue = self.config.queue;
-        if self.book.queued() >= queue {
+        if self.book.queued_before(op) >= queue {
             let message = format!("{queue} requests are waiting to be sent, the limit is {queue}");
             return Some(Failure::new(ErrorCode::Overloaded, message));
         }

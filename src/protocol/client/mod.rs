@@ -44,6 +44,9 @@
 //! * After an `overloaded` refusal, the client limits its bytes in flight to the amount that the
 //!   node accepted, then raises the limit slowly.
 //! * All calls share one backoff, so an overloaded or leaderless node gets no requests during it.
+//!   Only the first attempt to renew a lease passes it, as it passes the queue and the window.
+//! * The node still owes the reply to a call that timed out. Otherwise a client with short deadlines
+//!   would never notice a silent node, nor a redirect.
 //!
 //! This module has no socket, clock or true randomness: jitter comes from a seed.
 
@@ -77,6 +80,7 @@ mod replies;
 mod room;
 mod route;
 mod stores;
+mod switching;
 #[cfg(test)]
 mod tests;
 mod unfinished;
@@ -362,6 +366,7 @@ impl Session {
     fn advance(&mut self, now: Moment) {
         self.now = self.now.max(now);
         while let Some(token) = self.book.due(self.now) {
+            self.book.abandon(token);
             self.expire_call(token);
         }
         self.check_link();

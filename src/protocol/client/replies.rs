@@ -34,13 +34,7 @@ impl Session {
             Link::Idle { .. } | Link::Connecting { .. } => {}
             Link::Greeting { .. } => self.greeted(reply),
             Link::Open { .. } => match self.book.owner(reply.id) {
-                None => {}
-                Some(Owner::GivenUp) => {
-                    let is_final = self.unfinished.answered(reply.id, reply.result);
-                    if is_final {
-                        self.book.settle(reply.id);
-                    }
-                }
+                None | Some(Owner::GivenUp) => self.answered_late(reply),
                 Some(Owner::Ping) => {
                     self.book.settle(reply.id);
                     match reply.result {
@@ -54,6 +48,37 @@ impl Session {
                 },
             },
         }
+    }
+
+    /// Handles the reply to a call that has ended. It says as much about the node as any other.
+    fn answered_late(&mut self, RawReply { id, result, .. }: RawReply) {
+        let is_write = self.book.owner(id).is_some();
+        let was_owed = self.book.end_abandoned(id, result.is_ok());
+        match &result {
+            Ok(_) if was_owed => {
+                self.note_progress(is_write);
+                self.search();
+            }
+            Err(failure) if was_owed && self.is_retried(failure) => {
+                self.book.refuse_given_up(id);
+                self.back_off(failure.clone());
+            }
+            Ok(_) | Err(_) => {}
+        }
+        if is_write && self.unfinished.answered(id, result) {
+            self.book.settle(id);
+        }
+    }
+
+    /// Whether the failure is due to the node or the session, and not to the request.
+    fn is_retried(&self, failure: &Failure) -> bool {
+        use ErrorCode::{NoLeader, NotLeader, Overloaded, SessionExpired, Timeout, UnknownOutcome};
+        let code = failure.code;
+        code == NoLeader
+            || (code == NotLeader && !self.config.pinned)
+            || (code == Overloaded && !failure.is_out_of_space())
+            || (matches!(code, SessionExpired | UnknownOutcome | Timeout)
+                && !self.config.sessionless)
     }
 
     fn greeted(&mut self, reply: RawReply) {
@@ -171,17 +196,21 @@ impl Session {
                 self.finish(token, Outcome::NotExecuted(failure));
             }
         }
+        self.note_progress(is_write);
+        if is_bye {
+            self.ended = true;
+            self.leave(None, !self.config.sessionless);
+        }
+        self.search();
+    }
+
+    fn note_progress(&mut self, is_write: bool) {
         self.route.succeeded();
         self.trouble = None;
         self.patience.progress = self.now;
         if is_write {
             self.patience.doublings = 0;
         }
-        if is_bye {
-            self.ended = true;
-            self.leave(None, !self.config.sessionless);
-        }
-        self.search();
     }
 
     fn learn(&mut self, success: &Success) {

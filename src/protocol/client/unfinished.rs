@@ -16,6 +16,7 @@ const MOST_BYTES: u64 = 8 << 20;
 /// A write that was given up.
 #[derive(Debug)]
 struct Write {
+    session: Option<u64>,
     op: Op,
     /// Whether an attempt before the last one may have been executed.
     doubt: bool,
@@ -73,7 +74,7 @@ impl Session {
         let Some(call) = self.book.call(token).filter(|_| self.session != Some(0)) else { return };
         let op = call.op.clone();
         let doubt = self.book.was_in_doubt(token);
-        self.unfinished.keep(id, Write { op, doubt, answer: None });
+        self.unfinished.keep(id, Write { session: self.session, op, doubt, answer: None });
     }
 
     /// Resends a write that ended as [`Outcome::Unknown`], with the same id. The write is executed
@@ -81,7 +82,7 @@ impl Session {
     /// completion, or `None` if the session has ended or the window has moved past the write.
     pub fn resolve(&mut self, now: Moment, session: u64, id: u64, deadline: Moment) -> Option<u64> {
         self.advance(now);
-        if self.session != Some(session) {
+        if self.unfinished.writes.get(&id)?.session != Some(session) {
             return None;
         }
         let Write { op, answer, .. } = self.unfinished.take(id)?;

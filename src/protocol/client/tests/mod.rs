@@ -14,9 +14,11 @@ use crate::wire::client::{
 mod deadlines;
 mod distance;
 mod failover;
+mod given_up;
 mod home;
 mod operators;
 mod promises;
+mod renewals;
 mod resolved;
 mod sessions;
 mod stores;

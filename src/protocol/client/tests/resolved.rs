@@ -75,6 +75,11 @@ fn a_late_failure_that_settles_nothing_leaves_the_write_to_be_resolved() {
         rig.refuse(1, code);
         assert_eq!(rig.session.book.acked(), 0, "{code:?}: the cluster must keep its record");
         let token = rig.resolve().unwrap();
+        // The client backs off, or changes nodes, as after any refusal.
+        rig.after(40);
+        if code == ErrorCode::NoLeader {
+            rig.greet(9, 2);
+        }
         assert_eq!(rig.ids(), [1], "{code:?}");
         rig.reply(1, &Ok(put_ok()));
         assert!(matches!(rig.outcome(token), Outcome::Done(_)), "{code:?}");

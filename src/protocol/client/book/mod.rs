@@ -1,8 +1,8 @@
 //! The book of calls: tracks which calls are unsent or unanswered, and in what order to send them.
 //!
 //! The caller knows a call by its token, and the node knows it by its id. Each call is in exactly
-//! one state: `fresh` (no id yet), `resend` (a write with an id, to be sent again), or waiting for
-//! a reply. `unanswered` holds every id that must not be acknowledged yet.
+//! one state: `fresh` or `renewals` (no id yet), `resend` (a write with an id, to be sent again), or
+//! waiting for a reply. `unanswered` holds every id that must not be acknowledged yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,7 +10,9 @@ use std::time::Duration;
 use super::link::payload_bytes;
 use super::room::Room;
 use crate::types::Moment;
-use crate::wire::client::{ErrorCode, Failure, Op};
+use crate::wire::client::{ErrorCode, Failure, LeaseOp, Op};
+
+mod given_up;
 
 /// A refused write is not resent this close to its deadline (at most a quarter of its total time).
 /// A late reply would turn a certain "not executed" into "unknown".
@@ -63,6 +65,12 @@ pub(super) struct Book {
     calls: BTreeMap<u64, Call>,
     /// The tokens of calls without an id, in order of submission.
     fresh: BTreeSet<u64>,
+    /// Like `fresh`, for the renewals of leases, which are sent first.
+    renewals: BTreeSet<u64>,
+    /// The newest renewal that has been sent. Those up to it are retries.
+    last_renewal: u64,
+    /// Whether the calls in `fresh` must wait.
+    pub(super) holds_back: bool,
     /// Ids and tokens of writes to be sent again, in the order of their ids.
     resend: BTreeMap<u64, u64>,
     /// Whether resending may proceed, because no later write is still in flight.
@@ -73,6 +81,11 @@ pub(super) struct Book {
     deadlines: BTreeSet<(Moment, u64)>,
     /// How many calls wait for an answer on this connection.
     waiting: usize,
+    /// The size of each request, by id, that this connection has yet to answer although its call has
+    /// ended.
+    abandoned: BTreeMap<u64, u64>,
+    /// The ids of the writes that this connection has refused, and that were not sent again.
+    refused: BTreeSet<u64>,
     room: Room,
     /// The ping on this connection that has no answer.
     ping: Option<u64>,
@@ -87,12 +100,17 @@ impl Book {
         Self {
             calls: BTreeMap::new(),
             fresh: BTreeSet::new(),
+            renewals: BTreeSet::new(),
+            last_renewal: FIRST,
+            holds_back: false,
             resend: BTreeMap::new(),
             resends: false,
             unanswered: BTreeMap::new(),
             ordinals: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             waiting: 0,
+            abandoned: BTreeMap::new(),
+            refused: BTreeSet::new(),
             room: Room::default(),
             ping: None,
             writes: 0,
@@ -114,8 +132,14 @@ impl Book {
         let call = Call { op, deadline, last_chance, refusal, id, waiting, doubt, bytes };
         self.calls.insert(token, call);
         self.deadlines.insert((deadline, token));
-        self.fresh.insert(token);
+        self.enqueue(token);
         token
+    }
+
+    fn enqueue(&mut self, token: u64) {
+        let renews = self.calls.get(&token).is_some_and(|call| is_renewal(&call.op));
+        let queue = if renews { &mut self.renewals } else { &mut self.fresh };
+        queue.insert(token);
     }
 
     /// Adds the session's internal first write, which has no deadline.
@@ -141,6 +165,7 @@ impl Book {
         let call = self.calls.remove(&token)?;
         self.deadlines.remove(&(call.deadline, token));
         self.fresh.remove(&token);
+        self.renewals.remove(&token);
         if call.waiting {
             self.waiting -= 1;
             self.room.ended(call.bytes, true);
@@ -150,39 +175,6 @@ impl Book {
             self.resend.remove(&id);
         }
         Some(call)
-    }
-
-    /// Forgets a write, but keeps its id unanswered, so that the id is not acknowledged.
-    pub(super) fn give_up(&mut self, token: u64) {
-        let Some(id) = self.calls.get(&token).and_then(|call| call.id) else { return };
-        let ordinal = self.ordinals.get(&id).copied();
-        self.remove(token);
-        if let Some(ordinal) = ordinal {
-            self.unanswered.insert(id, Owner::GivenUp);
-            self.ordinals.insert(id, ordinal);
-        }
-    }
-
-    /// Queues a given-up write to be resent. Returns `None` if its id has been acknowledged.
-    pub(super) fn take_up(
-        &mut self,
-        id: u64,
-        op: Op,
-        now: Moment,
-        deadline: Moment,
-    ) -> Option<u64> {
-        if self.owner(id) != Some(Owner::GivenUp) {
-            return None;
-        }
-        let token = self.add(op, now, deadline);
-        self.fresh.remove(&token);
-        let call = self.calls.get_mut(&token)?;
-        call.id = Some(id);
-        call.doubt = true;
-        self.unanswered.insert(id, Owner::Call(token));
-        self.resend.insert(id, token);
-        self.resends = false;
-        Some(token)
     }
 
     /// Marks an id as no longer needing a reply.
@@ -213,7 +205,19 @@ impl Book {
         self.next_id = self.next_id.max(id);
     }
 
-    /// The id and token of the next call to send. Resends come first, together and in id order.
+    /// The id and token of the next renewal to send. During a pause, retries wait.
+    pub(super) fn next_renewal(&mut self, is_paused: bool) -> Option<(u64, u64)> {
+        let after = if is_paused { self.last_renewal } else { FIRST };
+        let token = *self.renewals.range(after + 1..).next()?;
+        if self.calls.contains_key(&FIRST) {
+            return None;
+        }
+        self.renewals.remove(&token);
+        self.last_renewal = self.last_renewal.max(token);
+        self.start(token)
+    }
+
+    /// The id and token of the next other call. Resends come first, together and in id order.
     /// While a resend is due, nothing is sent until the later writes in flight have been answered.
     pub(super) fn next(&mut self, window: u64) -> Option<(u64, u64)> {
         if self.awaits(FIRST) {
@@ -226,10 +230,11 @@ impl Book {
                 return None;
             }
             let (id, token) = self.resend.pop_first()?;
+            self.refused.remove(&id);
             self.wait(token);
             return Some((id, token));
         }
-        let token = *self.fresh.first()?;
+        let token = *self.fresh.first().filter(|_| !self.holds_back)?;
         let is_write = self.calls.get(&token)?.op.is_write();
         let waiting = u64::try_from(self.waiting).unwrap_or(u64::MAX);
         if waiting >= window.max(1)
@@ -238,11 +243,16 @@ impl Book {
             return None;
         }
         self.fresh.remove(&token);
-        let id = self.take_id(Owner::Call(token));
         if is_write {
-            self.ordinals.insert(id, self.writes);
+            self.ordinals.insert(self.next_id, self.writes);
             self.writes += 1;
         }
+        self.start(token)
+    }
+
+    /// Gives a call the next id, and waits for its reply.
+    fn start(&mut self, token: u64) -> Option<(u64, u64)> {
+        let id = self.take_id(Owner::Call(token));
         self.calls.get_mut(&token)?.id = Some(id);
         self.wait(token);
         Some((id, token))
@@ -320,11 +330,12 @@ impl Book {
         if call.op.is_write() {
             call.doubt |= doubt;
             self.resend.insert(id, token);
+            self.refused.insert(id);
             self.resends = false;
         } else {
             call.doubt |= doubt && call.op.has_effect();
             call.id = None;
-            self.fresh.insert(token);
+            self.enqueue(token);
             self.settle(id);
         }
     }
@@ -369,6 +380,8 @@ impl Book {
         for token in &waiting {
             self.retry(*token, true);
         }
+        self.room.ended(std::mem::take(&mut self.abandoned).values().sum(), false);
+        self.refused.clear();
         waiting
             .into_iter()
             .filter(|token| self.in_doubt(*token) && !self.is_admin(*token))
@@ -426,12 +439,16 @@ impl Book {
 
     /// Whether the node owes an answer.
     pub(super) fn owes(&self) -> bool {
-        self.waiting > 0 || self.ping.is_some()
+        self.is_waiting() || self.ping.is_some()
     }
 
-    /// Whether calls wait for an answer.
+    /// Whether the node owes an answer to a call, even to one that was given up.
     pub(super) fn is_waiting(&self) -> bool {
-        self.waiting > 0
+        self.in_flight() > 0
+    }
+
+    pub(super) fn in_flight(&self) -> u64 {
+        (self.waiting + self.abandoned.len()) as u64
     }
 
     /// The size of the writes that wait for an answer.
@@ -440,15 +457,19 @@ impl Book {
     }
 
     pub(super) fn has_unsent(&self) -> bool {
-        !self.fresh.is_empty() || !self.resend.is_empty()
+        !self.fresh.is_empty() || !self.resend.is_empty() || !self.renewals.is_empty()
     }
 
-    /// How many calls have never been sent.
-    pub(super) fn queued(&self) -> usize {
-        self.fresh.len()
+    /// How many calls wait to be sent before this one.
+    pub(super) fn queued_before(&self, op: &Op) -> usize {
+        if is_renewal(op) { self.renewals.len() } else { self.fresh.len() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.calls.is_empty()
     }
+}
+
+fn is_renewal(op: &Op) -> bool {
+    matches!(op, Op::Lease(LeaseOp::KeepAlive(_)))
 }
