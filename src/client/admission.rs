@@ -128,7 +128,7 @@ impl Question {
     }
 
     /// Returns the address with its node's reply, unless the connection fails.
-    async fn ask(&self, address: String) -> (String, Option<Introduction>) {
+    pub(crate) async fn ask(&self, address: String) -> (String, Option<Introduction>) {
         let mut hello = BytesMut::new();
         encode_request(&mut hello, 0, &Op::Hello(self.hello.clone()), 0);
         let dial = Dial::race(address.clone(), &[]);

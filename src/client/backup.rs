@@ -105,7 +105,7 @@ impl Client {
 
     fn newest_token(&self) -> Option<String> {
         let (config, credentials) = self.settings();
-        credentials.token_file.clone().map(TokenFile::newest).or_else(|| config.token.clone())
+        credentials.token_file.as_ref().map(TokenFile::working).or_else(|| config.token.clone())
     }
 
     async fn save(

@@ -210,14 +210,22 @@ impl Builder {
     }
 
     /// Reads the access token from a file, and switches to a new token when the file is replaced.
-    /// Calls, watches, leases and locks continue. If the file becomes unusable, the token stays.
+    /// Calls, watches, leases and locks continue. If the file becomes unusable, or the cluster
+    /// refuses its token, the old token stays.
     ///
-    /// Revoke the old token a few seconds after replacing the file. Writes that are in flight when
+    /// Revoke the old token 15 seconds after replacing the file. Writes that are in flight when
     /// their token is revoked may end as [`Error::Unknown`], and cannot be resolved.
     #[must_use]
-    pub fn token_file(mut self, file: impl Into<PathBuf>) -> Self {
+    pub fn token_file(self, file: impl Into<PathBuf>) -> Self {
+        self.shared_token_file(TokenFile::at(file.into()))
+    }
+
+    /// Like [`Builder::token_file`], for a file that other clients of this program follow too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shared_token_file(mut self, file: TokenFile) -> Self {
         self.config.token = None;
-        self.token_file = Some(TokenFile::at(file.into()));
+        self.token_file = Some(file);
         self
     }
 
@@ -310,6 +318,7 @@ impl Builder {
     pub fn start(mut self) -> Result<Client, Error> {
         let (endpoints, security) = self.checked_endpoints()?;
         let token_file = self.token_file.map(TokenFile::open).transpose()?;
+        self.config.token = token_file.as_ref().map(TokenFile::working).or(self.config.token);
         if self.cluster.as_ref().is_some_and(|name| !is_cluster_name(name)) {
             let text = "a cluster's name must have 1 to 64 characters from a-z, 0-9 and -";
             return Err(Error::refused(ErrorCode::BadRequest, text));
@@ -324,17 +333,8 @@ impl Builder {
         if self.is_short_lived {
             self.config.learning = self.config.learning.min(Learning::WhenAsked);
         }
-        let (sender, receiver) = mpsc::channel(self.config.queue.max(1));
-        let watches = Watches::new(self.config.clone(), credentials.clone());
-        let stale = StaleReads::new(&self.config, credentials.clone());
-        // An early `hello` does not read the token file, so it is sent only if there is none.
-        let greets_early = self.is_short_lived && credentials.token_file.is_none();
-        let hello = greets_early.then(|| EarlyHello::new(&self.config)).flatten();
-        let link = Link::new("connection", credentials).with_early_hello(hello);
-        let follows_members = self.config.learns(Learning::Always);
-        let session = Session::new(self.config, Moment(0));
-        runtime::spawn(Driver::new(session, link, stale, follows_members, receiver).run());
-        Ok(Client::new(sender, self.deadline, watches))
+        let hello = self.is_short_lived.then(|| EarlyHello::new(&self.config)).flatten();
+        Ok(spawn(self.config, credentials, hello, self.deadline))
     }
 
     /// The endpoints as `host:port`, and the TLS settings for them.
@@ -361,6 +361,23 @@ impl Builder {
             Some(_) => Ok((endpoints, security)),
         }
     }
+}
+
+/// Starts the task of a client whose settings have been checked.
+pub(crate) fn spawn(
+    config: Config,
+    credentials: Credentials,
+    hello: Option<EarlyHello>,
+    deadline: Duration,
+) -> Client {
+    let (sender, receiver) = mpsc::channel(config.queue.max(1));
+    let watches = Watches::new(config.clone(), credentials.clone());
+    let stale = StaleReads::new(&config, credentials.clone());
+    let link = Link::new("connection", credentials).with_early_hello(hello);
+    let follows_members = config.learns(Learning::Always);
+    let session = Session::new(config, Moment(0));
+    runtime::spawn(Driver::new(session, link, stale, follows_members, receiver).run());
+    Client::new(sender, deadline, watches)
 }
 
 /// The last error, if every endpoint refuses a connection.

@@ -90,7 +90,7 @@ impl Driver {
         commands: mpsc::Receiver<Command>,
     ) -> Self {
         let probe = link.sibling("probe");
-        let rotation = Rotation::new();
+        let rotation = Rotation::new(Moment(0));
         let waiting = HashMap::new();
         Self {
             session,
@@ -114,11 +114,10 @@ impl Driver {
         while handles || !self.is_idle() {
             let wake_at = self.session.wake_at().into_iter().chain(self.stale.wake_at()).min();
             let wake_at = wake_at.map(|at| self.instant(at));
-            let rotate_at = self.link.token_file().map(|_| self.rotation.due);
+            let rotate_at = self.link.token().is_some().then(|| self.instant(self.rotation.due));
             let wake_at = wake_at.into_iter().chain(rotate_at).chain(self.members_due).min();
-            let takes_calls = handles && !self.rotation.is_draining;
             let wake = tokio::select! {
-                command = self.commands.recv(), if takes_calls => Wake::Command(command),
+                command = self.commands.recv(), if handles => Wake::Command(command),
                 event = self.link.event() => Wake::Socket(event),
                 event = self.probe.event() => Wake::Probe(event),
                 event = self.stale.side_event() => Wake::Side(event),
@@ -256,16 +255,16 @@ impl Driver {
     }
 
     fn rotate_token(&mut self) {
-        let is_idle = self.is_idle();
-        if let Some(file) = self.link.token_file()
-            && self.rotation.step(file, is_idle)
-        {
+        if self.link.token().is_none() {
+            return;
+        }
+        if self.rotation.step(self.now(), &mut self.session, &mut self.link) {
             let reason = "the token has been replaced";
+            self.link.update_token();
             self.link.leave(reason);
             self.stale.close_side(reason);
-            self.session.disconnected(self.now(), reason);
-            self.carry_out(None);
         }
+        self.carry_out(None);
     }
 
     /// Executes the session's actions. `frame` is the message that caused them, if any.
@@ -287,7 +286,7 @@ impl Driver {
                 Action::Send(message) => self.link.send(message),
                 Action::Complete { token, outcome } => {
                     if matches!(outcome, Outcome::Unknown { .. }) {
-                        self.rotation = Rotation::postponed();
+                        self.rotation.last_unknown = self.now();
                     }
                     self.complete(token, outcome);
                 }

@@ -21,6 +21,7 @@ use crate::error::{result, stopped};
 use crate::link::Credentials;
 use crate::outage::GIVEN_UP;
 use crate::outcomes::{Outcomes, Reply};
+use crate::renewal::Spare;
 use crate::watching::{BURST_BYTES, Watches, Watching};
 use crate::{
     Appended, Builder, Committed, Deleted, DeletedRange, Error, Found, Incremented, Read, Store,
@@ -38,6 +39,7 @@ pub struct Client {
     commands: mpsc::Sender<Command>,
     deadline: Duration,
     watches: Arc<Watches>,
+    pub(crate) spare: Arc<Spare>,
 }
 
 impl Client {
@@ -52,7 +54,7 @@ impl Client {
         deadline: Duration,
         watches: Arc<Watches>,
     ) -> Self {
-        Self { commands, deadline, watches }
+        Self { commands, deadline, watches, spare: Arc::default() }
     }
 
     /// Returns a handle to the same client whose calls have another time limit.

@@ -5,11 +5,12 @@ use std::future::Future;
 use bytes::Bytes;
 use quorate_protocol::wire::client::{EventKind, Watch, Watched};
 
-use crate::lease::{Lease, Lost, Validity};
+use crate::lease::{Lease, Lost};
 use crate::runtime::{sleep, timeout};
 use crate::task::Task;
+use crate::validity::Validity;
 use crate::waiting::{PAUSE, RELEASE_WAIT, is_temporary};
-use crate::{Client, Committed, Error, Txn};
+use crate::{Client, Committed, Error, Txn, clock};
 
 /// Why work that needs a lock did not start or did not finish.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -138,19 +139,34 @@ impl Held {
     /// expire.
     ///
     /// # Errors
-    /// [`Lost`] if the work was cancelled, or blocked its thread until the lease had run out.
+    /// [`Lost`] if the work was cancelled, blocked its thread until the lease had run out, or the
+    /// release shows that the lock had been taken away.
     pub async fn run<T>(self, work: impl AsyncFnOnce(&Self) -> T) -> Result<T, Lost> {
         let done = self.lease.during(work(&self)).await?;
-        self.leave().await;
+        timeout(RELEASE_WAIT, self.finish()).await.unwrap_or(Ok(()))?;
         Ok(done)
+    }
+
+    /// Releases the lock, and reports a loss that the holder has not noticed yet. A failed release
+    /// is not an error, because the lease will expire.
+    ///
+    /// # Errors
+    /// [`Lost`] if the lock's key was gone before its lease could have expired.
+    #[doc(hidden)]
+    pub async fn finish(self) -> Result<(), Lost> {
+        let until = self.lease.validity().until();
+        match self.lease.revoke().await {
+            Ok(0) if clock::now() < until => return Err(Lost),
+            Ok(_) => {}
+            Err(error) => log::info!("could not release a lock, so it will expire: {error}"),
+        }
+        Ok(())
     }
 
     /// Releases the lock and waits briefly for the reply, because the program may be about to exit.
     /// A slower release continues in the background.
     pub(crate) async fn leave(self) {
-        if let Ok(Err(error)) = timeout(RELEASE_WAIT, self.release()).await {
-            log::info!("could not release a lock; it will expire with its lease: {error}");
-        }
+        timeout(RELEASE_WAIT, self.finish()).await.ok();
     }
 
     /// Releases the lock to the next waiter. Dropping the guard does the same without waiting.

@@ -2,22 +2,23 @@
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_protocol::wire::client::{ErrorCode, Event, EventKind, LeaseOp, Op, Put};
 use tokio::runtime::Handle;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::clock::{self, sleep_until};
 use crate::error::stopped;
 use crate::outage::GIVEN_UP;
+use crate::renewal::Renewer;
 use crate::runtime::{self, sleep};
 use crate::store::copied;
 use crate::task::Task;
+use crate::validity::Validity;
 use crate::waiting::is_temporary;
 use crate::{Client, Error, Expect, LeaseInfo, Txn, Written, answers};
 
@@ -56,7 +57,8 @@ pub struct Lost;
 ///   nine tenths of the time to live on its own clock, from when it *sent* the last successful
 ///   renewal. A lost lease stays lost.
 /// * The lease survives a lost connection or a failover, because it is renewed after each third of
-///   its time to live.
+///   its time to live. Renewals do not wait for the client's other calls.
+/// * A new lease is alive, however long the cluster took to grant it.
 ///
 /// # Limits
 /// * A program that is paused between checking [`is_lost`](Self::is_lost) and acting does not
@@ -80,11 +82,10 @@ pub struct Lease {
 
 impl Lease {
     pub(crate) async fn begin(client: &Client, ttl: Duration) -> Result<Self, Error> {
-        let sent = clock::now();
-        let LeaseInfo { lease: number, ttl_ms, .. } = client.lease_grant(ttl).await?;
-        let ttl = Duration::from_millis(ttl_ms);
+        let (renewer, sent) = grant(client, ttl).await?;
+        let Renewer { number, ttl, .. } = renewer;
         let validity = Validity::new(sent + safe_ttl(ttl));
-        let renewing = Task::spawn(renew(client.clone(), number, ttl, validity.clone(), sent));
+        let renewing = Task::spawn(keep_alive(renewer, validity.clone(), sent));
         Ok(Self {
             client: client.clone(),
             number,
@@ -186,7 +187,12 @@ impl Lease {
     /// # Errors
     /// See [`Client::call`]. The client goes on trying in the background. If the program ends
     /// first, the lease expires after its time to live.
-    pub async fn release(mut self) -> Result<(), Error> {
+    pub async fn release(self) -> Result<(), Error> {
+        self.revoke().await.map(drop)
+    }
+
+    /// Like [`release`](Self::release), and returns the number of deleted keys.
+    pub(crate) async fn revoke(mut self) -> Result<u64, Error> {
         let first_attempt = self.end();
         match self.client.unless_out_of_service(first_attempt).await {
             Some(outcome) => outcome.unwrap_or_else(|_| Err(stopped(true))),
@@ -197,7 +203,7 @@ impl Lease {
     /// Submits the revocation and returns the outcome of the first attempt. Retries continue
     /// through an outage: leases do not age during one, so the keys would block other clients
     /// afterwards.
-    fn end(&mut self) -> oneshot::Receiver<Result<(), Error>> {
+    fn end(&mut self) -> oneshot::Receiver<Result<u64, Error>> {
         self.released = true;
         self.renewing.end();
         self.validity.end();
@@ -329,10 +335,11 @@ pub fn expired(event: &Event) -> Option<u64> {
     Some(event.entry.lease).filter(|lease| event.kind == EventKind::Delete && *lease != 0)
 }
 
-async fn revoked(request: crate::Pending) -> Result<(), Error> {
+/// The number of keys that a revocation has deleted.
+async fn revoked(request: crate::Pending) -> Result<u64, Error> {
     match request.await {
-        Err(error) if !is_gone(&error) => Err(error),
-        Ok(_) | Err(_) => Ok(()),
+        Err(error) if is_gone(&error) => Ok(0),
+        outcome => outcome.map(answers::revoked),
     }
 }
 
@@ -346,94 +353,58 @@ fn safe_ttl(ttl: Duration) -> Duration {
     ttl - ttl / 10
 }
 
-/// Renews a lease until it is lost.
-async fn renew(client: Client, number: u64, ttl: Duration, validity: Validity, granted: Duration) {
-    let mut renewed = granted;
-    while !validity.is_over() {
-        sleep_until(renewed + ttl / 3).await;
+/// Grants a lease that has time enough left for its first renewal. Also returns when the request
+/// was sent from which that time counts.
+async fn grant(client: &Client, ttl: Duration) -> Result<(Renewer, Duration), Error> {
+    let mut limit = None;
+    loop {
         let sent = clock::now();
-        let op = Op::Lease(LeaseOp::KeepAlive(number));
-        match client.call(op, Some(ttl / 3)).await {
-            Ok(_) => {
+        let LeaseInfo { lease, ttl_ms, .. } = client.lease_grant(ttl).await?;
+        let mut renewer = Renewer::new(client.clone(), lease, Duration::from_millis(ttl_ms));
+        let limit = *limit.get_or_insert(clock::now() + client.deadline());
+        // After an error the lease has no keys, so it is left to expire.
+        match refresh(&mut renewer, sent, limit).await {
+            Err(error) if is_gone(&error) => {}
+            refreshed => return Ok((renewer, refreshed?)),
+        }
+    }
+}
+
+/// Renews a new lease until the next renewal, if it is as slow as the last request, arrives in time.
+async fn refresh(
+    renewer: &mut Renewer,
+    mut sent: Duration,
+    limit: Duration,
+) -> Result<Duration, Error> {
+    while clock::now() - sent > safe_ttl(renewer.ttl) / 2 {
+        sent = renewer.renew(limit.checked_sub(clock::now()).ok_or_else(too_slow)?).await?;
+    }
+    Ok(sent)
+}
+
+/// The error for a lease that runs out before it can be used.
+pub(crate) fn too_slow() -> Error {
+    let text = "the cluster answers too slowly for this lease: choose a longer time to live";
+    Error::refused(ErrorCode::Timeout, text)
+}
+
+/// Renews a lease until it is lost.
+async fn keep_alive(mut renewer: Renewer, validity: Validity, granted: Duration) {
+    let ttl = renewer.ttl;
+    let mut renewed = granted;
+    loop {
+        sleep_until(renewed + ttl / 3).await;
+        let Some(left) = validity.until().checked_sub(clock::now()) else { return };
+        match renewer.renew(left).await {
+            Ok(sent) => {
                 renewed = sent;
                 validity.extend(sent + safe_ttl(ttl));
             }
-            Err(error) if is_gone(&error) => validity.end(),
+            Err(error) if is_gone(&error) => return validity.end(),
             Err(error) => {
-                log::info!("lease {number} has not been renewed yet: {error}");
+                log::info!("lease {} has not been renewed yet: {error}", renewer.number);
                 sleep((ttl / 30).min(LONGEST_PAUSE)).await;
             }
         }
-    }
-}
-
-/// The [`clock`] time until which a lease is certainly held. It cannot be extended once it has passed.
-#[derive(Clone, Debug)]
-pub(crate) struct Validity(Arc<watch::Sender<Duration>>);
-
-impl Validity {
-    fn new(until: Duration) -> Self {
-        Self(Arc::new(watch::Sender::new(until)))
-    }
-
-    fn until(&self) -> Duration {
-        *self.0.borrow()
-    }
-
-    fn is_over(&self) -> bool {
-        self.until() <= clock::now()
-    }
-
-    fn extend(&self, to: Duration) {
-        self.0.send_if_modified(|until| {
-            let lasts = *until > clock::now();
-            if lasts {
-                *until = to;
-            }
-            lasts
-        });
-    }
-
-    pub(crate) fn end(&self) {
-        self.0.send_modify(|until| *until = (*until).min(clock::now()));
-    }
-
-    async fn over(self) {
-        let mut until = self.0.subscribe();
-        while !self.is_over() {
-            let at = *until.borrow_and_update();
-            tokio::select! {
-                () = sleep_until(at) => {}
-                _ = until.changed() => {}
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LONG: Duration = Duration::from_secs(3_600);
-
-    #[test]
-    fn an_expired_lease_cannot_be_extended() {
-        let validity = Validity::new(clock::now() + LONG);
-        validity.extend(clock::now() + 2 * LONG);
-        assert!(!validity.is_over());
-        let validity = Validity::new(clock::now());
-        assert!(validity.is_over());
-        validity.extend(clock::now() + LONG);
-        assert!(validity.is_over(), "a late renewal does not bring it back");
-    }
-
-    #[tokio::test]
-    async fn an_early_end_wakes_waiters() {
-        let validity = Validity::new(clock::now() + LONG);
-        let over = tokio::spawn(validity.clone().over());
-        tokio::task::yield_now().await;
-        assert!(!over.is_finished());
-        validity.end();
-        over.await.expect("it hears of it");
     }
 }

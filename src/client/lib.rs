@@ -101,6 +101,7 @@ mod held;
 mod lease;
 mod line;
 mod link;
+mod link_token;
 mod lock;
 mod members;
 mod metered;
@@ -110,6 +111,7 @@ mod pages;
 mod past;
 mod present;
 mod queue;
+mod renewal;
 mod rotation;
 mod runtime;
 mod secure;
@@ -122,6 +124,7 @@ mod task;
 mod tests;
 mod token_file;
 mod txn;
+mod validity;
 mod view;
 mod waiting;
 mod watching;
@@ -158,6 +161,9 @@ pub use quorate_protocol::wire::client::{
     Successor, Target, Token, TokenHash, Tokens, Transaction, Watch, Watched, Welcome,
 };
 pub use store::{Scan, Store};
+// Shared with the `quorate` command. They may change in any version.
+#[doc(hidden)]
+pub use token_file::{TOKEN_LOG, TokenFile};
 pub use txn::{Committed, Txn};
 pub use view::View;
 pub use watching::Watching;

@@ -11,9 +11,9 @@ use quorate_protocol::wire::client::is_line_key;
 use quorate_protocol::wire::client::{Events, KeyRange, KeyValue, Range, Watch, Watched};
 
 use crate::held::Held;
-use crate::lease::is_gone;
+use crate::lease::{is_gone, too_slow};
 use crate::runtime::sleep;
-use crate::waiting::{Limit, PAUSE, is_temporary};
+use crate::waiting::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
 use crate::{Client, Error, EventKind, Txn};
 
 /// A waiter polls if it cannot start a watch, as when the connection has too many watches. Each
@@ -86,12 +86,17 @@ impl Line {
         if line.len() >= self.slots {
             return Ok(None);
         }
-        let held = self.join(value).await?;
-        if self.has_turn(&held).await? {
-            return Ok(Some(held.with_key_watch()));
+        for _ in 0..LEASE_ATTEMPTS {
+            let held = self.join(value).await?;
+            if self.has_turn(&held).await? {
+                return Ok(Some(held.with_key_watch()));
+            }
+            if !held.is_lost() {
+                held.leave().await;
+                return Ok(None);
+            }
         }
-        held.leave().await;
-        Ok(None)
+        Err(too_slow())
     }
 
     pub(crate) async fn contenders(&self) -> Result<Vec<Contender>, Error> {
@@ -121,10 +126,17 @@ impl Line {
 
     /// Joins the end of the line.
     async fn join(&self, value: &Bytes) -> Result<Held, Error> {
-        let lease = self.client.lease_of(self.ttl).await?;
-        let key = Bytes::from(format!("{}{:0NUMBER$x}", self.prefix, lease.number()));
-        let written = lease.put(key.clone(), value.clone()).await?;
-        Ok(Held::new(self.client.clone(), lease, key, written.revision))
+        for _ in 0..LEASE_ATTEMPTS {
+            let lease = self.client.lease_of(self.ttl).await?;
+            let key = Bytes::from(format!("{}{:0NUMBER$x}", self.prefix, lease.number()));
+            match lease.put(key.clone(), value.clone()).await {
+                Err(error) if is_gone(&error) => {}
+                written => {
+                    return Ok(Held::new(self.client.clone(), lease, key, written?.revision));
+                }
+            }
+        }
+        Err(too_slow())
     }
 
     /// Waits for the lock. Returns false if the place in the line is lost.

@@ -15,9 +15,11 @@ use tokio_tungstenite::tungstenite::http::HeaderValue;
 
 use crate::admission::{Admission, Question};
 use crate::early_hello::EarlyHello;
+use crate::link_token::{LinkToken, hello_in};
 use crate::slow_dials::SlowDials;
 use crate::socket::{Event, Socket};
-use crate::token_file::{TokenFile, hello_in};
+use crate::task::Task;
+use crate::token_file::TokenFile;
 
 /// What a client needs to be accepted by a node, and to accept the node.
 #[derive(Clone, Debug)]
@@ -47,6 +49,7 @@ pub(crate) struct Link {
     /// The connection's name in the log.
     name: &'static str,
     credentials: Credentials,
+    token: Option<LinkToken>,
     socket: Socket,
     slow_dials: SlowDials,
     address: String,
@@ -62,6 +65,7 @@ impl Link {
         let socket = Socket::Closed;
         Self {
             name,
+            token: credentials.token_file.clone().map(LinkToken::new),
             credentials,
             socket,
             slow_dials: SlowDials::default(),
@@ -76,8 +80,19 @@ impl Link {
         Self { early_hello: hello.map(Arc::new), ..self }
     }
 
-    pub(crate) fn token_file(&mut self) -> Option<&mut TokenFile> {
-        self.credentials.token_file.as_mut()
+    pub(crate) fn token(&mut self) -> Option<&mut LinkToken> {
+        self.token.as_mut()
+    }
+
+    /// Uses the newest token that works, from the next connection on.
+    pub(crate) fn update_token(&mut self) {
+        self.token.iter_mut().for_each(LinkToken::update);
+    }
+
+    /// If the token file has a new token, begins to try it at this link's node.
+    pub(crate) fn check_new_token(&self) -> Option<Task> {
+        let Credentials { token_file, security, .. } = &self.credentials;
+        token_file.as_ref()?.check(&self.address, security).map(Task::spawn)
     }
 
     /// An unconnected link with this link's current credentials.
@@ -120,8 +135,8 @@ impl Link {
 
     pub(crate) fn send(&mut self, mut message: Bytes) {
         if matches!(self.greeting, Greeting::Unsent) {
-            if let Some(file) = self.token_file() {
-                message = file.present(message);
+            if let Some(token) = self.token() {
+                message = token.present(message);
             }
             self.greeting = Greeting::Sent(hello_in(&message).unwrap_or_default());
             if matches!(&self.socket, Socket::Open(.., remote) if remote.is_greeted) {
@@ -141,8 +156,8 @@ impl Link {
         if let Event::Lost(reason) = &event {
             log::info!("{} to {} lost: {reason}", self.name, self.address);
         }
-        match (event, self.token_file()) {
-            (Event::Frame(frame), Some(file)) => Event::Frame(file.make_retryable(frame)),
+        match (event, self.token()) {
+            (Event::Frame(frame), Some(token)) => Event::Frame(token.make_retryable(frame)),
             (event, _) => event,
         }
     }

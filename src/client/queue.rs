@@ -6,9 +6,10 @@ use bytes::Bytes;
 use quorate_protocol::wire::client::{KeyRange, KeyValue, Range, Watch};
 
 use crate::held::{Held, LockError};
+use crate::lease::{is_gone, too_slow};
 use crate::pages::Pages;
 use crate::runtime::sleep;
-use crate::waiting::{Limit, PAUSE, is_temporary};
+use crate::waiting::{LEASE_ATTEMPTS, Limit, PAUSE, is_temporary};
 use crate::watching::watched;
 use crate::{Client, Committed, Error, ErrorCode, Event, EventKind, Lease, Txn};
 
@@ -242,6 +243,22 @@ impl Queue {
 
     /// Claims an item. If another worker was faster, leaves the lease in `kept` for the next claim.
     async fn claim(&self, item: Bytes, kept: &mut Option<Lease>) -> Result<Option<Taken>, Error> {
+        for _ in 0..LEASE_ATTEMPTS {
+            match self.claim_once(item.clone(), kept).await {
+                // Dropping the item gives it back before the next claim, as writes keep their order.
+                Ok(Some(taken)) if taken.held.is_lost() => {}
+                Err(error) if is_gone(&error) => {}
+                claimed => return claimed,
+            }
+        }
+        Err(too_slow())
+    }
+
+    async fn claim_once(
+        &self,
+        item: Bytes,
+        kept: &mut Option<Lease>,
+    ) -> Result<Option<Taken>, Error> {
         let lease = match kept.take().filter(|lease| !lease.is_lost()) {
             Some(lease) => lease,
             None => self.client.lease_of(self.ttl).await?,

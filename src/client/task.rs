@@ -13,6 +13,10 @@ impl Task {
         Self(crate::runtime::spawn(work).abort_handle())
     }
 
+    pub(crate) fn has_ended(&self) -> bool {
+        self.0.is_finished()
+    }
+
     pub(crate) fn end(&self) {
         self.0.abort();
     }

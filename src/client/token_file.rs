@@ -1,35 +1,47 @@
-//! A token that is read from a file, and may be replaced while the client runs.
-//!
-//! The core's session and watcher know one fixed token. This module puts the current token into
-//! their `hello`, and makes them retry requests that were refused because of a replaced token.
+//! A token that is read from a file, and may be replaced while the program runs. A new token takes
+//! the place of the old one only once a node has accepted it.
 
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
 use quorate_net::secrets;
-use quorate_protocol::wire::client::{
-    Decoded, ErrorCode, Failure, Hello, Limits, MAX_DEPTH, Op, RawReply, Replies, Request,
-    Requests, encode_answer, encode_request,
-};
-use quorate_protocol::wire::scan::value_len;
+use quorate_net::tls::Security;
+use quorate_protocol::wire::client::{ErrorCode, Hello};
+use quorate_sync::Mutex;
 
-use crate::Error;
+use crate::admission::Question;
+use crate::{Error, runtime};
+
+/// The log target of the warnings about a token file.
+pub const TOKEN_LOG: &str = module_path!();
 
 /// The most bytes to read, far more than any token needs.
 const LONGEST_BYTES: u64 = 64 << 10;
 
-/// A token file, and the token from it that the client uses.
+/// How long a node may take to accept a new token.
+const CHECK_TIME: Duration = Duration::from_secs(5);
+
+/// When a token is tried again. The cluster may learn of it only after the file was written.
+const RETRY: Duration = Duration::from_secs(2);
+
+/// A token file. Its clones share what is known about its tokens.
 #[derive(Clone)]
-pub(crate) struct TokenFile {
+pub struct TokenFile {
     path: PathBuf,
-    /// The token for the next connection.
-    token: String,
-    /// The token of the current connection.
-    presented: String,
-    /// Whether the last read failed, so that a lasting failure is logged once.
-    is_unusable: bool,
+    known: Arc<Mutex<Known>>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The first token, or the newest one that a node has accepted.
+    working: String,
+    /// The newest token that was tried in vain, and when.
+    failed: Option<(String, Instant)>,
+    /// The last warning, so that a lasting problem is logged once.
+    warning: String,
 }
 
 /// Leaves out the tokens.
@@ -40,79 +52,83 @@ impl std::fmt::Debug for TokenFile {
 }
 
 impl TokenFile {
+    /// A file from which the caller has read `token`.
+    #[must_use]
+    pub fn with(path: PathBuf, token: String) -> Self {
+        Self { path, known: Arc::new(Mutex::new(Known { working: token, ..Known::default() })) }
+    }
+
     /// Names the file without reading it.
     pub(crate) fn at(path: PathBuf) -> Self {
-        Self { path, token: String::new(), presented: String::new(), is_unusable: false }
+        Self::with(path, String::new())
     }
 
-    /// Reads the first token.
+    /// Reads the first token, unless there is one.
     pub(crate) fn open(self) -> Result<Self, Error> {
+        if !self.working().is_empty() {
+            return Ok(self);
+        }
         let token = read(&self.path).map_err(|why| Error::refused(ErrorCode::BadRequest, &why))?;
-        Ok(Self { token, ..self })
+        Ok(Self::with(self.path, token))
     }
 
-    /// The file's token, if it is usable and differs from the one in use.
-    pub(crate) fn replacement(&mut self) -> Option<String> {
-        let token = read(&self.path);
-        if let (Err(why), false) = (&token, self.is_unusable) {
-            log::warn!("keeping the current token: {why}");
+    /// The token for a request to `address`. If the file has a new one, this blocks until that node
+    /// has accepted or refused it.
+    #[must_use]
+    pub fn token_for(&self, address: &str, security: &Security) -> String {
+        if let Some(check) = self.check(address, security) {
+            // The caller may be inside a runtime, where it cannot block on a future.
+            drop(std::thread::spawn(|| runtime::block_on(check)).join());
         }
-        self.is_unusable = token.is_err();
-        token.ok().filter(|token| *token != self.token)
+        self.working()
     }
 
-    /// Uses the file's token from the next connection on.
-    pub(crate) fn reload(&mut self) {
-        if let Some(token) = self.replacement() {
-            self.token = token;
+    pub(crate) fn working(&self) -> String {
+        self.known.lock().working.clone()
+    }
+
+    pub(crate) fn accept(&self, token: String) {
+        *self.known.lock() = Known { working: token, ..Known::default() };
+    }
+
+    /// The token that is in the file now.
+    pub(crate) fn read(&self) -> Option<String> {
+        read(&self.path).map_err(|why| self.warn(&why)).ok()
+    }
+
+    /// If the file has a new token, returns a future that tries it at `address`.
+    pub(crate) fn check(
+        &self,
+        address: &str,
+        security: &Security,
+    ) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let token = self.read().filter(|token| *token != self.working())?;
+        let failed = self.known.lock().failed.clone();
+        if failed.is_some_and(|(failed, when)| failed == token && when.elapsed() < RETRY) {
+            return None;
         }
+        Some(self.clone().try_token(token, address.to_owned(), security.clone()))
     }
 
-    /// The file's token as it is now, or else the last usable one.
-    pub(crate) fn newest(mut self) -> String {
-        self.reload();
-        self.token
-    }
-
-    /// Puts the token into a message if that is a `hello`.
-    pub(crate) fn present(&mut self, message: Bytes) -> Bytes {
-        let Some(hello) = hello_in(&message) else { return message };
-        self.presented.clone_from(&self.token);
-        let hello = Hello { token: Some(self.token.clone()), ..hello };
-        let mut out = BytesMut::new();
-        encode_request(&mut out, 0, &Op::Hello(hello), 0);
-        out.freeze()
-    }
-
-    /// If the node refuses a token that has been replaced, turns those refusals into `no_leader`.
-    /// That also means "not executed", but is retried. The node then closes the connection.
-    pub(crate) fn make_retryable(&mut self, frame: Bytes) -> Bytes {
-        if !Replies::new(&frame).flatten().any(|reply| is_unauthenticated(&reply)) {
-            return frame;
-        }
-        self.reload();
-        if self.token == self.presented {
-            return frame;
-        }
-        let retry = Err(Failure::new(ErrorCode::NoLeader, "the token has been replaced"));
-        let mut out = BytesMut::new();
-        let mut rest = frame.clone();
-        for reply in Replies::new(&frame).flatten() {
-            let Ok(length) = value_len(&rest, MAX_DEPTH) else { break };
-            let encoded = rest.split_to(length);
-            if is_unauthenticated(&reply) {
-                encode_answer(&mut out, reply.id, &retry);
-            } else {
-                out.extend_from_slice(&encoded);
+    async fn try_token(self, token: String, address: String, security: Security) {
+        let hello = Hello { token: Some(token.clone()), ..Hello::default() };
+        let answer =
+            runtime::timeout(CHECK_TIME, Question::like(hello, security).ask(address)).await;
+        match answer.ok().and_then(|(_, reply)| reply).map(|reply| reply.refusal) {
+            Some(None) => return self.accept(token),
+            Some(Some(ErrorCode::Unauthenticated)) => {
+                self.warn(&format!("the cluster refuses the new one in {self:?}"));
             }
+            Some(Some(_)) | None => {}
         }
-        out.extend_from_slice(&rest);
-        out.freeze()
+        self.known.lock().failed = Some((token, Instant::now()));
     }
-}
 
-fn is_unauthenticated(reply: &RawReply) -> bool {
-    reply.result.as_ref().is_err_and(|failure| failure.code == ErrorCode::Unauthenticated)
+    fn warn(&self, why: &str) {
+        if std::mem::replace(&mut self.known.lock().warning, why.to_owned()) != why {
+            log::warn!(target: TOKEN_LOG, "keeping the current token: {why}");
+        }
+    }
 }
 
 fn read(path: &Path) -> Result<String, String> {
@@ -127,11 +143,4 @@ fn read(path: &Path) -> Result<String, String> {
         .and_then(|file| file.take(LONGEST_BYTES).read_to_string(&mut text))
         .map_err(|error| unusable(&error.to_string()))?;
     secrets::token_of_file(&text).map(str::to_owned).map_err(unusable)
-}
-
-/// The `hello` that a message begins with.
-pub(crate) fn hello_in(message: &Bytes) -> Option<Hello> {
-    let first = Requests::new(message, &Limits::default()).next()?.ok()?;
-    let Decoded::Request(Request { op: Op::Hello(hello), .. }) = first else { return None };
-    Some(hello)
 }

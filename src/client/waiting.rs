@@ -16,6 +16,9 @@ pub(crate) const RELEASE_WAIT: Duration = Duration::from_secs(1);
 /// The minimum time for a first attempt, so that even the shortest limit gets a free lock or item.
 const FIRST_ATTEMPT: Duration = Duration::from_secs(1);
 
+/// How many leases a call tries, if each runs out while the cluster stalls.
+pub(crate) const LEASE_ATTEMPTS: usize = 3;
+
 /// The deadline of a wait. The default is no deadline.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Limit(Option<Instant>);

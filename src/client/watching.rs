@@ -285,9 +285,7 @@ impl Driver {
             match action {
                 WatcherAction::Connect { address } => {
                     // Watches have no session, so any connection may use a new token.
-                    if let Some(file) = self.link.token_file() {
-                        file.reload();
-                    }
+                    self.link.update_token();
                     self.link.connect(address);
                 }
                 WatcherAction::Disconnect if self.listeners.is_empty() => {

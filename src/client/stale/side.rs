@@ -161,9 +161,7 @@ impl Side {
     }
 
     fn dial(&mut self, main: &Session, now: Moment) {
-        if let Some(file) = self.link.token_file() {
-            file.reload();
-        }
+        self.link.update_token();
         self.link.race(self.next_race(main));
         self.state = State::Opening;
         self.heard = now;

@@ -1,0 +1,74 @@
+//! Renews a lease, however busy its client is.
+//!
+//! A renewal passes the client's queue, but not the bytes that are in the socket already. So a late
+//! renewal is also sent on a second connection, which lasts only while a lease needs it.
+
+use std::future::pending;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use quorate_protocol::client::Config;
+use quorate_protocol::wire::client::{LeaseOp, Op};
+use quorate_sync::Mutex;
+
+use crate::runtime::sleep;
+use crate::{Client, Error, builder, clock};
+
+/// The second connection, which all leases of a client share.
+pub(crate) type Spare = Mutex<Weak<Client>>;
+
+pub(crate) struct Renewer {
+    client: Client,
+    pub(crate) number: u64,
+    pub(crate) ttl: Duration,
+    /// Kept while the main connection is slow.
+    spare: Option<Arc<Client>>,
+}
+
+impl Renewer {
+    pub(crate) fn new(client: Client, number: u64, ttl: Duration) -> Self {
+        Self { client, number, ttl, spare: None }
+    }
+
+    /// Renews the lease once. Returns the [`clock`] time at which the successful request was sent.
+    pub(crate) async fn renew(&mut self, within: Duration) -> Result<Duration, Error> {
+        let send = async |client: Client| {
+            let sent = clock::now();
+            client.call(Op::Lease(LeaseOp::KeepAlive(self.number)), Some(within)).await?;
+            Ok(sent)
+        };
+        let mut spare = None;
+        let again = async {
+            sleep(self.ttl / 6).await;
+            match send(Client::clone(spare.insert(self.client.spare().await))).await {
+                Ok(sent) => sent,
+                // The node may only lack room for another connection.
+                Err(_) => pending().await,
+            }
+        };
+        let renewed = tokio::select! {
+            renewed = send(self.client.clone()) => renewed,
+            sent = again => Ok(sent),
+        };
+        self.spare = spare;
+        renewed
+    }
+}
+
+impl Client {
+    /// A sessionless client with this one's settings, which tries the same node first.
+    async fn spare(&self) -> Arc<Client> {
+        let here = self.connection().await.ok().and_then(|connection| connection.address);
+        let (config, credentials) = self.settings();
+        let mut shared = self.spare.lock();
+        shared.upgrade().unwrap_or_else(|| {
+            let others = config.endpoints.iter().filter(|it| Some(*it) != here.as_ref());
+            let endpoints = here.iter().chain(others).cloned().collect();
+            let config = Config { endpoints, sessionless: true, resume: None, ..config.clone() };
+            let spare =
+                Arc::new(builder::spawn(config, credentials.clone(), None, self.deadline()));
+            *shared = Arc::downgrade(&spare);
+            spare
+        })
+    }
+}

@@ -1,0 +1,79 @@
+//! A holder's own deadline for its lease, which passes before the cluster's does.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::clock::{self, sleep_until};
+
+/// The [`clock`] time until which a lease is certainly held. It cannot be extended once it has passed.
+#[derive(Clone, Debug)]
+pub(crate) struct Validity(Arc<watch::Sender<Duration>>);
+
+impl Validity {
+    pub(crate) fn new(until: Duration) -> Self {
+        Self(Arc::new(watch::Sender::new(until)))
+    }
+
+    pub(crate) fn until(&self) -> Duration {
+        *self.0.borrow()
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.until() <= clock::now()
+    }
+
+    pub(crate) fn extend(&self, to: Duration) {
+        self.0.send_if_modified(|until| {
+            let lasts = *until > clock::now();
+            if lasts {
+                *until = to;
+            }
+            lasts
+        });
+    }
+
+    pub(crate) fn end(&self) {
+        self.0.send_modify(|until| *until = (*until).min(clock::now()));
+    }
+
+    pub(crate) async fn over(self) {
+        let mut until = self.0.subscribe();
+        while !self.is_over() {
+            let at = *until.borrow_and_update();
+            tokio::select! {
+                () = sleep_until(at) => {}
+                _ = until.changed() => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(3_600);
+
+    #[test]
+    fn an_expired_lease_cannot_be_extended() {
+        let validity = Validity::new(clock::now() + LONG);
+        validity.extend(clock::now() + 2 * LONG);
+        assert!(!validity.is_over());
+        let validity = Validity::new(clock::now());
+        assert!(validity.is_over());
+        validity.extend(clock::now() + LONG);
+        assert!(validity.is_over(), "a late renewal does not bring it back");
+    }
+
+    #[tokio::test]
+    async fn an_early_end_wakes_waiters() {
+        let validity = Validity::new(clock::now() + LONG);
+        let over = tokio::spawn(validity.clone().over());
+        tokio::task::yield_now().await;
+        assert!(!over.is_finished());
+        validity.end();
+        over.await.expect("it hears of it");
+    }
+}
