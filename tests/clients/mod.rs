@@ -8,6 +8,7 @@ use std::process::Command;
 
 use quorate_harness::PATIENCE;
 
+mod commands;
 mod driver;
 mod features;
 mod rust;

@@ -1,11 +1,11 @@
-//! The TLS settings and the token that this process uses to connect to nodes. They are read once,
-//! before the first connection, from the command line or else the configuration.
+//! The TLS settings and the token that this process uses to connect to nodes. They come from the
+//! command line or else the configuration. The token follows its file while the command runs.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use quorate_client::Security;
+use quorate_client::{Builder, Security, TokenFile};
 use quorate_net::tls::pem::{self, Content};
 use quorate_net::tls::{self, Files, Keyring, Pair, Role};
 use quorate_protocol::types::NodeId;
@@ -19,7 +19,13 @@ use crate::config::Config;
 static SECURITY: OnceLock<Security> = OnceLock::new();
 /// An address was given as `https://` or `wss://`.
 static ONLY_TLS: AtomicBool = AtomicBool::new(false);
-static TOKEN: OnceLock<String> = OnceLock::new();
+static TOKEN: OnceLock<Token> = OnceLock::new();
+
+enum Token {
+    File(TokenFile),
+    /// It came through a pipe, which cannot be read again.
+    Fixed(String),
+}
 
 /// The TLS settings for connections to nodes.
 #[must_use]
@@ -38,16 +44,38 @@ pub(crate) fn respect_schemes(addresses: &[String]) {
     }
 }
 
-/// The token to authenticate with, if there is one.
-#[must_use]
-pub fn token() -> Option<&'static str> {
-    TOKEN.get().map(String::as_str)
+pub(crate) fn has_token() -> bool {
+    TOKEN.get().is_some()
+}
+
+/// The token for a request to `address`: the newest one in its file that the cluster accepts.
+pub(crate) fn token_for(address: &str) -> Option<String> {
+    TOKEN.get().map(|token| match token {
+        Token::File(file) => file.token_for(address, &security()),
+        Token::Fixed(token) => token.clone(),
+    })
+}
+
+/// Gives a client this process's token.
+pub(crate) fn with_token(builder: Builder) -> Builder {
+    match TOKEN.get() {
+        Some(Token::File(file)) => builder.shared_token_file(file.clone()),
+        Some(Token::Fixed(token)) => builder.token(token),
+        None => builder,
+    }
 }
 
 /// Loads the token from `--token-file`, if given.
 fn prepare_token(trust: &Trust) -> Result<(), Failed> {
-    let Some(file) = &trust.token_file else { return Ok(()) };
-    let _ = TOKEN.set(crate::cli::shared::token_file::read(file)?);
+    trust.token_file.as_deref().map_or(Ok(()), load_token)
+}
+
+fn load_token(file: &Path) -> Result<(), Failed> {
+    let token = crate::cli::shared::token_file::read(file)?;
+    let _ = TOKEN.set(match file.is_file() {
+        true => Token::File(TokenFile::with(file.to_owned(), token)),
+        false => Token::Fixed(token),
+    });
     Ok(())
 }
 
@@ -122,8 +150,8 @@ pub(crate) fn prepare_backup(common: &Common) -> Result<(), Failed> {
 }
 
 fn prepare_default_token(file: &Path) -> Result<(), Failed> {
-    if token().is_none() && file.exists() {
-        let _ = TOKEN.set(crate::cli::shared::token_file::read(file)?);
+    if !has_token() && file.exists() {
+        load_token(file)?;
     }
     Ok(())
 }

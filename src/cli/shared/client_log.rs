@@ -1,13 +1,15 @@
 //! The log of every command except `node`.
 
 use log::{Level, Log, Metadata, Record};
-use quorate_client::OTHER_CLUSTER_LOG;
+use quorate_client::{OTHER_CLUSTER_LOG, TOKEN_LOG};
 
 use crate::cli::args::Common;
 use crate::cli::shared::output;
 use crate::cli::shared::say;
 
-/// Shows the client's warning about another cluster like the command's own warnings.
+/// The targets of the client's warnings that are shown like the command's own.
+const WARNINGS: [&str; 2] = [OTHER_CLUSTER_LOG, TOKEN_LOG];
+
 struct ClientLog {
     rest: env_logger::Logger,
     json: bool,
@@ -25,11 +27,11 @@ pub(crate) fn start(common: &Common) {
 
 impl Log for ClientLog {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.target() == OTHER_CLUSTER_LOG || self.rest.enabled(metadata)
+        WARNINGS.contains(&metadata.target()) || self.rest.enabled(metadata)
     }
 
     fn log(&self, record: &Record<'_>) {
-        if record.target() == OTHER_CLUSTER_LOG {
+        if WARNINGS.contains(&record.target()) {
             return output::warn(self.json, &record.args().to_string());
         }
         self.rest.log(record);

@@ -140,9 +140,8 @@ async fn work(held: Held, endings: &mut Endings, command: &[String]) -> Result<(
         Some((program, words)) => job::run(&held, endings, program, words).await,
         None => hold(&held, endings).await,
     };
-    // If the release fails, the lock is freed when its lease expires.
-    let _ = held.release().await;
-    done
+    let released = held.finish().await;
+    done.and(released.map_err(|_| lost("the lock was lost")))
 }
 
 async fn list(common: &Common, lock: &Lock) -> Result<(), Failed> {

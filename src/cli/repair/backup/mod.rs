@@ -148,13 +148,13 @@ fn save(
         true => (most_advanced(common)?, Consistency::Stale),
         false => (filter.endpoints.clone(), Consistency::Linearizable),
     };
-    let request = Request {
-        security: access::security(),
-        token: access::token().map(str::to_owned),
-        patience: Duration::from_millis(common.timeout_ms),
-        consistency,
-    };
     for address in addresses {
+        let request = Request {
+            security: access::security(),
+            token: access::token_for(&address),
+            patience: Duration::from_millis(common.timeout_ms),
+            consistency,
+        };
         let body = match request.send(&address).map_err(not_sent) {
             Ok(body) => body,
             Err(error) => {

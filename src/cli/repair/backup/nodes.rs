@@ -42,7 +42,7 @@ impl Nodes for OverHttp {
     ) -> Result<Box<dyn Read>, String> {
         let request = Request {
             security: access::security(),
-            token: access::token().map(str::to_owned),
+            token: access::token_for(address),
             patience,
             consistency: Consistency::Linearizable,
         };

@@ -236,7 +236,7 @@ fn security(args: &MigrateArgs) -> Result<Security, Failed> {
 }
 
 fn login(args: &MigrateArgs) -> Result<Login, Failed> {
-    let Some(user) = &args.from_user else { return Ok(Login::Token(None)) };
+    let Some(user) = &args.from_user else { return Ok(Login::Anonymous) };
     let (name, password) = match (&args.from_password_file, user.split_once(':')) {
         (Some(file), _) => (user.as_str(), password_in(file)?),
         (None, Some((name, password))) => (name, password.to_owned()),

@@ -29,9 +29,8 @@ pub(crate) struct Target {
 impl Target {
     pub(crate) fn new(common: &Common) -> Result<Self, Failed> {
         let (endpoints, name) = connect::target(common)?;
-        let login = Login::Token(access::token().map(str::to_owned));
         Ok(Self {
-            remote: Remote::new("Quorate", (endpoints, access::security()), login, common),
+            remote: Remote::new("Quorate", (endpoints, access::security()), Login::Token, common),
             name,
         })
     }

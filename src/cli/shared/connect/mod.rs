@@ -82,7 +82,7 @@ fn without_http(endpoint: &str) -> Result<String, Failed> {
 /// Adds a hint if a failure is probably caused by a missing token or missing endpoints.
 #[must_use]
 pub fn explained(common: &Common, failed: Failed) -> Failed {
-    let has_unread_token = access::token().is_none() && std::env::var_os("QUORATE_TOKEN").is_some();
+    let has_unread_token = !access::has_token() && std::env::var_os("QUORATE_TOKEN").is_some();
     if failed.exit == exit::NOT_PERMITTED && has_unread_token {
         let hint =
             "QUORATE_TOKEN is not read: write the token to a file, and set QUORATE_TOKEN_FILE";
@@ -150,11 +150,7 @@ fn bare(address: &str) -> (bool, &str) {
 /// A client builder with this process's TLS settings and token.
 #[must_use]
 pub fn client() -> Builder {
-    let builder = Client::builder().security(access::security());
-    match access::token() {
-        Some(token) => builder.token(token),
-        None => builder,
-    }
+    access::with_token(Client::builder().security(access::security()))
 }
 
 /// A client builder with the endpoints, cluster and timeout from the command line.
@@ -204,7 +200,8 @@ pub fn http_get(address: &str, page: &str) -> RequestBuilder<WithoutBody> {
 
 /// Adds this process's token to a request.
 pub fn shows_token<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {
-    match access::token() {
+    let address = request.uri_ref().and_then(|uri| uri.authority());
+    match address.and_then(|address| access::token_for(address.as_str())) {
         Some(token) => request.header("authorization", format!("Bearer {token}")),
         None => request,
     }

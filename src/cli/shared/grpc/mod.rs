@@ -29,7 +29,9 @@ const STREAM_WINDOW: u32 = 8 << 20;
 /// How a client proves who it is.
 #[derive(Clone)]
 pub(crate) enum Login {
-    Token(Option<String>),
+    Anonymous,
+    /// With this process's token.
+    Token,
     Password(AuthenticateRequest),
 }
 
@@ -201,7 +203,8 @@ impl Remote {
 
     async fn log_in(&self, requests: SendRequest<Bytes>) -> Result<Option<String>, Refused> {
         let request = match &self.login {
-            Login::Token(token) => return Ok(token.clone()),
+            Login::Anonymous => return Ok(None),
+            Login::Token => return Ok(super::access::token_for(self.address())),
             Login::Password(request) => request,
         };
         let call = self.send(requests, None, "/etcdserverpb.Auth/Authenticate", request, true);
