@@ -1,20 +1,28 @@
-//! Kills the leader three times under load, and shows that no acknowledged write is lost or
-//! doubled.
+//! Kills and freezes the leader under load, and shows that no acknowledged write is lost or doubled.
 //!
-//! Starts three node processes and eight sessions that append numbered tokens. Each round kills the
-//! leader with SIGKILL, waits until writes resume, and restarts the node. At the end, all tokens
-//! are read back. Each step is printed as a `quorate playground` command; `failover.txt` is the
-//! same scenario as a playground script.
+//! Starts three node processes and eight sessions that append numbered tokens. Each round takes the
+//! leader away, waits until a write with a deadline of 200 ms succeeds, and brings the node back. A
+//! frozen leader is the harder case: its connections stay open, so only its silence gives it away.
+//! At the end, all tokens are read back. `failover.txt` shows a failover in `quorate playground`.
 //!
 //! `cargo run --release --example leader_failover`
 
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use quorate_harness::Cluster;
+use quorate_client::Client;
 use quorate_harness::load::Load;
+use quorate_harness::{Cluster, PATIENCE, wait_for};
 
 mod support;
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    /// SIGKILL, like a crash.
+    Kill,
+    /// SIGSTOP, like a host that hangs.
+    Freeze,
+}
 
 fn main() -> ExitCode {
     if let Some(code) = support::be_a_node_if_asked() {
@@ -35,21 +43,43 @@ async fn show() {
     let load = Load::start(8, &cluster.endpoints()).await;
     load.next_ack().await;
     say("eight sessions append".to_owned());
-    for _ in 0..3 {
+    let client = cluster.client().await;
+    for fault in [Fault::Kill, Fault::Freeze, Fault::Kill, Fault::Freeze] {
         let leader = cluster.leader().await;
         let acked = load.acked.load(std::sync::atomic::Ordering::SeqCst);
-        cluster.kill(leader);
-        say(format!("kill n{leader}     after {acked} acknowledged writes"));
-        let outage = load.next_ack().await;
-        let next = cluster.leader().await;
-        say(format!("n{next} leads; the next write was acknowledged {outage:.0?} after the kill"));
-        cluster.start_node(leader);
-        say(format!("start n{leader}"));
+        match fault {
+            Fault::Kill => cluster.kill(leader),
+            Fault::Freeze => cluster.pause(leader),
+        }
+        say(format!("{fault:?} n{leader}, after {acked} acknowledged writes").to_lowercase());
+        let pause = time_to_write(&client).await;
+        load.next_ack().await;
+        say(format!(
+            "n{} leads; writes paused for {} ms",
+            cluster.leader().await,
+            pause.as_millis()
+        ));
+        match fault {
+            Fault::Kill => cluster.start_node(leader),
+            Fault::Freeze => cluster.resume(leader),
+        }
+        let follows = async || cluster.status(leader).await?.leader;
+        wait_for("return of the node", PATIENCE, follows).await;
+        say(format!("n{leader} is back"));
     }
-    let client = cluster.client().await;
     let (acked, unknown) = load.finish(&client).await;
     say(format!("{acked} writes acknowledged, {unknown} unknown: 0 lost, 0 doubled, all in order"));
     let (index, hash) = cluster.settled().await;
     say(format!("all three nodes have state {hash} at index {index}"));
     client.close().await.expect("the session ends");
+}
+
+/// How long it takes until a write with a short deadline succeeds.
+async fn time_to_write(client: &Client) -> Duration {
+    let began = Instant::now();
+    let hurried = client.with_deadline(Duration::from_millis(200));
+    while let Err(error) = hurried.put("heartbeat", "alive").await {
+        assert!(began.elapsed() < PATIENCE, "writes did not resume: {error}");
+    }
+    began.elapsed()
 }

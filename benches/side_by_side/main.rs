@@ -11,6 +11,7 @@
 //! $ cargo bench --features jemalloc --bench side_by_side -- lists 3 5 1000     # puts beside lists of 1,000 MB
 //! $ cargo bench --features jemalloc --bench side_by_side -- baseline 3 2       # two builds of Quorate
 //! $ cargo bench --features jemalloc --bench side_by_side -- delete 1000000     # reads beside a delete
+//! $ cargo bench --features jemalloc --bench side_by_side -- failover 9         # rounds; a killed and a frozen leader
 //! $ cargo bench --features jemalloc --bench side_by_side -- everyday 20 0 300  # seconds, then puts a second
 //! $ cargo bench --features jemalloc --bench side_by_side -- restart 1000       # MB; also a new member
 //! $ cargo bench --features jemalloc --bench side_by_side -- large 3 4000 330   # nodes, MB, seconds; also large-etcd
@@ -36,6 +37,7 @@ mod distance;
 mod equal_work;
 mod etcd_api;
 mod etcd_cluster;
+mod failover;
 mod large;
 mod lists;
 mod objects;
@@ -92,6 +94,7 @@ async fn main() -> io::Result<()> {
         Some("distance") => distance::compare(number(1), number(2)).await,
         Some("lists") => lists::compare(number(1), number(2), given(3).unwrap_or(1_000)).await,
         Some("baseline") => baseline::compare(number(1), number(2)).await,
+        Some("failover") => failover::compare(number(1)).await,
         Some("delete") => delete::compare(given(1).unwrap_or(1_000_000)).await,
         Some("everyday") => {
             equal_work::everyday(
