@@ -32,7 +32,7 @@ test("a change of tokens waits for writes in flight, and keeps a late result", a
   request.ok({ number: 1 });
   assert.equal(await writingToken(node), "new");
   assert.equal((await node.db.resolve(unknown)).number, 1);
-  assert.equal(node.count("bye"), 0, "another client may resolve the write");
+  assert.equal(node.all("bye").length, 0, "another client may resolve the write");
 });
 
 test("a change of tokens ends a session that has nothing to resolve", async (t) => {
