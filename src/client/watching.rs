@@ -218,7 +218,9 @@ impl Driver {
     ) -> Self {
         let listeners = HashMap::new();
         let paused = FuturesUnordered::new();
-        let watcher = Watcher::new(config, Moment(0));
+        // A watcher waits this long twice: for progress, and then for the node's status.
+        let silence = config.silence - config.silence / 4;
+        let watcher = Watcher::new(Config { silence, ..config }, Moment(0));
         let origin = Instant::now();
         let link = Link::new("watch connection", credentials);
         Self { watcher, link, commands, listeners, paused, origin }
