@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate_protocol::client::Config;
 use quorate_protocol::wire::client::{LeaseOp, Op};
-use quorate_sync::Mutex;
+use tokio::sync::Mutex;
 
 use crate::runtime::sleep;
 use crate::{Client, Error, builder, clock};
@@ -58,17 +58,17 @@ impl Renewer {
 impl Client {
     /// A sessionless client with this one's settings, which tries the same node first.
     async fn spare(&self) -> Arc<Client> {
+        let mut shared = self.spare.lock().await;
+        if let Some(spare) = shared.upgrade() {
+            return spare;
+        }
         let here = self.connection().await.ok().and_then(|connection| connection.address);
         let (config, credentials) = self.settings();
-        let mut shared = self.spare.lock();
-        shared.upgrade().unwrap_or_else(|| {
-            let others = config.endpoints.iter().filter(|it| Some(*it) != here.as_ref());
-            let endpoints = here.iter().chain(others).cloned().collect();
-            let config = Config { endpoints, sessionless: true, resume: None, ..config.clone() };
-            let spare =
-                Arc::new(builder::spawn(config, credentials.clone(), None, self.deadline()));
-            *shared = Arc::downgrade(&spare);
-            spare
-        })
+        let others = config.endpoints.iter().filter(|it| Some(*it) != here.as_ref());
+        let endpoints = here.iter().chain(others).cloned().collect();
+        let config = Config { endpoints, sessionless: true, resume: None, ..config.clone() };
+        let spare = Arc::new(builder::spawn(config, credentials.clone(), None, self.deadline()));
+        *shared = Arc::downgrade(&spare);
+        spare
     }
 }

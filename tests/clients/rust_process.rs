@@ -46,6 +46,11 @@ pub(crate) fn command() -> Command {
 #[ignore = "the child process of another test"]
 fn child_that_serves() {
     std::env::var_os(ROLE).expect("only another test starts this one");
+    // A panic in one of the client's tasks would otherwise pass for a lost lease.
+    std::panic::set_hook(Box::new(|panic| {
+        eprintln!("{panic}");
+        std::process::exit(101);
+    }));
     log::set_logger(&Recorder).unwrap();
     log::set_max_level(log::LevelFilter::Info);
     let driver = Rust::new(std::env::args().next_back().unwrap());
