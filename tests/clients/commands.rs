@@ -1,6 +1,7 @@
-//! Commands that run for long follow their token file, as the libraries do.
+//! Commands that run for long follow the rules for clients, as the libraries do.
 
 use std::fs::{File, read_to_string};
+use std::time::Duration;
 
 use quorate_client::{Grant, Role};
 use quorate_harness::{PATIENCE, Running, split, wait_for, wait_until};
@@ -55,4 +56,18 @@ async fn commands_keep_a_working_token_and_switch_to_a_new_one() {
     rustix::process::kill_process(holder, rustix::process::Signal::TERM).unwrap();
     assert!(running[0].wait().unwrap().success(), "{}", output(COMMANDS[0]));
     assert_eq!(admin.lock("job").contenders().await.unwrap(), []);
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn lease_keep_outlasts_a_stall_that_is_longer_than_its_timeout() {
+    let cluster = quorate_harness::Cluster::start(crate::program(), 1, "");
+    let lease = cluster.client().await.lease_grant(Duration::from_secs(30)).await.unwrap().lease;
+    let line = format!("--timeout-ms 4000 lease keep {lease}");
+    let mut keeper = Running::start(&mut cluster.command(&split(&line)));
+    // The second renewal is due after 10 s, so its timeout ends during the stall.
+    tokio::time::sleep(Duration::from_secs(9)).await;
+    cluster.pause(1);
+    tokio::time::sleep(Duration::from_secs(7)).await;
+    assert_eq!(keeper.try_wait().unwrap(), None);
 }

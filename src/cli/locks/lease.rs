@@ -32,7 +32,7 @@ pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed
                 if common.json() { print_line(object) } else { print_line(lease.lease) }
             })
         }
-        LeaseCommand::Keep { lease, once } => keep(&client, *lease, *once).await,
+        LeaseCommand::Keep { lease, once } => keep(common, client.clone(), *lease, *once).await,
         LeaseCommand::Revoke { lease: Some(lease), .. } => revoke(common, &client, *lease).await,
         LeaseCommand::Revoke { owner, yes, .. } => {
             revoke_all(common, &client, owner.as_deref().unwrap_or_default(), *yes).await
@@ -61,12 +61,14 @@ fn refused(error: Error) -> Failed {
     if is_gone { Failed { exit: exit::NO, ..failed } } else { failed }
 }
 
-async fn keep(client: &Client, lease: u64, once: bool) -> Result<(), Failed> {
+async fn keep(common: &Common, mut client: Client, lease: u64, once: bool) -> Result<(), Failed> {
     loop {
-        let Lease { ttl_ms, .. } = call_lease(client, LeaseOp::KeepAlive(lease)).await?;
+        let Lease { ttl_ms, .. } = call_lease(&client, LeaseOp::KeepAlive(lease)).await?;
         if once {
             return Ok(());
         }
+        // A short timeout must not end the command in a failover that the lease would survive.
+        client = client.with_deadline(Duration::from_millis(common.timeout_ms.max(ttl_ms)));
         tokio::time::sleep(Duration::from_millis(ttl_ms / 3)).await;
     }
 }
