@@ -293,6 +293,8 @@ sometimes! {
     ResumedAtAnOldNode,
     /// an idle client kept its connection for longer than a session's time to live
     IdleClientStayed,
+    /// a client with short deadlines wrote again while its leader stayed frozen
+    HurriedClientFailedOver,
     /// the store was recreated while its clients kept running
     StoreRecreated,
     /// the first leader of a restored store crashed before the revision was raised

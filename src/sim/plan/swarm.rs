@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Fault, Plan, Power, Storage, Target, Theme, Wish};
+use super::{Ending, Fault, Plan, Power, Storage, Target, Theme, Wish};
 use crate::chance::Chance;
 
 /// What the world does for the features of a plan, beyond the plan's other settings.
@@ -26,6 +26,8 @@ pub struct Swarm {
     pub low_disk_percent: u64,
     /// The mean time that a busy state machine reports for a batch.
     pub batch_cost_ms: u64,
+    /// Whether the leader freezes after healing, while a client writes with the plan's deadline.
+    pub freezes_leader: bool,
 }
 
 type Feature = fn(&mut Plan, &mut Chance);
@@ -50,7 +52,18 @@ const OTHERS: [Feature; 5] = [
 impl Plan {
     /// Draws the features. A theme that measures time gets only those that leave its bounds true.
     pub(super) fn draw_swarm(&mut self, wish: Wish, chance: &mut Chance) {
+        let mut hurry = Chance::stream(self.seed, "short deadlines", 0, 0);
+        // Short deadlines change the whole run, so they avoid most seeds on record for other bugs.
+        let is_hurried =
+            self.seed > 350 && Theme::of_seed(self.seed).is_none() && hurry.percent(20);
         match Theme::of_seed(self.seed) {
+            None if is_hurried && self.storage.is_none() && hurry.percent(50) => {
+                self.run_ms = wish.run_ms.unwrap_or(3_000);
+                self.steady_between_faults(chance);
+                self.ending = Ending::All;
+                self.knobs.priorities = false;
+                self.swarm.freezes_leader = true;
+            }
             None | Some(Theme::Tokens) if chance.percent(65) => {
                 // A cluster that works costs more for each second.
                 self.run_ms = wish.run_ms.unwrap_or(self.run_ms.min(7_000));
@@ -70,6 +83,11 @@ impl Plan {
             }
             Some(Theme::Slow) if chance.percent(50) => self.full_store(chance),
             Some(_) => {}
+        }
+        if is_hurried {
+            self.workload.deadline_ms = hurry.between(50, 400);
+            // Many unknown outcomes on one key would make the linearizability search too slow.
+            self.workload.calls_per_key = 20;
         }
         self.faults.sort_by_key(|timed| timed.at_ms);
     }

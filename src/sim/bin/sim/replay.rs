@@ -89,6 +89,7 @@ pub(crate) fn claim(id: &str) -> String {
         "L6" => {
             "after healing, a voter with the least trouble, and then the highest priority, leads or has its turn announced"
         }
+        "L7" => "a client leaves a frozen leader in time, however soon its calls give up",
         _ => "an assertion in the code",
     };
     sentence.to_owned()

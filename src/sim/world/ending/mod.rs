@@ -5,7 +5,7 @@
 //! In this file, `core` is the set of nodes that are healed.
 
 use bytes::Bytes;
-use quorate_protocol::client::Outcome;
+use quorate_protocol::client::{Config, Outcome};
 use quorate_protocol::types::{Index, MemberRole, Membership, NodeId};
 use quorate_protocol::wire::client::{ErrorCode, Get, Op, Put};
 use quorate_raft::Status;
@@ -18,6 +18,7 @@ use crate::plan::{Ending, Power};
 use crate::world::World;
 use crate::world::cluster::machine::Machine;
 
+mod failover;
 mod health;
 mod idle;
 mod priorities;
@@ -41,6 +42,9 @@ impl World {
         self.settle(&core);
         self.await_preferred_leader(&core);
         self.probe(&core);
+        if self.cluster.plan.swarm.freezes_leader {
+            self.freeze_leader(&core);
+        }
         self.await_watches(&core);
         if self.cluster.plan.idle_ms > 0
             && let Some((leader, well)) = self.common_leader(&core)
@@ -61,23 +65,32 @@ impl World {
     }
 
     /// The longest time that a healed cluster may take to recover.
-    pub(crate) fn patience(&self) -> u64 {
+    fn recovery_us(&self) -> u64 {
         let knobs = &self.cluster.plan.knobs;
         let slowest =
             self.cluster.plan.clock_rates.iter().min().copied().unwrap_or(1_000_000).max(1);
-        let network = &self.cluster.plan.network;
-        let disks = &self.cluster.plan.disks;
-        let trip = network.delay_us + 4 * network.jitter_us;
-        let sync =
-            (disks.sync_us + 4 * disks.jitter_us) * if disks.slow_millionths > 0 { 20 } else { 1 };
-        let step = 2 * trip + 2 * sync + 2 * knobs.drain_us + knobs.apply_us + 1_000;
         let elections = 40 * knobs.election_timeout_ms * 1_000 * 1_000_000 / slowest;
         // With tiny batches, each round carries only one entry.
         let log = self.cluster.observer.known().committed.last().index.0 + 100;
         let entries = if knobs.batch_entries <= 3 || knobs.batch_bytes <= 1_000 { log } else { 64 };
         let applies = if knobs.apply_bytes <= 2_000 { log } else { 64 };
-        let deadline = self.cluster.plan.workload.deadline_ms.max(10_000) * 1_000;
-        5_000_000 + elections + (entries + applies) * step + 2 * deadline
+        elections + (entries + applies) * self.step_us()
+    }
+
+    /// The longest time that a client of a healed cluster may wait. It may try each silent node.
+    pub(crate) fn patience(&self) -> u64 {
+        self.recovery_us() + self.cluster.plan.machines() * leaving_us()
+    }
+
+    /// A generous bound on the time that it takes to commit and apply an entry.
+    fn step_us(&self) -> u64 {
+        let knobs = &self.cluster.plan.knobs;
+        let network = &self.cluster.plan.network;
+        let disks = &self.cluster.plan.disks;
+        let trip = network.delay_us + 4 * network.jitter_us;
+        let sync =
+            (disks.sync_us + 4 * disks.jitter_us) * if disks.slow_millionths > 0 { 20 } else { 1 };
+        2 * trip + 2 * sync + 2 * knobs.drain_us + knobs.apply_us + 1_000
     }
 
     /// Chooses the nodes to heal: all that are not lost, or a random set that is a quorum of every
@@ -254,7 +267,9 @@ impl World {
     /// Waits for a single leader, then for all healed members to reach the end of its log at that
     /// time. Once clients are silent, waits for the log to stop growing.
     fn await_settled(&mut self, core: &[NodeId]) -> bool {
-        let end = self.cluster.now + self.patience();
+        // The calls of a client that knows no healed node end only at their deadline.
+        let deadline_us = self.cluster.plan.workload.deadline_ms * 1_000;
+        let end = self.cluster.now + self.patience() + deadline_us;
         if self.cluster.silent {
             return self.until(end, |world| world.is_still(core));
         }
@@ -400,6 +415,12 @@ impl World {
                 .violated("L2", format!("after all had healed, `{words}` gives {outcome:?}"));
         }
     }
+}
+
+/// How long a client takes to leave a silent node for the next one.
+fn leaving_us() -> u64 {
+    let Config { silence, backoff_max, .. } = Config::default();
+    u64::try_from((silence + backoff_max).as_micros()).expect("a few seconds")
 }
 
 fn learns(members: &Membership, id: NodeId) -> bool {
