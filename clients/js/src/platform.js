@@ -26,12 +26,19 @@ export function environment(name) {
   return /** @type {any} */ (globalThis).process?.env?.[name] || undefined;
 }
 
+/** @type {Map<string, Promise<string>>} A pipe is read once, because a second read would block. */
+const pipes = new Map();
+
 /**
  * @param {string} path
  * @returns {Promise<string>}
  */
 export async function readText(path) {
-  return (await load("node:fs/promises")).readFile(path, "utf8");
+  const { readFile, stat } = await load("node:fs/promises");
+  if (!(await stat(path).catch(() => undefined))?.isFIFO()) return readFile(path, "utf8");
+  const text = pipes.get(path) ?? readFile(path, "utf8");
+  pipes.set(path, text);
+  return text;
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { AddressBook } from "./address-book.js";
 import { CALL_OPTIONS, expectation, onlyIf } from "./arguments.js";
-import { Unknown, checkOptions, errorFrom } from "./errors.js";
+import { NotExecuted, Unknown, checkOptions, errorFrom } from "./errors.js";
 import { Home } from "./home.js";
 import { Route } from "./route.js";
 import { Session } from "./session.js";
@@ -209,7 +209,7 @@ export class Store {
 
   /**
    * Finds out the outcome of a write that threw `Unknown`.
-   * Throws the write's own error if it failed, and `Unknown` if the cluster has forgotten it.
+   * Throws the write's own error if it failed, and `Unknown` if the cluster cannot or may not say.
    * @param {Unknown} unknown
    * @param {Options} [options]
    * @returns {Promise<Arguments | null>} its result, or null if it will never be executed
@@ -217,7 +217,11 @@ export class Store {
   async resolve({ session, id }, options = {}) {
     checkOptions(options, CALL_OPTIONS);
     if (session === 0) throw new Unknown(0, id, "no session has recorded the outcome");
-    const ask = () => this.call("resolve", { session, id }, options);
+    const ask = () => this.call("resolve", { session, id }, options).catch((error) => {
+      if (!(error instanceof NotExecuted) || error.mayRetry) throw error;
+      // The caller would take this for the write's own refusal, and repeat the write.
+      throw new Unknown(session, id, `cannot ask: ${error.message}`);
+    });
     const { state, reply } = await this.#session.resolve(session, id, ask);
     if (state === "forgotten") {
       throw new Unknown(session, id, "the cluster has forgotten the write's outcome");

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { connect } from "../src/index.js";
+import { NotExecuted, connect } from "../src/index.js";
 import { sites } from "./sites.js";
 import { eventually, giveUp, scripted, together } from "./support.js";
 
@@ -119,4 +119,12 @@ test("`close` releases leases and ends the session despite a backlog", async (t)
   const writing = assert.rejects(together(2000, () => db.put("a", "1")), /closed/);
   await db.close();
   await Promise.all([writing, nth("lease_revoke", 1), nth("bye", 1)]);
+});
+
+test("a refused `resolve` leaves the write unknown", async (t) => {
+  const node = await scripted(t, increments);
+  const { unknown } = await giveUp(node);
+  const refusal = new NotExecuted("permission_denied", "no");
+  t.mock.method(node.db, "call", () => Promise.reject(refusal));
+  await assert.rejects(node.db.resolve(unknown), { name: unknown.name, id: unknown.id });
 });

@@ -300,13 +300,19 @@ class Client:
         """Find out whether a write with an unknown outcome was executed.
 
         Return its result if it was, and `None` if it was not and never will be.
-        Raise `NotExecuted` if it was refused, and `Unknown` if the cluster has forgotten it.
+        Raise `NotExecuted` if it was refused, and `Unknown` if the cluster cannot or may not say.
         """
         if not unknown.session:
             raise Unknown(0, unknown.id, "no session has recorded the outcome")
         answer = self._session.doubts.resolution(unknown)
         if answer is None:
-            answer = await self.call("resolve", {"session": unknown.session, "id": unknown.id})
+            try:
+                answer = await self.call("resolve", {"session": unknown.session, "id": unknown.id})
+            except NotExecuted as refusal:
+                if refusal.may_retry:
+                    raise
+                # The caller would take this for the write's own refusal, and repeat the write.
+                raise Unknown(unknown.session, unknown.id, f"cannot ask: {refusal}") from refusal
         self._forget(unknown)
         if answer["state"] == "forgotten":
             raise Unknown(

@@ -59,9 +59,9 @@ class TokenSource:
 
     @classmethod
     def of_file(cls, name: str | os.PathLike[str]) -> TokenSource:
-        """Follow the token in a file."""
+        """Follow the token in a file. A pipe is read once, because a second read would block."""
         path = Path(name).absolute()
-        return cls(lambda: _read_token(path))
+        return cls(_read_token(path) if path.is_fifo() else lambda: _read_token(path))
 
     def current(self) -> Token:
         """Return the token. If it cannot be read, as during its replacement, keep the last one."""

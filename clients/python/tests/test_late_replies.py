@@ -84,3 +84,11 @@ async def test_a_renewal_does_not_wait_after_overload(monkeypatch, is_draining):
             await db.call("lease_keep_alive", {"lease": 1})
         assert len(node.all("hello")) == 1
         writing.cancel()
+
+
+async def test_a_refused_resolve_leaves_the_write_unknown():
+    async with manual_node("resolve") as node, quorate.connect(node.address) as db:
+        resolving = asyncio.create_task(db.resolve(quorate.Unknown(7, 1, "no answer")))
+        await (await node.next()).refuse("permission_denied")
+        with pytest.raises(quorate.Unknown):
+            await resolving
