@@ -183,13 +183,9 @@ impl Session {
         if self.route.endpoints().iter().all(|address| self.dialing.failed.contains(address)) {
             self.dialing.failed.clear();
         }
-        let dial = match self.wish() {
-            Some(_) => {
-                let address = self.route.next_except(&self.dialing.failed);
-                Dial::race(address, self.route.endpoints())
-            }
-            None => Dial::race(self.route.next(), &[]),
-        };
+        let address = self.route.next_except(&self.dialing.failed);
+        let others = if self.wish().is_some() { self.route.endpoints() } else { &[] };
+        let dial = Dial::race(address, others);
         self.dialing.begin(self.now, dial)
     }
 }

@@ -305,3 +305,16 @@ fn a_node_that_owes_an_answer_is_left_however_much_it_is_sent() {
     rig.after(100);
     assert_eq!(rig.disconnects, 1);
 }
+
+#[test]
+fn a_client_without_relay_does_not_return_to_the_silent_leader_first() {
+    let mut rig = Rig::greeted(|config| config.relay = None);
+    rig.call(put());
+    // The redirect leads to the endpoint whose turn is next anyway.
+    rig.send_to(1, B);
+    rig.greet(9, 2);
+    rig.clear();
+    rig.after(2_000);
+    rig.after(500);
+    assert_eq!(rig.connects, [C]);
+}

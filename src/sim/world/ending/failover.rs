@@ -35,8 +35,8 @@ impl World {
         let call_us = 2 * self.step_us() + 8 * workload.latency_us;
         let deadline_us = call_us.max(workload.deadline_ms * 1_000);
         let gap_us = Chance::stream(self.cluster.plan.seed, "hurry", 0, 0).between(1_000, 200_000);
-        // After leaving the frozen node, a client may dial it once more.
-        let allowed_us = 2 * leaving_us() + 4 * call_us + deadline_us + gap_us;
+        // Just before the election ends, a follower may send the client to the frozen node again.
+        let allowed_us = leaving_us() + 4 * call_us + deadline_us + gap_us;
         let elected_by = self.cluster.now + self.patience();
         let mut leaderless_at = self.cluster.now;
         while self.cluster.observer.violation.is_none() {
