@@ -4,8 +4,9 @@
 //! [`drain`](replica::Replica::drain) and perform all the effects that it returns, in order.**
 //!
 //! * [`replica`]: a node's decisions between a request and its reply.
+//! * [`start`]: what a node does at its start, and why it may refuse to.
 //! * [`founding`]: when a node without data may found a cluster.
-//! * [`verdict`]: whether a node may start from its data directory.
+//! * [`verdict`]: whether the log and the checkpoint are whole.
 //! * [`floor`]: keeps a restarted node from answering from an older state.
 //! * [`compare`]: how a node finds that its state differs from its peers', and what follows.
 //! * [`health`]: which members are healthy, and how many may fail.
@@ -40,6 +41,7 @@ pub mod names;
 pub mod order;
 pub mod replica;
 pub mod space;
+pub mod start;
 pub mod tunnel;
 pub mod verdict;
 pub mod wal;

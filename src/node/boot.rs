@@ -1,5 +1,5 @@
 //! Recovers a node before any actor starts: reads the data directory, follows the
-//! [verdict](quorate_core::verdict) on it, and only then opens the log and the checkpoint.
+//! [decision](quorate_core::start) on it, and only then opens the log and the checkpoint.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use std::time::Instant;
 use quorate_actors::lifecycle::Start;
 use quorate_actors::runtime::fatal::disk_failed;
 use quorate_config::{Config, Node};
-use quorate_core::verdict::{LogDamage, Verdict};
+use quorate_core::start::{Decision, Refusal};
+use quorate_core::verdict::LogDamage;
 use quorate_core::wal::{Keep, Recovered};
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{ClusterId, Index, Membership, NodeId};
@@ -16,29 +17,31 @@ use quorate_raft::{Boot, LogStore};
 use quorate_state::kv::StateMachine;
 use quorate_store::aside;
 use quorate_store::checkpoint::{CheckpointError, Loaded, SledCheckpoints};
-use quorate_store::data_dir::{DataDir, Wanted, refuse_unfinished};
+use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::disk::Disk;
 use quorate_store::evidence::{Examined, Examiner};
 use quorate_store::floor::FloorFile;
 use quorate_store::logs::{self, Unopened};
 use quorate_store::presence::Presence;
-use quorate_store::restoring;
 use quorate_store::space::FileSystem;
 use quorate_store::trial::WithoutRoom;
 
 use crate::inspector::{Files, Reread};
 use crate::open_files::{self, Share};
 use crate::settings::{cluster_id, membership, settings};
+use crate::start::{Launcher, decide_opened};
 use crate::state_files::OnDisk;
 use crate::{Error, ErrorKind, memory};
 
-/// Loads everything a node needs to start. `joins` is the id of the cluster that a new node joins.
+/// Loads everything a node needs to start, after [`advance`](crate::start::advance). `joins` is the
+/// id of the cluster that a new node joins.
 ///
 /// # Errors
 /// If the data directory is unusable or damaged.
 pub fn prepare(
     config: &Config,
     node: &Node,
+    launcher: Launcher,
     joins: Option<ClusterId>,
     share: Share,
     reread: Option<Reread>,
@@ -53,7 +56,7 @@ pub fn prepare(
         Share::Half => 1,
     };
     let loaded = std::thread::scope(|scope| {
-        scope.spawn(|| load(config, node, joins, threads, reread)).join()
+        scope.spawn(|| load(config, node, launcher, joins, threads, reread)).join()
     });
     let mut start = loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
     start.settings.room.measure = measure;
@@ -65,6 +68,7 @@ pub fn prepare(
 fn load(
     config: &Config,
     node: &Node,
+    launcher: Launcher,
     joins: Option<ClusterId>,
     threads: usize,
     reread: Option<Reread>,
@@ -76,13 +80,8 @@ fn load(
         node: node.id,
         joins: joins.is_some(),
     };
-    crate::founding::refuse_etcds_data(&node.data_dir)?;
-    if !wanted.joins && DataDir::is_new(&node.data_dir) {
-        refuse_beside_a_restore(config)?;
-    }
     let mut data = DataDir::open(&node.data_dir, &wanted)?;
     let disk = Box::new(FileSystem::of(&node.data_dir));
-    check_engine(config, node)?;
     let log_files = Arc::new(Disk::new(&node.data_dir));
     let examiner = Examiner {
         data: &data,
@@ -94,7 +93,7 @@ fn load(
         without_room: WithoutRoom::OpenOriginal,
     };
     let started = Instant::now();
-    let (log, checkpoint) = follow_verdict(node, &examiner)?;
+    let (log, checkpoint) = follow_decision(config, node, launcher, &examiner)?;
     let (checkpoints, state) = open_checkpoint(config, node, checkpoint)?;
     let keep = Keep { after: state.applied(), bytes: examiner.keep_bytes };
     let log = logs::open_on(examiner.disk, &config.storage.log, examiner.options, keep, log);
@@ -117,6 +116,7 @@ fn load(
     let inspector = Some(Box::new(Files {
         config: config.clone(),
         node: node.clone(),
+        launcher,
         reread,
         wanted,
         incarnation: data.incarnation(),
@@ -138,25 +138,22 @@ fn load(
     })
 }
 
-/// Refuses to start if another node's directory holds an unfinished restore. A restore that was
-/// interrupted early marks only some directories, and the rest would form an empty cluster.
-fn refuse_beside_a_restore(config: &Config) -> Result<(), Error> {
-    // A directory that this process cannot read belongs to another user; ignore it.
-    let unfinished = |node: &&Node| restoring::is_unfinished(&node.data_dir).unwrap_or(false);
-    let other = config.nodes.iter().find(unfinished);
-    let refused = other.map_or(Ok(()), |other| refuse_unfinished(&other.data_dir));
-    Ok(refused?)
-}
-
 /// Returns the log and the checkpoint to start from, after setting a damaged checkpoint aside.
-fn follow_verdict(
+fn follow_decision(
+    config: &Config,
     node: &Node,
+    launcher: Launcher,
     examiner: &Examiner<'_>,
 ) -> Result<(Option<Unopened>, Loaded), Error> {
     let started = Instant::now();
     let failed = |error| damaged(node, &error);
-    let mut found = examiner.examine().map_err(failed)?;
-    if let Verdict::Repair { cause, needs_leader } = found.verdict.clone() {
+    let examine = || {
+        let found = examiner.examine().map_err(failed)?;
+        let (decision, _) = decide_opened(config, node, launcher, found.verdict.clone())?;
+        Ok::<_, Error>((decision, found))
+    };
+    let (mut decision, mut found) = examine()?;
+    if let Decision::Repair { cause, needs_leader } = decision.clone() {
         let is_empty = found.checkpoint.as_ref().is_ok_and(|it| it.state.applied() == Index(0));
         drop(found);
         let path = node.data_dir.join("state");
@@ -167,16 +164,20 @@ fn follow_verdict(
             aside::take_back(&usable, &path).map_err(failed)?;
             log::warn!("checkpoint: {} is intact, and is in use again", usable.display());
         }
-        found = examiner.examine().map_err(failed)?;
+        (decision, found) = examine()?;
     }
-    let Examined { verdict, log, checkpoint, .. } = found;
-    let checkpoint = match verdict {
-        Verdict::Stop(LogDamage::Unreadable(error)) => return Err(failed(error)),
-        Verdict::Stop(damage) => return Err(stopped(node, &damage)),
-        Verdict::Repair { cause, .. } if !aside::is_blank(&node.data_dir.join("state")) => {
+    let Examined { log, checkpoint, .. } = found;
+    let checkpoint = match decision {
+        Decision::Refuse(refusal) => return Err(refusal.into()),
+        Decision::Repair { cause, .. } if !aside::is_blank(&node.data_dir.join("state")) => {
             Err(cause)
         }
-        Verdict::Start | Verdict::Repair { .. } => checkpoint,
+        Decision::Start | Decision::Repair { .. } => checkpoint,
+        _ => {
+            let dir = node.data_dir.display();
+            let text = format!("{dir} has changed while the node started: start it again");
+            return Err(Error::new(ErrorKind::Disk, "disk", text));
+        }
     };
     let loaded = checkpoint.map_err(|cause| unsteady(&cause))?;
     if loaded.state.applied() > Index(0) {
@@ -254,21 +255,6 @@ fn report(boot: &Boot, started: Instant) {
     );
 }
 
-/// Checks that `storage.log` names the engine of the log that is there.
-pub(crate) fn check_engine(config: &Config, node: &Node) -> Result<(), Error> {
-    let wanted = config.storage.log.as_str();
-    let there = logs::kept_in(&node.data_dir).unwrap_or(wanted);
-    if there != wanted {
-        let text = format!(
-            "node {} keeps its log in {there}, and storage.log says {wanted}: set it back to \
-             \"{there}\". A log cannot be converted; replace the node to change its storage",
-            node.id
-        );
-        return Err(Error::config(text));
-    }
-    Ok(())
-}
-
 fn warn_of_torn_tail(recovered: &Recovered) {
     if let Some(torn) = &recovered.torn {
         let path = &torn.path;
@@ -318,22 +304,6 @@ fn reconcile(
     Ok(boot)
 }
 
-/// What an operator does about a damaged log.
-#[must_use]
-pub fn remedy(node: NodeId, data_dir: &Path) -> String {
-    let dir = data_dir.display();
-    format!(
-        "Node {node} does not start, because it could vote on a shortened log. Keep {dir}. If the \
-         other nodes have a leader, replace this node: `quorate member replace {node}`. Otherwise \
-         restore a backup, or save what is left: `quorate recover --from {dir} --out FILE`"
-    )
-}
-
-fn stopped(node: &Node, damage: &dyn std::fmt::Display) -> Error {
-    let text = format!("damaged data: {damage}. {}", remedy(node.id, &node.data_dir));
-    Error::new(ErrorKind::Damaged, "damaged", text)
-}
-
 fn write_first(log: &mut dyn LogStore, boot: &Boot) -> Result<(), StoreError> {
     log.save_hard_state(boot.hard_state)?;
     log.append(&boot.entries)?;
@@ -341,23 +311,8 @@ fn write_first(log: &mut dyn LogStore, boot: &Boot) -> Result<(), StoreError> {
 }
 
 fn damaged(node: &Node, error: &StoreError) -> Error {
-    let dir = node.data_dir.display();
-    match error {
-        StoreError::Io { .. } => Error::new(
-            ErrorKind::Disk,
-            "disk",
-            format!(
-                "disk error: {error}. Node {} does not start; nothing was changed in {dir}",
-                node.id
-            ),
-        ),
-        StoreError::Damaged { .. } => stopped(node, error),
-        StoreError::Foreign { .. } => Error::new(
-            ErrorKind::WrongData,
-            "data_directory",
-            format!("{error}. Check `data_dir` in the configuration or --id"),
-        ),
-    }
+    let damage = LogDamage::Unreadable(error.clone());
+    Refusal::of_log(&node.data_dir.to_string_lossy(), node.id, &damage).into()
 }
 
 /// The other nodes' incarnations, stored in this node's data directory.

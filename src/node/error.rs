@@ -5,6 +5,7 @@ use std::path::Path;
 
 use quorate_actors::runtime::fatal::{Halted, exit};
 use quorate_config::ConfigErrors;
+use quorate_core::start::{Cause, Refusal};
 use quorate_net::secrets::redact;
 use quorate_server::run::NodeError;
 use quorate_store::data_dir::DataDirError;
@@ -111,25 +112,39 @@ impl From<ConfigErrors> for Error {
 impl From<DataDirError> for Error {
     fn from(error: DataDirError) -> Self {
         let kind = match error {
+            DataDirError::Refused(refusal) => return refusal.into(),
             DataDirError::InUse { .. } => ErrorKind::DataInUse,
-            DataDirError::Foreign { .. }
-            | DataDirError::Newer { .. }
-            | DataDirError::Restoring { .. }
-            | DataDirError::NotEmpty { .. } => ErrorKind::WrongData,
+            DataDirError::NotEmpty { .. } => ErrorKind::WrongData,
             DataDirError::Damaged { .. } => ErrorKind::Damaged,
             DataDirError::Io { .. } => ErrorKind::Disk,
         };
-        let text = match &error {
-            DataDirError::InUse { path, holder } if *holder == std::process::id().to_string() => {
-                format!(
-                    "data directory {path} is in use by process {holder}, which is this process's own \
-                     id: a node is still running on it, in this program or in another container. \
-                     Stop that node, or give this one a `data_dir` of its own"
-                )
+        Self::new(kind, "data_directory", error.to_string())
+    }
+}
+
+#[doc(hidden)]
+impl From<Refusal> for Error {
+    fn from(Refusal { cause, message }: Refusal) -> Self {
+        let (kind, code) = match cause {
+            Cause::InUse => (ErrorKind::DataInUse, "data_directory"),
+            Cause::InterruptedRestore
+            | Cause::Outlived
+            | Cause::EtcdsFiles
+            | Cause::Foreign
+            | Cause::Newer => (ErrorKind::WrongData, "data_directory"),
+            Cause::DamagedIdentity => (ErrorKind::Damaged, "data_directory"),
+            Cause::DamagedLog => {
+                return Self::new(
+                    ErrorKind::Damaged,
+                    "damaged",
+                    format!("damaged data: {message}"),
+                );
             }
-            _ => error.to_string(),
+            Cause::Unreadable => (ErrorKind::Disk, "disk"),
+            Cause::OtherEngine => (ErrorKind::Config, "config"),
+            Cause::OtherCluster => (ErrorKind::Config, "wrong_cluster"),
         };
-        Self::new(kind, "data_directory", text)
+        Self::new(kind, code, message)
     }
 }
 

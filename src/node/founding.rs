@@ -12,17 +12,13 @@ use quorate_config::{Config, Node};
 use quorate_core::founding::{FIRST_TERM, Founding, founders};
 use quorate_core::wal::Keep;
 use quorate_protocol::types::Index;
-use quorate_store::data_dir::{DataDir, FIRST_FILES};
+use quorate_store::data_dir::DataDir;
 use quorate_store::evidence::Examiner;
 use quorate_store::first_start::FirstStartFile;
-use quorate_store::marker::{self, Member};
-use quorate_store::replacing;
+use quorate_store::layout::{self, OUTLIVED, Property};
 
+use crate::Error;
 use crate::settings::{cluster_id, membership};
-use crate::{Error, ErrorKind};
-
-/// What a volume may hold after a first start, besides the store.
-const OTHER_FILES: [&str; 4] = ["events.new", "fixtures", "last-heard.new", "lost+found"];
 
 /// The first line of the `config.toml` that a node with etcd's flags saves in its directory.
 pub const FROM_FLAGS: &str =
@@ -34,55 +30,18 @@ pub fn is_from_flags(file: &Path) -> bool {
     std::fs::read_to_string(file).is_ok_and(|text| text.starts_with(FROM_FLAGS))
 }
 
-/// Clears what an unfinished first start has left, if this start is meant for another cluster.
-///
-/// # Errors
-/// If the files cannot be removed.
-pub fn discard_unused(config: &Config, node: &Node, join: &[String]) -> Result<(), Error> {
-    if !FirstStartFile::of(&node.data_dir).exists() {
-        return Ok(());
-    }
-    // Whatever is wrong with the directory is reported when it is opened.
-    let Ok(data) = DataDir::look(&node.data_dir) else { return Ok(()) };
-    let joins = !join.is_empty() || !config.cluster.join.is_empty();
-    let differs = data.cluster_id() != cluster_id(&config.cluster.name, &membership(config));
-    // With etcd's flags, the operator does not choose the id.
-    let is_own = data.node() == node.id || !config.etcd.name.is_empty();
-    if (joins || differs) && is_own && is_unused(&data) {
-        log::info!("node: the earlier first start stored no data; this one starts afresh");
-        data.discard().map_err(|error| failed(node, &error))?;
-    }
-    Ok(())
-}
-
-/// Keeps a node from starting empty beside the data of an etcd, or in the middle of a takeover.
-pub(crate) fn refuse_etcds_data(dir: &Path) -> Result<(), Error> {
-    let is_etcds = DataDir::is_new(dir)
-        && dir.join("member").is_dir()
-        && marker::find(dir).ok() != Some(Member::Usual);
-    if !is_etcds && !replacing::is_unfinished(dir) {
-        return Ok(());
-    }
-    let text = format!(
-        "{} holds etcd's data. Nothing was changed. To take it over, start `quorate etcd` with \
-         etcd's flags. To copy it to a node with a config.toml, see `quorate migrate --help`",
-        dir.display()
-    );
-    Err(Error::new(ErrorKind::WrongData, "data_directory", text))
-}
-
 /// The file in which a node records that its cluster runs elsewhere. This is needed with kubeadm,
 /// whose first member only ever lists itself: after losing its disk, that member founds a second
 /// cluster.
 #[must_use]
 pub fn outlived_file(dir: &Path) -> PathBuf {
-    dir.join(quorate_store::data_dir::OUTLIVED)
+    dir.join(OUTLIVED)
 }
 
 /// Durably writes [`outlived_file`], and returns the message with which the node stops.
 #[must_use]
 pub fn record_outlived(dir: &Path, why: &str) -> String {
-    match quorate_store::data_dir::write(dir, quorate_store::data_dir::OUTLIVED, why) {
+    match quorate_store::data_dir::write(dir, OUTLIVED, why) {
         Ok(()) => why.to_owned(),
         Err(error) => format!(
             "{why}. Do not restart this node as it is: it cannot record this in {}: {error}",
@@ -94,26 +53,7 @@ pub fn record_outlived(dir: &Path, why: &str) -> String {
 /// When a node founded its cluster without data; `None` if it has joined or was restored.
 pub(crate) fn founded(config: &Config, data: &DataDir) -> Option<SystemTime> {
     let is_founder = data.cluster_id() == cluster_id(&config.cluster.name, &membership(config));
-    is_founder.then(|| data.path().join("log").metadata().ok()?.created().ok()).flatten()
-}
-
-/// Keeps a node that has found its cluster running elsewhere from serving again.
-///
-/// # Errors
-/// The text of [`outlived_file`], if there is one.
-pub fn refuse_outlived(dir: &Path) -> Result<(), Error> {
-    let Ok(text) = std::fs::read_to_string(outlived_file(dir)) else { return Ok(()) };
-    Err(Error::new(ErrorKind::WrongData, "data_directory", text))
-}
-
-/// Whether the node has no data, and should look for a cluster among the listed nodes. A node that
-/// the others may have accepted at its last start does not look, and keeps its directory.
-#[must_use]
-pub fn seeks_cluster(config: &Config, node: &Node) -> bool {
-    let was_refused = || FirstStartFile::of(&node.data_dir).load().is_ok_and(|by| !by.is_empty());
-    config.cluster.first_start == "all"
-        && config.cluster.join.is_empty()
-        && (DataDir::is_new(&node.data_dir) || was_refused())
+    data.founded().filter(|_| is_founder)
 }
 
 /// Locks the node's directory if it holds nothing but the files of an unfinished first start.
@@ -124,7 +64,7 @@ pub fn lock_if_unused(node: &Node) -> Option<DataDir> {
     }
     let data = DataDir::look(&node.data_dir).ok()?;
     let is_ours = |entry: DirEntry| {
-        FIRST_FILES.iter().chain(&OTHER_FILES).any(|name| entry.file_name() == *name)
+        layout::has(&entry.file_name().to_string_lossy(), Property::FirstStart)
             || entry.file_name() == "config.toml" && is_from_flags(&entry.path())
     };
     let has_only_ours = node.data_dir.read_dir().ok()?.all(|entry| entry.is_ok_and(is_ours));
@@ -133,7 +73,7 @@ pub fn lock_if_unused(node: &Node) -> Option<DataDir> {
 
 /// Checks in the log that the node never took part in a cluster. The first-start file does not
 /// prove that, because an older version may have run here since it was written.
-fn is_unused(data: &DataDir) -> bool {
+pub(crate) fn is_unused(data: &DataDir) -> bool {
     if !data.initialized() {
         return true;
     }

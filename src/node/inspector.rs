@@ -6,13 +6,15 @@ use quorate_actors::checkup::{Inspector, Notes, Reloaded};
 use quorate_actors::events::timeline::{Earlier, Unsaved};
 use quorate_actors::settings::Settings;
 use quorate_config::{Config, Node};
+use quorate_core::verdict::Verdict;
 use quorate_protocol::store::TokenRequest;
 use quorate_protocol::types::Membership;
 use quorate_store::data_dir::{DataDir, Wanted};
 use quorate_store::presence::Presence;
 use quorate_store::token_request;
 
-use crate::{boot, exposure, timeline_file, tls};
+use crate::start::{Launcher, decide_opened};
+use crate::{exposure, timeline_file, tls};
 
 /// Reads the configuration as the next start would, or returns the report of its errors.
 pub type Reread = Box<dyn Fn() -> Result<Config, String> + Send + Sync>;
@@ -22,6 +24,7 @@ pub(crate) struct Files {
     /// The configuration that the node runs with.
     pub(crate) config: Config,
     pub(crate) node: Node,
+    pub(crate) launcher: Launcher,
     /// `None` if the configuration did not come from a file.
     pub(crate) reread: Option<Reread>,
     pub(crate) wanted: Wanted,
@@ -123,7 +126,17 @@ impl Files {
         }
     }
 
-    /// Checks the settings that differ from those of the running node.
+    /// Checks that the next start would go on with the node's store. [`Inspector::directory`]
+    /// reports a directory that the node cannot use even now.
+    fn check_next_start(&self, next: &Config, node: &Node) -> Result<(), String> {
+        let decided = decide_opened(next, node, self.launcher, Verdict::Start);
+        match decided.ok().and_then(|(decision, files)| decision.obstacle(&files)) {
+            Some(why) if self.is_own_directory(&self.node, &self.wanted).is_ok() => Err(why),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the next start, and the settings that differ from those of the running node.
     fn compare(&self, next: &Config, node: &Node, members: &Membership) -> Result<(), String> {
         let running = &self.node;
         if node.data_dir != running.data_dir || next.cluster.name != self.config.cluster.name {
@@ -131,9 +144,7 @@ impl Files {
             let checked = self.is_own_directory(node, &wanted);
             checked.map_err(|why| format!("data_dir or cluster.name was changed, and {why}"))?;
         }
-        if next.storage.log != self.config.storage.log {
-            boot::check_engine(next, node).map_err(|error| error.to_string())?;
-        }
+        self.check_next_start(next, node)?;
         if node != running || next.tls != self.config.tls || next.listen != self.config.listen {
             exposure::check(next, node).map_err(|error| error.to_string())?;
         }

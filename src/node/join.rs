@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use quorate_client::{Builder, Status};
 use quorate_config::Config;
 use quorate_core::founding::FIRST_TERM;
+use quorate_core::start::RunningCluster;
 use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_protocol::wire::client::ErrorCode;
 
@@ -17,24 +18,26 @@ const JOIN_PAUSE: Duration = Duration::from_millis(500);
 /// The timeout for each request. A suspended node would never answer.
 const ANSWER_TIME: Duration = Duration::from_secs(3);
 
-/// The id of the cluster `name` that runs at these client addresses. `client` has the TLS settings
-/// and the token, and no endpoints.
+/// The cluster that runs at these client addresses. `client` has the TLS settings and the token, and
+/// no endpoints.
 ///
 /// # Errors
-/// If the cluster has another name, or no node answers for a minute.
-pub async fn cluster_id(
-    name: &str,
+/// If no node answers for a minute.
+pub async fn running_cluster(
     node: NodeId,
     addresses: &[String],
     client: &Builder,
-) -> Result<ClusterId, Error> {
+) -> Result<RunningCluster, Error> {
     let deadline = Instant::now() + JOIN_TIME;
     let mut warned = false;
     loop {
         let mut errors = Vec::new();
         for address in addresses {
             match status(client, address).await {
-                Ok(status) => return id_of(&status, name, node, address),
+                Ok(Status { cluster: name, cluster_id, .. }) => {
+                    let id = ClusterId(cluster_id);
+                    return Ok(RunningCluster { address: address.clone(), name, id });
+                }
                 Err(error) => errors.push(format!("{address}: {error}")),
             }
         }
@@ -68,17 +71,4 @@ pub async fn listed_cluster(config: &Config, node: NodeId, client: &Builder) -> 
 async fn status(client: &Builder, address: &str) -> Result<Status, quorate_client::Error> {
     let client = client.clone().endpoint(address).pinned(true).deadline(ANSWER_TIME);
     client.connect_now().await?.status().await
-}
-
-fn id_of(status: &Status, name: &str, node: NodeId, address: &str) -> Result<ClusterId, Error> {
-    let theirs = &status.cluster;
-    if theirs != name {
-        let text = format!(
-            "{address} belongs to cluster \"{theirs}\", and node {node} is configured for \"{name}\": \
-             make cluster.name equal, or join another cluster"
-        );
-        return Err(Error::new(ErrorKind::Config, "wrong_cluster", text));
-    }
-    log::info!("node: joins cluster \"{name}\" at {address}");
-    Ok(ClusterId(status.cluster_id))
 }

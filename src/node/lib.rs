@@ -29,6 +29,8 @@ pub mod open_files;
 pub mod process;
 #[doc(hidden)]
 pub mod settings;
+#[doc(hidden)]
+pub mod start;
 mod state_files;
 mod timeline_file;
 #[doc(hidden)]

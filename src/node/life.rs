@@ -10,9 +10,9 @@ use quorate_actors::lifecycle::Start;
 use quorate_actors::runtime::fatal::{Fate, attempt};
 use quorate_client::{Builder, Client, NodeId, Security};
 use quorate_config::this_machine;
+use quorate_core::start::{Answers, Decision, Question as StartQuestion};
 use quorate_protocol::types::ClusterId;
 use quorate_server::run::{self, Listeners, Probe};
-use quorate_store::data_dir::DataDir;
 use quorate_store::locks;
 use tokio::sync::{mpsc, watch};
 
@@ -20,6 +20,7 @@ use crate::config::{Layout, Resolved};
 use crate::loopback::{self, Addresses};
 use crate::open_files::Share;
 use crate::questions::{Question, answer_all, await_ready};
+use crate::start::{self, Launcher};
 use crate::{Config, Ended, Error, ErrorKind, boot, exposure, founding, join, tls};
 
 /// How often to look whether the node's locks are free.
@@ -84,7 +85,8 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     let keyrings = tls::keyrings(config, node)?;
     let security = tls::client_security(config, node)?;
     let joins = cluster_to_join(config, node, &security).await?;
-    let mut start = boot::prepare(config, node, joins, Share::Half, reread.take())?;
+    let mut start =
+        boot::prepare(config, node, Launcher::Config, joins, Share::Half, reread.take())?;
     start.settings.tls = keyrings;
     let first_start = founding::prepare(config, node, &start)?;
     let listeners =
@@ -123,15 +125,22 @@ async fn cluster_to_join(
     if token.exists() {
         client = client.token_file(token);
     }
-    let addresses = match founding::seeks_cluster(config, node) {
-        true => join::listed_cluster(config, node.id, &client).await,
-        false => config.cluster.join.clone(),
-    };
-    founding::discard_unused(config, node, &addresses)?;
-    if addresses.is_empty() || !DataDir::is_new(&node.data_dir) {
-        return Ok(None);
+    let flags = start::flags(config, node, Launcher::Config);
+    let mut answers = Answers::default();
+    let mut addresses = config.cluster.join.clone();
+    loop {
+        match start::advance(config, node, &flags, &answers)? {
+            Decision::Wait(StartQuestion::ListedNodes) => {
+                addresses = join::listed_cluster(config, node.id, &client).await;
+                answers.is_cluster_running = Some(!addresses.is_empty());
+            }
+            Decision::Wait(StartQuestion::ClusterToJoin) => {
+                answers.cluster = Some(join::running_cluster(node.id, &addresses, &client).await?);
+            }
+            Decision::Join(cluster) => return Ok(Some(cluster)),
+            _ => return Ok(None),
+        }
     }
-    join::cluster_id(&config.cluster.name, node.id, &addresses, &client).await.map(Some)
 }
 
 /// Replaces the wildcard address with loopback.

@@ -4,48 +4,22 @@ use std::io::{self, Error, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use quorate_state::levels::LEVEL;
+use quorate_core::start::{Cause, Holder, Refusal};
 
 /// Why a data directory cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     /// Another process is using the directory.
-    #[error(
-        "data directory {path} is in use by process {holder}: a node is already running on it. \
-         Stop that process, or give this node a `data_dir` of its own"
-    )]
+    #[error("{}", Refusal::in_use(path, holder))]
     InUse {
         /// The directory.
         path: String,
-        /// The other process's id, if known.
-        holder: String,
+        /// The other process.
+        holder: Holder,
     },
-    /// The directory belongs to another node or cluster.
-    #[error(
-        "data directory {path} belongs to node {node} of cluster \"{cluster}\", not to {wanted}: \
-         check `data_dir` in the configuration, or --id"
-    )]
-    Foreign {
-        /// The directory.
-        path: String,
-        /// The node that owns it.
-        node: u64,
-        /// The owner's cluster.
-        cluster: String,
-        /// The node and cluster that tried to open it.
-        wanted: String,
-    },
-    /// A restore into the directory was interrupted.
-    #[error(
-        "data directory {path} is incomplete: a restore was interrupted. Run the same restore \
-         again, or remove {leftover} to start without the backup's data"
-    )]
-    Restoring {
-        /// The directory.
-        path: String,
-        /// The files that the restore left.
-        leftover: String,
-    },
+    /// A rule of [the start](quorate_core::start) forbids it.
+    #[error("{0}")]
+    Refused(Refusal),
     /// The target directory of a restore is not empty.
     #[error(
         "data directory {path} is not empty: a backup is restored into new directories only. Nothing \
@@ -55,22 +29,8 @@ pub enum DataDirError {
         /// The directory.
         path: String,
     },
-    /// The directory was written by a newer version.
-    #[error(
-        "data directory {path} has format {format}, but this version reads {LEVEL}: run the newer \
-         version"
-    )]
-    Newer {
-        /// The directory.
-        path: String,
-        /// Its format.
-        format: u64,
-    },
     /// The directory's contents are inconsistent.
-    #[error(
-        "data directory {path} is damaged: {what}. Keep the directory. If the other nodes have a \
-         leader, replace the node. Otherwise try quorate recover"
-    )]
+    #[error("{}", Refusal::damaged(path, what))]
     Damaged {
         /// The directory.
         path: String,
@@ -103,10 +63,18 @@ impl DataDirError {
     pub fn exit_code(&self) -> i32 {
         match self {
             DataDirError::InUse { .. } => 73,
-            DataDirError::Foreign { .. }
-            | DataDirError::Newer { .. }
-            | DataDirError::Restoring { .. }
-            | DataDirError::NotEmpty { .. } => 65,
+            DataDirError::Refused(refusal) => match refusal.cause {
+                Cause::InUse => 73,
+                Cause::InterruptedRestore
+                | Cause::Outlived
+                | Cause::EtcdsFiles
+                | Cause::Foreign
+                | Cause::Newer => 65,
+                Cause::DamagedIdentity | Cause::DamagedLog => 76,
+                Cause::Unreadable => 74,
+                Cause::OtherEngine | Cause::OtherCluster => 78,
+            },
+            DataDirError::NotEmpty { .. } => 65,
             DataDirError::Damaged { .. } => 76,
             DataDirError::Io { .. } => 74,
         }

@@ -37,6 +37,10 @@ impl FirstStartFile {
         if !self.exists() {
             self.save(&BTreeSet::new())?;
         }
+        self.read()
+    }
+
+    pub(crate) fn read(&self) -> io::Result<BTreeSet<NodeId>> {
         let id = |line: &str| {
             let invalid = |_| io::Error::other(format!("{NAME} has a line that is not a node id"));
             line.parse().map(NodeId).map_err(invalid)

@@ -2,7 +2,8 @@
 //!
 //! [`logs`] opens the log, which is kept either in segment files ([`quorate_core::wal`] on top of
 //! [`disk`]) or in sled ([`sled_log`]). [`checkpoint`] stores the state, and [`values`] its
-//! large values. [`evidence`] reads all of them before a start changes any.
+//! large values. [`evidence`] reads all of them before a start changes any. [`layout`] lists
+//! the files.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
@@ -15,6 +16,7 @@ pub mod evidence;
 pub mod first_start;
 pub mod floor;
 mod inodes;
+pub mod layout;
 pub mod locks;
 pub mod logs;
 pub mod marker;

@@ -6,7 +6,10 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use quorate_core::start::Holder;
+
 use super::dir_error::{DataDirError, failed};
+use super::layout::{self, Property};
 
 /// How long sled's threads may hold the lock of a database that was closed.
 const RELEASE_TIME: Duration = Duration::from_secs(5);
@@ -82,6 +85,14 @@ pub(super) fn lock_to_read(dir: &Path) -> Result<Lock, DataDirError> {
     }
 }
 
+/// The process that has locked a directory. It creates no file.
+pub(super) fn holder(dir: &Path) -> Option<Holder> {
+    match locked(dir, File::open(dir.join("LOCK")).ok()?) {
+        Err(DataDirError::InUse { holder, .. }) => Some(holder),
+        _ => None,
+    }
+}
+
 fn locked(dir: &Path, mut file: File) -> Result<Lock, DataDirError> {
     match file.try_lock() {
         Ok(()) => Ok(Lock(file)),
@@ -89,7 +100,9 @@ fn locked(dir: &Path, mut file: File) -> Result<Lock, DataDirError> {
             let mut holder = String::new();
             let _ = file.read_to_string(&mut holder);
             let holder = holder.trim();
-            let holder = if holder.is_empty() { "(unknown)" } else { holder }.to_owned();
+            let is_own_id = holder == std::process::id().to_string();
+            let process = if holder.is_empty() { "(unknown)" } else { holder }.to_owned();
+            let holder = Holder { process, is_own_id };
             Err(DataDirError::InUse { path: dir.display().to_string(), holder })
         }
         Err(TryLockError::Error(error)) => Err(failed("lock", &dir.join("LOCK"), error)),
@@ -108,7 +121,7 @@ pub(super) fn await_release(db: &Path) {
 /// moment: in its threads, or in a child process that has not called `exec` yet.
 #[must_use]
 pub fn is_locked(path: &Path) -> bool {
-    ["LOCK", "state/db", "log/sled/db"].iter().any(|name| is_held(&path.join(name)))
+    layout::paths(path, Property::Locked).iter().any(|file| is_held(file))
 }
 
 fn is_held(path: &Path) -> bool {

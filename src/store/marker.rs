@@ -7,6 +7,8 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use quorate_core::start::Member;
+
 use crate::data_dir::files::write;
 use crate::dir_error::{DataDirError, failed};
 use crate::locks::is_new;
@@ -17,24 +19,8 @@ pub(crate) const TWIN: &str = "in-place-of-etcd";
 const TEXT: &str = "This directory belongs to Quorate, and this file keeps etcd from starting here.\n\
     The data is in the other files. If you remove this one, the node starts without its data.\n";
 
-/// What a directory has under the name `member`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Member {
-    /// Nothing yet, or the marker of the node's own data.
-    Usual,
-    /// etcd's data.
-    Etcd,
-    /// Nothing, although the node had put its marker there.
-    Removed,
-    /// The marker of data that is not in this directory.
-    Foreign,
-}
-
-/// Looks at a data directory.
-///
-/// # Errors
-/// Any I/O error.
-pub fn find(dir: &Path) -> Result<Member, DataDirError> {
+/// What a data directory has under the name `member`.
+pub(crate) fn find(dir: &Path) -> Result<Member, DataDirError> {
     look(dir).map_err(|error| failed("read", &dir.join(NAME), error))
 }
 

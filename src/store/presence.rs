@@ -9,10 +9,8 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
 use super::disk::Disk;
+use super::layout::{self, Property};
 use super::values::ValueFiles;
-
-/// The names that a running node never removes or replaces.
-const LASTING: [&str; 5] = ["", "log", "log/sled/db", "state", "state/db"];
 
 /// A file's device and inode, which distinguish it from a copy under the same name.
 pub(crate) type Inode = [u64; 2];
@@ -30,7 +28,8 @@ impl Presence {
     /// Notes the files of a directory whose log and checkpoint are open.
     #[must_use]
     pub fn of(log: Arc<Disk>, values: Arc<ValueFiles>) -> Self {
-        let paths = LASTING.iter().map(|name| log.root.join(name));
+        let paths =
+            [log.root.join("")].into_iter().chain(layout::paths(&log.root, Property::Lasting));
         let lasting = paths.filter_map(|path| Some((path.clone(), inode(&path).ok()?))).collect();
         Self { lasting, log, values }
     }
@@ -62,7 +61,7 @@ impl Presence {
     /// # Errors
     /// Names a file that this user may no longer read or write.
     pub fn check_access(&self) -> Result<(), String> {
-        let small = ["LOCK", "applied"].map(|name| self.log.root.join(name));
+        let small = layout::paths(&self.log.root, Property::Reopened);
         small.into_iter().chain(self.log.segments()).try_for_each(|path| {
             match access(&path, Access::READ_OK | Access::WRITE_OK) {
                 Ok(()) | Err(Errno::NOENT) => Ok(()),

@@ -8,11 +8,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::aside;
-
-/// The names in a data directory that hold keys, values or users' names.
-const WITH_DATA: [&str; 6] =
-    ["log", "state", "events", "events.new", "last-heard", "last-heard.new"];
+use crate::layout::{self, Property};
 
 /// Creates a file that only its owner can read.
 pub(crate) fn create_new(path: &Path) -> io::Result<File> {
@@ -68,5 +64,5 @@ fn restrict(path: &Path) -> io::Result<()> {
 }
 
 fn with_data(data_dir: &Path) -> impl Iterator<Item = PathBuf> {
-    WITH_DATA.iter().map(|name| data_dir.join(name)).chain(aside::found(&data_dir.join("state")))
+    layout::paths(data_dir, Property::Private).into_iter()
 }

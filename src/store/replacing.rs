@@ -19,8 +19,9 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
 use crate::data_dir::files::write;
-use crate::data_dir::{DataDir, DataDirError, is_nodes_file};
+use crate::data_dir::{DataDir, DataDirError};
 use crate::dir_error::failed;
+use crate::layout::{self, Property};
 use crate::locks::{Lock, take};
 use crate::marker::{self, NAME, TWIN};
 
@@ -37,8 +38,7 @@ pub struct Replacing {
 }
 
 /// Whether a switch has happened, but has not moved all files.
-#[must_use]
-pub fn is_unfinished(dir: &Path) -> bool {
+pub(crate) fn is_unfinished(dir: &Path) -> bool {
     let [new, current] = [dir.join(INCOMING).join(TWIN), dir.join(NAME)].map(fs::read);
     let is_moved = || dir.join(REPLACING).join(NAME).is_dir();
     new.is_ok_and(|new| current.is_ok_and(|current| current == new) || is_moved())
@@ -133,8 +133,9 @@ impl Replacing {
     /// The twin is renamed last, so that an interrupted reset is repeated.
     fn move_old_files(&self) -> io::Result<()> {
         let replacing = self.dir.join(REPLACING);
-        let is_old =
-            |name: &String| is_nodes_file(name) || self.dir.join(INCOMING).join(name).exists();
+        let is_old = |name: &String| {
+            layout::has(name, Property::Store) || self.dir.join(INCOMING).join(name).exists()
+        };
         move_all(&self.dir, &replacing, names(&self.dir)?.into_iter().filter(is_old))?;
         fs::rename(&replacing, self.replaced(self.last_number()? + 1))?;
         sync(&self.dir)

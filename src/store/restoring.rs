@@ -9,7 +9,7 @@
 //! writable parent, and fails for a mount point such as a container volume (rename(2): EBUSY,
 //! EXDEV). Version 0.1.0 worked that way, and may have left a `DIR.restoring` next to `DIR`.
 //!
-//! A node refuses to start on an incomplete directory ([`is_unfinished`]). Running the same restore
+//! A node refuses to start on an incomplete directory ([`interrupted`]). Running the same restore
 //! again starts over.
 
 use std::ffi::OsStr;
@@ -19,15 +19,16 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_core::start::InterruptedRestore;
+
 use super::dir_error::{DataDirError, failed};
+use super::layout::{self, Property};
 use super::locks::{Lock, is_new, take};
 
 /// The marker file of a directory that is being restored.
 const MARKER: &str = "restoring";
 /// The file whose existence means that all directories are complete.
 const DONE: &str = "restored";
-/// The names allowed in an empty directory: its lock, and the directory that `mkfs` creates.
-const ALLOWED_IF_EMPTY: [&str; 2] = ["LOCK", "lost+found"];
 
 /// The locked directories of a restore in progress. If this is dropped before
 /// [`Restoring::finish`], they are emptied except for their markers.
@@ -103,11 +104,17 @@ impl Drop for Restoring {
     }
 }
 
-/// Whether an unfinished restore exists in a directory or next to it.
+/// The unfinished restore in a directory or next to it.
 ///
 /// # Errors
 /// Any I/O error.
-pub fn is_unfinished(dir: &Path) -> io::Result<bool> {
+pub fn interrupted(dir: &Path) -> io::Result<Option<InterruptedRestore>> {
+    let restore =
+        || InterruptedRestore { path: dir.display().to_string(), leftover: leftover(dir) };
+    Ok(is_unfinished(dir)?.then(restore))
+}
+
+fn is_unfinished(dir: &Path) -> io::Result<bool> {
     Ok(has_unfinished_marker(dir)? || is_new(dir) && beside(dir).exists())
 }
 
@@ -138,7 +145,7 @@ pub fn is_free(dir: &Path) -> io::Result<bool> {
         entries => entries?,
     };
     for entry in entries {
-        if !is_one_of(&entry?.file_name(), &ALLOWED_IF_EMPTY) {
+        if !is_allowed_if_empty(&entry?.file_name()) {
             return has_unfinished_marker(dir);
         }
     }
@@ -159,7 +166,7 @@ pub(super) fn settle(dir: &Path) -> io::Result<()> {
 }
 
 /// Describes the files that an operator must remove to discard an interrupted restore.
-pub(super) fn leftover(dir: &Path) -> String {
+fn leftover(dir: &Path) -> String {
     let beside = beside(dir);
     if beside.exists() && !dir.join(MARKER).exists() {
         return beside.display().to_string();
@@ -176,8 +183,8 @@ fn beside(dir: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-fn is_one_of(name: &OsStr, names: &[&str]) -> bool {
-    names.iter().any(|one| name == *one)
+fn is_allowed_if_empty(name: &OsStr) -> bool {
+    layout::has(&name.to_string_lossy(), Property::Empty)
 }
 
 /// Removes the files of an interrupted restore, except the marker.
@@ -185,7 +192,7 @@ fn clear(dir: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();
-        if is_one_of(&name, &ALLOWED_IF_EMPTY) || name == MARKER {
+        if is_allowed_if_empty(&name) || name == MARKER {
             continue;
         }
         if entry.file_type()?.is_dir() {

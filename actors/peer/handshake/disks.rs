@@ -133,22 +133,12 @@ pub async fn stop_if_outlived(settings: &Settings, board: &Board, hello: Option<
         settings.founded.is_some_and(|at| at.elapsed().is_ok_and(|age| age < YOUNG))
     };
     if was_always_alone && is_fellow {
-        let why = outlived(
+        let why = quorate_core::start::founded_again(
             &hello.map_or("a member of etcd".to_owned(), |it| format!("node {}", it.from)),
         );
         board.directory.write(Write::Outlived(why));
         std::future::pending::<()>().await;
     }
-}
-
-/// The error for a node without data that `peer` takes for a member of its cluster.
-#[must_use]
-pub fn outlived(peer: &str) -> String {
-    format!(
-        "{peer} belongs to this cluster, but this node has founded it again with an empty data \
-         directory. Run `etcdctl member remove` and `member add` on another member, empty this \
-         directory, and start this node with --initial-cluster-state existing"
-    )
 }
 
 fn former_disk(node: NodeId) -> Refused {

@@ -16,7 +16,7 @@ use crate::settings::Settings;
 
 mod disks;
 
-pub use disks::{Disk, judge_disk, judge_founder, outlived, stop_if_outlived};
+pub use disks::{Disk, judge_disk, judge_founder, stop_if_outlived};
 
 /// The header in which a dialler sends [`Settings::restored_history`]. Older versions ignore it.
 pub const RESTORED_HEADER: &str = "x-quorate-restored-history";

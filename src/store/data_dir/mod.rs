@@ -1,27 +1,19 @@
 //! A node's data directory. It records which node owns it, is locked by one process at a time, and
 //! remembers the disk that each other member had at first contact.
-//!
-//! ```text
-//! data/n1/LOCK            held by the process that uses the directory; its pid is inside
-//! data/n1/identity.toml   cluster, node, incarnation, format
-//! data/n1/peers.toml      the incarnations of the other members
-//! data/n1/events          the node's timeline, for `quorate events`
-//! data/n1/last-heard      the archives' progress and the members' names, as last heard
-//! data/n1/level           the level that all members are known to have
-//! data/n1/applied         the last entry that the node has applied
-//! data/n1/first-start     only until the node has taken part in a cluster
-//! data/n1/log/            the log: segments, or sled and its watermark
-//! ```
+//! [`layout`](crate::layout) lists its files.
 
 pub(crate) mod files;
 mod peers;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use quorate_core::start::{self, Answers, Configured, Decision, Files, Flags, Refusal};
 use quorate_core::wal;
 use quorate_protocol::types::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -29,10 +21,10 @@ use serde::{Deserialize, Serialize};
 pub use self::files::write;
 use self::files::{parse, read, toml_of};
 use self::peers::read_peers;
+pub use self::survey::{survey, survey_unlocked};
 pub use super::dir_error::DataDirError;
 use super::dir_error::failed;
 use super::locks::{self, Lock, lock_to_read, take};
-use super::marker;
 use super::restoring::{self, Restoring};
 
 /// The format of a new directory, which every version reads.
@@ -44,29 +36,6 @@ const FORMAT: u64 = quorate_state::levels::LEVEL;
 const MOST: u64 = (1 << 53) - 1;
 const UNKNOWN_OWNER: wal::Identity =
     wal::Identity { cluster: ClusterId(0), node: NodeId(0), incarnation: 0 };
-
-/// What a node writes at its first start.
-pub const FIRST_FILES: [&str; 16] = [
-    "applied",
-    "events",
-    "first-start",
-    FORCE_FLAG_SEEN,
-    "identity.toml",
-    "last-heard",
-    "level",
-    "LOCK",
-    "log",
-    marker::NAME,
-    marker::TWIN,
-    "peers.toml",
-    "reserve",
-    "reserve-inodes",
-    "state",
-    "trial",
-];
-
-/// Exists while every start has etcd's `--force-new-cluster`.
-pub const FORCE_FLAG_SEEN: &str = "force-new-cluster-seen";
 
 /// The node that wants to open a directory.
 #[derive(Clone, Debug)]
@@ -103,6 +72,9 @@ struct Identity {
     /// Whether the node joined an existing cluster.
     #[serde(default)]
     joined: bool,
+    /// See [`DataDir::founded`]; in seconds of Unix time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    founded: Option<u64>,
     /// See [`DataDir::restored_history`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restored_history: Option<u64>,
@@ -117,11 +89,12 @@ impl DataDir {
     /// # Errors
     /// If the directory is in use, belongs to another node, is damaged, or cannot be accessed.
     pub fn open(path: &Path, wanted: &Wanted) -> Result<Self, DataDirError> {
-        refuse_unfinished(path)?;
         let lock = Arc::new(take(path)?);
-        refuse_unfinished(path)?;
+        // The caller has decided before it had the lock.
+        check(survey(path)?, wanted)?;
         restoring::settle(path).map_err(|error| failed("write", path, error))?;
-        Self::of(path, wanted, lock).inspect(|_| super::private::protect_all(path))
+        let founded = UNIX_EPOCH.elapsed().ok().filter(|_| !wanted.joins).map(|it| it.as_secs());
+        Self::of(path, wanted, founded, lock).inspect(|_| super::private::protect_all(path))
     }
 
     /// Opens one of the directories of a restore as a new data directory.
@@ -133,15 +106,20 @@ impl DataDir {
         path: &Path,
         wanted: &Wanted,
     ) -> Result<Self, DataDirError> {
-        Self::of(path, wanted, restore.lock_of(path).map_err(|error| failed("lock", path, error))?)
+        let lock = restore.lock_of(path).map_err(|error| failed("lock", path, error))?;
+        Self::of(path, wanted, None, lock)
     }
 
-    fn of(path: &Path, wanted: &Wanted, lock: Arc<Lock>) -> Result<Self, DataDirError> {
+    fn of(
+        path: &Path,
+        wanted: &Wanted,
+        founded: Option<u64>,
+        lock: Arc<Lock>,
+    ) -> Result<Self, DataDirError> {
         let identity = match read(&path.join("identity.toml"))? {
             Some(text) => parse(path, "identity.toml", &text)?,
-            None => first_identity(path, wanted)?,
+            None => first_identity(path, wanted, founded)?,
         };
-        check(path, &identity, wanted)?;
         Ok(Self { path: path.to_owned(), identity, peers: read_peers(path)?, _lock: lock })
     }
 
@@ -252,6 +230,13 @@ impl DataDir {
         self.identity.joined
     }
 
+    /// When the node began to found a cluster in this directory. `None` if it has joined or was
+    /// restored, or if 0.6.0 or an older version has written the identity.
+    #[must_use]
+    pub fn founded(&self) -> Option<SystemTime> {
+        UNIX_EPOCH.checked_add(Duration::from_secs(self.identity.founded?))
+    }
+
     /// The members' [common level](quorate_core::levels::Levels::common). If it cannot be read it
     /// is 0, which is always safe.
     #[must_use]
@@ -292,7 +277,10 @@ impl DataDir {
     /// # Errors
     /// If it is not a data directory, or is damaged, in use or unreadable.
     pub fn look(path: &Path) -> Result<Self, DataDirError> {
-        refuse_unfinished(path)?;
+        let restore = restoring::interrupted(path).map_err(|error| failed("read", path, error))?;
+        if let Some(restore) = restore {
+            return Err(DataDirError::Refused(Refusal::interrupted(&restore)));
+        }
         let identity: Identity = match read(&path.join("identity.toml"))? {
             Some(text) => parse(path, "identity.toml", &text)?,
             None => {
@@ -303,7 +291,8 @@ impl DataDir {
                 });
             }
         };
-        check_format(path, &identity)?;
+        start::check_format(&path.to_string_lossy(), identity.format)
+            .map_err(DataDirError::Refused)?;
         Self::locked_to_read(path, identity)
     }
 
@@ -325,6 +314,7 @@ impl DataDir {
             incarnation: owner.incarnation,
             initialized: true,
             joined: false,
+            founded: None,
             restored_history: None,
             former_cluster: None,
         };
@@ -361,26 +351,19 @@ impl DataDir {
         })
     }
 
-    /// The name of the cluster and the node that a directory belongs to. Works while it is in use.
-    ///
-    /// # Errors
-    /// If its identity cannot be read.
-    pub fn owner(path: &Path) -> Result<Option<(String, NodeId)>, DataDirError> {
-        let Some(text) = read(&path.join("identity.toml"))? else { return Ok(None) };
-        parse(path, "identity.toml", &text).map(|it: Identity| Some((it.cluster, NodeId(it.node))))
-    }
-
     /// Checks, as [`Self::open`] does, that a directory in use belongs to `wanted`. Returns the
     /// incarnation in it.
     ///
     /// # Errors
     /// If a node could not open the directory.
     pub fn verify(path: &Path, wanted: &Wanted) -> Result<Option<u64>, DataDirError> {
-        refuse_unfinished(path)?;
-        let Some(text) = read(&path.join("identity.toml"))? else { return Ok(None) };
-        let identity = parse(path, "identity.toml", &text)?;
-        check(path, &identity, wanted)?;
-        read_peers(path).map(|_| Some(identity.incarnation))
+        let files = survey(path)?;
+        let incarnation = match &files.identity {
+            start::Identity::New | start::Identity::Lost => return Ok(None),
+            start::Identity::Damaged(_) => None,
+            start::Identity::Of(owner) => Some(owner.incarnation),
+        };
+        check(files, wanted).map(|()| incarnation)
     }
 
     /// Whether a directory does not belong to any node yet.
@@ -390,42 +373,11 @@ impl DataDir {
     }
 }
 
-/// The file that says why a node must never serve its data again.
-pub const OUTLIVED: &str = "outlived";
-
-/// Whether a name in a data directory belongs to the node's store.
-#[must_use]
-pub fn is_nodes_file(name: &str) -> bool {
-    let name = name.strip_suffix(".new").unwrap_or(name);
-    FIRST_FILES.contains(&name)
-        || ["origin.json", OUTLIVED, "quarantine.toml", "restored", "restoring"].contains(&name)
-        || ["state.damaged-", "state.wrong"].iter().any(|prefix| name.starts_with(prefix))
-}
-
-/// Keeps a node from starting on the partial state of an interrupted restore.
-///
-/// # Errors
-/// If a restore was interrupted, or the directory cannot be read.
-pub fn refuse_unfinished(path: &Path) -> Result<(), DataDirError> {
-    match restoring::is_unfinished(path) {
-        Ok(false) => Ok(()),
-        Ok(true) => Err(DataDirError::Restoring {
-            path: path.display().to_string(),
-            leftover: restoring::leftover(path),
-        }),
-        Err(error) => Err(failed("read", path, error)),
-    }
-}
-
-fn first_identity(path: &Path, wanted: &Wanted) -> Result<Identity, DataDirError> {
-    if path.join("log").exists() || path.join("peers.toml").exists() || super::floor::is_used(path)
-    {
-        let what = "a node has used it, but identity.toml, which names its owner, is missing";
-        return Err(DataDirError::Damaged {
-            path: path.display().to_string(),
-            what: what.to_owned(),
-        });
-    }
+fn first_identity(
+    path: &Path,
+    wanted: &Wanted,
+    founded: Option<u64>,
+) -> Result<Identity, DataDirError> {
     let mut random = [0; 8];
     getrandom::fill(&mut random).map_err(|error| {
         failed("read", Path::new("/dev/urandom"), io::Error::other(error.to_string()))
@@ -438,6 +390,7 @@ fn first_identity(path: &Path, wanted: &Wanted) -> Result<Identity, DataDirError
         incarnation: u64::from_le_bytes(random) & MOST,
         initialized: false,
         joined: wanted.joins,
+        founded,
         restored_history: None,
         former_cluster: None,
     };
@@ -446,23 +399,16 @@ fn first_identity(path: &Path, wanted: &Wanted) -> Result<Identity, DataDirError
     Ok(identity)
 }
 
-fn check_format(path: &Path, &Identity { format, .. }: &Identity) -> Result<(), DataDirError> {
-    if format > FORMAT {
-        return Err(DataDirError::Newer { path: path.display().to_string(), format });
+/// Fails if a start would refuse these files, whatever its other flags are.
+fn check(files: Files, wanted: &Wanted) -> Result<(), DataDirError> {
+    let cluster = wanted.cluster_name.clone();
+    let node = Some(Configured { cluster, id: wanted.node, ..Configured::default() });
+    // An unfinished first start is kept as it is.
+    let files = Files { first_start: None, ..files };
+    match start::decide(&files, &Flags { node, ..Flags::default() }, &Answers::default()) {
+        Decision::Refuse(refusal) => Err(DataDirError::Refused(refusal)),
+        _ => Ok(()),
     }
-    Ok(())
-}
-
-fn check(path: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), DataDirError> {
-    check_format(path, identity)?;
-    let path = path.display().to_string();
-    if identity.node != wanted.node.0 || identity.cluster != wanted.cluster_name {
-        let wanted = format!("node {} of cluster \"{}\"", wanted.node, wanted.cluster_name);
-        let node = identity.node;
-        let cluster = identity.cluster.clone();
-        return Err(DataDirError::Foreign { path, node, cluster, wanted });
-    }
-    Ok(())
 }
 
 fn unless_missing(result: io::Result<()>) -> io::Result<()> {

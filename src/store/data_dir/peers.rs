@@ -28,14 +28,6 @@ impl DataDir {
         self.peers.insert(peer_key(node, added), incarnation);
         write(&self.path, "peers.toml", &with_checksum(&toml_of(&self.peers)))
     }
-
-    /// Reads the other members' incarnations, which [`look`](Self::look) does not.
-    ///
-    /// # Errors
-    /// If a node could not read them.
-    pub fn check_peers(&self) -> Result<(), DataDirError> {
-        read_peers(&self.path).map(drop)
-    }
 }
 
 /// The key in `peers.toml`. A member that was removed and added again gets a new key.

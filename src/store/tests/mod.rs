@@ -6,6 +6,7 @@ pub(super) mod power;
 mod sled_log;
 
 use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use quorate_core::wal::{Identity, Options, Wal};
@@ -47,6 +48,21 @@ fn a_directory_remembers_its_identity_and_its_peers() {
     let known = [((NodeId(2), Index(0)), 42), ((NodeId(2), Index(9)), 43)];
     assert_eq!(again.known_disks(), known.into());
     assert!(again.initialized());
+}
+
+#[test]
+fn the_founding_time_is_recorded_and_belongs_to_no_folder() {
+    let [dir, copy, joined] = [(); 3].map(|()| TempDir::new().unwrap());
+    let before = SystemTime::now() - Duration::from_secs(1);
+    let founded = DataDir::open(dir.path(), &wanted(1, "demo")).unwrap().founded().unwrap();
+    assert!((before..=SystemTime::now()).contains(&founded));
+    let text = std::fs::read_to_string(dir.path().join("identity.toml")).unwrap();
+    let line = text.lines().find(|line| line.starts_with("founded")).unwrap();
+    std::fs::write(copy.path().join("identity.toml"), text.replace(line, "founded = 7")).unwrap();
+    let founded = DataDir::open(copy.path(), &wanted(1, "demo")).unwrap().founded();
+    assert_eq!(founded, Some(UNIX_EPOCH + Duration::from_secs(7)));
+    let joins = Wanted { joins: true, ..wanted(1, "demo") };
+    assert_eq!(DataDir::open(joined.path(), &joins).unwrap().founded(), None);
 }
 
 #[test]
@@ -117,5 +133,6 @@ fn a_changed_digit_in_a_peers_incarnation_is_damage() {
     let file = dir.path().join("peers.toml");
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, text.replace("= 1234", "= 1235")).unwrap();
-    assert_eq!(data.check_peers().unwrap_err().exit_code(), 76);
+    drop(data);
+    assert_eq!(code(&dir, &wanted(1, "demo")).unwrap().0, 76);
 }

@@ -12,6 +12,7 @@ mod import;
 mod logins;
 mod migrate;
 mod operator;
+mod predictions;
 mod runbooks;
 mod second_try;
 mod takeover;

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_actors::lifecycle::is_announced;
+use quorate_core::start::{Identity, Owner, Refusal};
 use quorate_node::settings::cluster_id;
 use quorate_protocol::types::{ClusterId, Member, Membership, NodeId};
 use quorate_protocol::wire::client::MemberInfo;
@@ -16,12 +17,12 @@ use super::addresses::{Url, preferred};
 use super::given::Given;
 use super::refused;
 use super::saved::restorable;
+use crate::cli::repair::doctor::{refused_start, unusable};
 use crate::cli::shared::config_file::LOCAL_CONFIG;
 use crate::cli::shared::connect::refusal::plain;
 use crate::cli::shared::output::{Failed, exit};
 use crate::config::peer_in;
-use crate::store::data_dir::DataDir;
-use crate::store::first_start::FirstStartFile;
+use crate::store::data_dir::survey;
 
 /// How long to try to join. The other members may be starting, or may not have applied the change
 /// that adds this member.
@@ -66,11 +67,15 @@ impl Place {
 
     /// The place of a node that has already been in a cluster. As in etcd, it overrides the flags.
     pub(super) fn stored(data_dir: &Path) -> Result<Option<Self>, Failed> {
-        let owner = DataDir::owner(data_dir);
-        let owner =
-            owner.map_err(|it| Failed::new(it.exit_code(), "data_directory", it.to_string()))?;
-        let has_begun = !FirstStartFile::of(data_dir).exists() && data_dir.join("log").exists();
-        let Some((cluster, id)) = owner.filter(|_| has_begun) else { return Ok(None) };
+        let files = survey(data_dir).map_err(|error| unusable(&error))?;
+        let has_store = files.has_store();
+        let Owner { cluster, node: id, .. } = match files.identity {
+            Identity::Of(owner) if has_store => owner,
+            Identity::Damaged(what) => {
+                return Err(refused_start(Refusal::damaged(&files.path, &what)));
+            }
+            _ => return Ok(None),
+        };
         // The saved lists apply until the node has read the members from its log.
         let saved = std::fs::read_to_string(data_dir.join(LOCAL_CONFIG)).unwrap_or_default();
         let saved: toml::Table = saved.parse().unwrap_or_default();

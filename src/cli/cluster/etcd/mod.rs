@@ -30,6 +30,7 @@ use self::given::Given;
 pub(crate) use self::members::cluster_at;
 pub(super) use self::saved::FromFlags;
 use self::takeover::Work;
+pub(crate) use self::takeover::read_and_decide;
 use self::translation::Translation;
 use super::node::{self, Launch, NodeLog};
 use crate::cli::args::{Common, NodeArgs};

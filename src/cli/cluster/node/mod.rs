@@ -4,8 +4,10 @@
 //! node is never half started.
 
 use quorate_actors::runtime::fatal::Fate;
+use quorate_core::start::{Answers, Decision, Flags, Question, RunningCluster};
 use quorate_node::open_files::Share;
 use quorate_node::settings::membership;
+use quorate_node::start::{self, Launcher};
 use quorate_node::{boot, exposure, founding, join, tls};
 use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_server::run::{Listeners, Probe};
@@ -20,7 +22,6 @@ use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::signals::Stop;
 use crate::cli::shared::this_machine;
 use crate::config::{Config, Node, Warning};
-use crate::store::data_dir::DataDir;
 pub(super) use logging::NodeLog;
 use reload::Reloads;
 
@@ -96,19 +97,17 @@ pub(super) fn serve(common: &Common, args: &NodeArgs, launch: Launch) -> Result<
     crate::config::this_machine::warn_of_loopback(&config, node);
     let tls = tls::keyrings(&config, node)?;
     let root_password = if etcd.is_some() { bitnami::root_password()? } else { None };
-    let (joins, reread) = match &etcd {
-        Some(etcd) => {
-            founding::discard_unused(&config, node, &[])?;
-            (etcd.joins(), None)
-        }
+    let (launcher, joins, reread) = match &etcd {
+        Some(etcd) => (Launcher::Etcd, etcds_cluster_to_join(&config, node, etcd)?, None),
         None => {
             access::prepare_node(&config, &common.trust)?;
-            (cluster_to_join(common, &config, node, &args.join)?, reload::reread(common, id))
+            let joins = cluster_to_join(common, &config, node, &args.join)?;
+            (Launcher::Config, joins, reload::reread(common, id))
         }
     };
     raise_open_files_limit();
     allocator::begin();
-    let mut start = boot::prepare(&config, node, joins, Share::All, reread)?;
+    let mut start = boot::prepare(&config, node, launcher, joins, Share::All, reread)?;
     etcd.iter().try_for_each(FromFlags::save)?;
     allocator::fit(start.settings.room.memory_bytes);
     reloads.serve(common.clone(), config.clone(), id, log, tls.clone()).map_err(no_signals)?;
@@ -142,24 +141,43 @@ fn cluster_to_join(
     node: &Node,
     join: &[String],
 ) -> Result<Option<ClusterId>, Failed> {
+    let mut flags = start::flags(config, node, Launcher::Config);
+    flags.joins |= !join.is_empty();
     let mut join = join.to_vec();
-    if join.is_empty() && founding::seeks_cluster(config, node) {
-        access::prepare_join(config, node.id)?;
-        let client = connect::client();
-        join = connect::run(async { Ok(join::listed_cluster(config, node.id, &client).await) })?;
+    let mut answers = Answers::default();
+    let client = || access::prepare_join(config, node.id).map(|()| connect::client());
+    loop {
+        match start::advance(config, node, &flags, &answers)? {
+            Decision::Wait(Question::ListedNodes) => {
+                let client = client()?;
+                let asking = join::listed_cluster(config, node.id, &client);
+                join = connect::run(async { Ok(asking.await) })?;
+                answers.is_cluster_running = Some(!join.is_empty());
+            }
+            Decision::Wait(Question::ClusterToJoin) => {
+                let addresses = addresses_to_join(config, &join)?;
+                let client = client()?;
+                let asking = join::running_cluster(node.id, &addresses, &client);
+                answers.cluster = Some(connect::run(async { Ok(asking.await?) })?);
+            }
+            Decision::Join(cluster) => return Ok(Some(cluster)),
+            Decision::Found => return check_shared_list(common, config, node).map(|()| None),
+            _ => return Ok(None),
+        }
     }
-    founding::discard_unused(config, node, &join)?;
-    if !DataDir::is_new(&node.data_dir) {
-        return Ok(None);
-    }
-    let addresses = first_start(common, config, node, &join)?;
-    if addresses.is_empty() {
-        return Ok(None);
-    }
-    access::prepare_join(config, node.id)?;
-    let client = connect::client();
-    let asking = join::cluster_id(&config.cluster.name, node.id, &addresses, &client);
-    connect::run(async { Ok(Some(asking.await?)) })
+}
+
+/// Like [`cluster_to_join`]. With etcd's flags, a new member has already asked the others.
+fn etcds_cluster_to_join(
+    config: &Config,
+    node: &Node,
+    etcd: &FromFlags,
+) -> Result<Option<ClusterId>, Failed> {
+    let name = config.cluster.name.clone();
+    let cluster = etcd.joins().map(|id| RunningCluster { name, id, ..RunningCluster::default() });
+    let flags = Flags { joins: cluster.is_some(), ..start::flags(config, node, Launcher::Etcd) };
+    start::advance(config, node, &flags, &Answers { cluster, ..Answers::default() })?;
+    Ok(etcd.joins())
 }
 
 /// Raises the soft limit to the hard limit. If that fails, the node works within the old limit.
@@ -168,27 +186,23 @@ fn raise_open_files_limit() {
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
-/// Returns the client addresses of the cluster that a new node should join. An empty list means
-/// that it founds a cluster with the configured members.
-fn first_start(
-    common: &Common,
-    config: &Config,
-    node: &Node,
-    join: &[String],
-) -> Result<Vec<String>, Failed> {
+/// The client addresses of the cluster that a new node joins.
+fn addresses_to_join(config: &Config, join: &[String]) -> Result<Vec<String>, Failed> {
     if !join.is_empty() {
         return addresses("--join", join);
     }
-    if !config.cluster.join.is_empty() {
-        let of_file = addresses("cluster.join", &config.cluster.join);
-        return of_file.map_err(|failed| Failed { exit: exit::CONFIG, code: "config", ..failed });
-    }
+    let of_file = addresses("cluster.join", &config.cluster.join);
+    of_file.map_err(|failed| Failed { exit: exit::CONFIG, code: "config", ..failed })
+}
+
+/// Checks that a founder has the same list of members as the others.
+fn check_shared_list(common: &Common, config: &Config, node: &Node) -> Result<(), Failed> {
     // The other nodes take this node's addresses from the file. If the environment overrides them,
     // the member lists differ and the nodes form separate clusters permanently. Reread the file
     // only if there are overrides, because it may be a pipe.
     let env = crate::config::environment().unwrap_or_default();
     if !env.keys().any(|name| name.starts_with("QUORATE_NODE_") && name != "QUORATE_NODE_ID") {
-        return Ok(vec![]);
+        return Ok(());
     }
     let file = load_for(common, None).map(|(file, _)| membership(&file));
     if config.nodes.len() > 1 && file.is_ok_and(|file| file != membership(config)) {
@@ -202,7 +216,7 @@ fn first_start(
         );
         return Err(Failed::new(exit::CONFIG, "config", text));
     }
-    Ok(vec![])
+    Ok(())
 }
 
 /// Stops this node when its parent exits. Only Linux supports this; on other systems a node keeps

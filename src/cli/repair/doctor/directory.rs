@@ -1,30 +1,74 @@
-//! `doctor DIRECTORY`: prints the verdict that a starting node would reach, and changes nothing.
+//! `doctor DIRECTORY`: prints [what a start would decide](quorate_core::start), and changes nothing.
 
 use std::path::Path;
 
+use quorate_backup::etcd_directory::EtcdDirectory;
+use quorate_core::start::{Answers, Decision, EtcdFlags, Files, Flags, Member, Refusal, decide};
 use quorate_core::verdict::Verdict;
-use quorate_node::boot::remedy;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::Index;
 use serde_json::json;
 
 use super::findings::Findings;
 use crate::cli::args::Common;
+use crate::cli::cluster::etcd::read_and_decide;
 use crate::cli::shared::output::{Failed, exit};
 use crate::cli::shared::unfinished::Unfinished;
-use crate::store::data_dir::{DataDir, DataDirError};
+use crate::store::data_dir::{DataDir, DataDirError, survey, survey_unlocked};
 use crate::store::evidence::{Examined, Examiner};
 use crate::store::{private, quarantine, trial};
 
 /// Runs `quorate doctor DIRECTORY`.
 ///
 /// # Errors
-/// Exit code 76 if the directory is damaged, and 73 if a node is using it. Also any other error
-/// that would prevent a node from starting on it.
+/// Exit code 76 if the directory is damaged, 73 if a node is using it, and 65 if a start would not
+/// go on with its store. Also any other error that would prevent a node from starting on it.
 pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
+    refuse_during_takeover(path)?;
+    // etcd's flags add rules only for a directory that has had such a node, or etcd.
+    let flags = Flags { etcd: Some(EtcdFlags::default()), ..Flags::default() };
+    let (decision, files, of_etcd) = read_and_decide(common, path, None, &flags)?;
+    if let Decision::Refuse(refusal) = decision {
+        return Err(refused_start(refusal));
+    }
+    if let Some(why) = decision.obstacle(&files) {
+        return Err(Failed::new(exit::WRONG_DATA_DIRECTORY, "data_directory", why));
+    }
+    match of_etcd {
+        Some(found) => etcds_data(common, &found),
+        None => own_data(common, path, &flags),
+    }
+}
+
+/// A node that takes over has locked etcd's database too, so that cannot be read.
+fn refuse_during_takeover(path: &Path) -> Result<(), Failed> {
+    let files = survey_unlocked(path).map_err(|error| unusable(&error))?;
+    let Files { holder: Some(holder), member: Member::Etcd, path, .. } = files else {
+        return Ok(());
+    };
+    let text = format!(
+        "{path} holds etcd's data, and is in use by process {}. If that is `quorate etcd`, its \
+         takeover has not finished: its log names the members that it waits for",
+        holder.process
+    );
+    Err(Failed::new(exit::IN_USE, "data_directory", text))
+}
+
+fn etcds_data(common: &Common, found: &EtcdDirectory) -> Result<(), Failed> {
+    let mut findings = Findings::new(common);
+    let account = &found.account;
+    findings.note(format_args!(
+        "directory   member {:x} of etcd's cluster {:x}, revision {}: ok",
+        account.member, account.cluster, account.revision
+    ))?;
+    let fine =
+        "it holds etcd's data: `quorate etcd` begins a takeover, and `quorate node` refuses it";
+    findings.finish(json!({ "etcd": true, "revision": account.revision }), fine, exit::DAMAGED)
+}
+
+fn own_data(common: &Common, path: &Path, flags: &Flags) -> Result<(), Failed> {
     let mut findings = Findings::new(common);
     let data = DataDir::look(path).map_err(|error| unusable(&error))?;
-    data.check_peers().map_err(|error| unusable(&error))?;
     findings.note(format_args!(
         "directory   node {} of cluster \"{}\" ({:x}), incarnation {:x}: ok",
         data.node(),
@@ -35,7 +79,10 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
     let found = offline(&data, |examiner| examiner.examine())?;
     findings.note(format_args!("log         {}", describe_log(&found)))?;
     findings.note(format_args!("checkpoint  {}", describe_checkpoint(&found)))?;
-    findings.problems.extend(problem(&data, &found)?);
+    let files = survey(path).map_err(|error| unusable(&error))?;
+    let files = Files { verdict: Some(found.verdict.clone()), ..files };
+    let decision = decide(&files, flags, &Answers::default());
+    findings.problems.extend(problem(&data, &found, &decision, &files)?);
     findings.problems.extend(quarantine::objection(path));
     let exposed = private::exposed(path);
     for path in &exposed {
@@ -57,6 +104,11 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
 /// The failure for a directory that cannot be opened.
 pub(crate) fn unusable(error: &DataDirError) -> Failed {
     Failed::new(error.exit_code(), "data_directory", error.to_string())
+}
+
+/// The failure of a start that is refused.
+pub(crate) fn refused_start(refusal: Refusal) -> Failed {
+    quorate_node::Error::from(refusal).into()
 }
 
 /// Reads a stopped node's directory. A signal meanwhile leaves no temporary copy on the disk.
@@ -116,16 +168,20 @@ fn describe_checkpoint(found: &Examined) -> String {
 }
 
 /// What is wrong, and what to do.
-fn problem(data: &DataDir, found: &Examined) -> Result<Option<String>, Failed> {
-    let text = match &found.verdict {
-        Verdict::Start => return Ok(damaged_history(found)),
-        Verdict::Stop(damage) => format!("{damage}. {}", remedy(data.node(), data.path())),
-        Verdict::Repair { needs_leader: false, .. } => {
+fn problem(
+    data: &DataDir,
+    found: &Examined,
+    decision: &Decision,
+    files: &Files,
+) -> Result<Option<String>, Failed> {
+    let text = match decision {
+        Decision::Start => return Ok(damaged_history(found)),
+        Decision::Repair { needs_leader: false, .. } => {
             "the checkpoint is damaged: start the node, which moves it aside and rebuilds the state \
              from its log"
                 .to_owned()
         }
-        Verdict::Repair { needs_leader: true, .. } => {
+        Decision::Repair { needs_leader: true, .. } => {
             match offline(data, |examiner| Ok(examiner.usable_aside()))? {
                 Some(aside) => format!(
                     "{} holds the state: start the node, which will use it again",
@@ -137,6 +193,7 @@ fn problem(data: &DataDir, found: &Examined) -> Result<Option<String>, Failed> {
                     .to_owned(),
             }
         }
+        _ => return Ok(decision.obstacle(files)),
     };
     Ok(Some(text))
 }

@@ -10,4 +10,4 @@ mod strangers;
 
 pub use cluster::cluster;
 pub use directory::directory;
-pub(crate) use directory::{offline, unusable};
+pub(crate) use directory::{offline, refused_start, unusable};

@@ -1,44 +1,33 @@
-//! Keeps a member that has lost its directory from founding its cluster again.
+//! Looks for the cluster of a member that may have lost its directory.
 
 use std::thread::sleep;
 use std::time::Duration;
 
-use quorate_actors::peer::handshake::outlived;
-use quorate_node::founding::record_outlived;
+use quorate_core::start::MemberWithData;
 
+use super::Site;
 use super::lobby::Lobby;
 use super::peers::Stage;
-use super::{Site, wrong_directory};
 use crate::cli::shared::output::Failed;
-use crate::store::replacing::Replacing;
 
 /// Members dial a missing one at least twice a second.
 const LISTENING_TIME: Duration = Duration::from_millis(800);
 
-/// Looks for members with data. The node's first start asks only those that it lists, and
-/// recognizes only those that run Quorate.
-pub(super) fn check(site: &Site<'_>) -> Result<(), Failed> {
+/// Asks the listed members. A node that lists none waits for a call instead.
+pub(super) fn member_with_data(site: &Site<'_>) -> Result<MemberWithData, Failed> {
     let listed: Vec<_> = site.config.cluster.other_peers().map(|(_, it)| it.to_owned()).collect();
-    let why = if listed.is_empty() { caller(site)? } else { etcd_among(site, &listed) };
-    let Some(why) = why else { return Ok(()) };
-    // A supervisor restarts this node, and one day the member with the data will be down.
-    let dir = &site.node.data_dir;
-    let recorded = Replacing::lock(dir).map(|_lock| record_outlived(dir, &why));
-    Err(wrong_directory(recorded.unwrap_or_else(|error| format!("{why}. Also, {error}"))))
+    let found = if listed.is_empty() { caller(site)? } else { etcd_among(site, &listed) };
+    Ok(found.unwrap_or_default())
 }
 
-fn caller(site: &Site<'_>) -> Result<Option<String>, Failed> {
+fn caller(site: &Site<'_>) -> Result<Option<MemberWithData>, Failed> {
     let lobby = Lobby::open(site, Vec::new(), Stage::Empty)?;
     sleep(LISTENING_TIME);
-    Ok(lobby.caller().map(|from| outlived(&format!("a member at {from}"))))
+    Ok(lobby.caller().map(|from| MemberWithData::Caller(from.to_string())))
 }
 
-fn etcd_among(site: &Site<'_>, listed: &[String]) -> Option<String> {
+fn etcd_among(site: &Site<'_>, listed: &[String]) -> Option<MemberWithData> {
     let mut stages = site.peers.stages(listed).into_iter();
     let (address, _) = stages.find(|(_, it)| matches!(it, Stage::Etcd | Stage::Waiting { .. }))?;
-    Some(format!(
-        "the member at {address} has etcd's data, and this one has none, so it does not found an \
-         empty cluster. Put this member's directory back, or replace it in etcd, and then start \
-         Quorate on all members. To begin without any data, empty all data directories"
-    ))
+    Some(MemberWithData::Etcd(address))
 }

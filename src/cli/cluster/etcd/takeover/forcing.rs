@@ -20,7 +20,8 @@ use super::{LINGER, Site, not_changed};
 use crate::cli::repair::doctor::{offline, unusable};
 use crate::cli::repair::recover::{missing, require_state};
 use crate::cli::shared::output::Failed;
-use crate::store::data_dir::{DataDir, FORCE_FLAG_SEEN, write};
+use crate::store::data_dir::{DataDir, write};
+use crate::store::layout::FORCE_FLAG_SEEN;
 use crate::store::replacing::Replacing;
 use crate::store::salvage::salvage;
 
@@ -36,13 +37,6 @@ pub(in crate::cli::cluster::etcd) fn remember(dir: &Path, has_flag: bool) -> io:
 /// Makes a node with data the only member of a new cluster.
 pub(super) fn force(site: &Site<'_>) -> Result<(), Failed> {
     let dir = &site.node.data_dir;
-    if dir.join(FORCE_FLAG_SEEN).exists() {
-        log::warn!(
-            "flags: --force-new-cluster is ignored, because the last start had it too. To use it \
-             again, start once without it"
-        );
-        return Ok(());
-    }
     let data = DataDir::look(dir).map_err(|error| unusable(&error))?;
     let found = offline(&data, salvage)?;
     let old = found.best.state.membership().cloned().unwrap_or_default();

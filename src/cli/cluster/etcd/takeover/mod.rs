@@ -1,11 +1,8 @@
 //! Gives a node the store that etcd would start with, given the same flags and directory.
 //!
-//! | the directory has | what happens |
-//! |---|---|
-//! | etcd's files | the members take them over: [`agreement`] |
-//! | a node's files, and the flags have `--force-new-cluster` | [`forcing`] |
-//! | a node's files, but `member` was removed | they are moved away |
-//! | nothing | [`empty`] |
+//! [`decide`] says what is to be done. This module reads the files for it, and carries that out: a
+//! takeover in [`agreement`], `--force-new-cluster` in [`forcing`], and the question of a node without
+//! data in [`empty`].
 
 mod agreement;
 mod choice;
@@ -21,8 +18,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_actors::sockets::tls::Tls;
-use quorate_backup::etcd_directory::{DATABASE, EtcdDirectory, files};
-use quorate_node::founding::{outlived_file, refuse_outlived};
+use quorate_backup::etcd_directory::{self, EtcdDirectory};
+use quorate_core::start::{
+    Answers, Decision, EtcdFlags, EtcdLog, Files, Flags, Part, Question, Step, decide,
+};
+use quorate_node::founding::record_outlived;
 use quorate_protocol::types::{Member, Membership, NodeId};
 
 use self::peers::Peers;
@@ -32,12 +32,12 @@ use super::members::Place;
 use super::translation::{Translation, data_dir};
 use crate::cli::args::Common;
 use crate::cli::cluster::node::late;
-use crate::cli::repair::doctor::unusable;
+use crate::cli::repair::doctor::{refused_start, unusable};
 use crate::cli::shared::output::{Failed, exit, warn};
 use crate::config::{Config, Node};
-use crate::store::data_dir::{DataDir, FORCE_FLAG_SEEN, refuse_unfinished};
-use crate::store::marker;
-use crate::store::replacing::{self, Replacing};
+use crate::store::data_dir::survey_unlocked;
+use crate::store::layout::OUTLIVED;
+use crate::store::replacing::Replacing;
 
 /// The pause between two rounds of questions to the other members.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -47,8 +47,9 @@ const LINGER: Duration = Duration::from_secs(1);
 /// What must happen before the node starts.
 pub(super) enum Work {
     Nothing,
-    CheckEmpty,
+    CheckEmpty(Box<Files>, Flags),
     Force,
+    IgnoreForce,
     TakeOver { found: Box<EtcdDirectory>, is_forced: bool },
 }
 
@@ -77,32 +78,32 @@ impl Work {
     /// Reads the data directory. It changes it only to finish what was begun there.
     pub(super) fn find(common: &Common, given: &Given) -> Result<Self, Failed> {
         let dir = &data_dir(given)?;
-        let is_forced = given.is_on("force-new-cluster");
-        if has_etcds_files(dir)? {
-            let is_forced = is_forced && !dir.join(FORCE_FLAG_SEEN).exists();
-            return Ok(Self::TakeOver { found: read(common, given, dir)?.into(), is_forced });
-        }
-        // Otherwise a member that once joined would first try to join again.
-        refuse_unfinished(dir).map_err(|error| unusable(&error))?;
-        let joins = given.text("initial-cluster-state") == Some("existing");
-        if joins && DataDir::is_new(dir) {
-            drop(std::fs::remove_file(outlived_file(dir)));
-        }
-        refuse_outlived(dir)?;
-        if Place::stored(dir)?.is_some() {
-            return Ok(if is_forced { Self::Force } else { Self::Nothing });
-        }
-        if let Some(wal) = given.text("wal-dir")
-            && let Some(file) = files(Path::new(wal), "wal")?.first()
-        {
-            return Err(not_changed(&format!(
-                "{} is a log of etcd, but the data directory is empty. Check --data-dir, or empty --wal-dir",
-                file.display()
-            )));
-        }
+        let wal = given.text("wal-dir").map(PathBuf::from);
         // No other member can know a port that the system chooses, or reach the default address.
-        let has_port = urls(given, "listen-peer-urls")?.iter().any(|url| !url.is_any_port());
-        Ok(if has_port && !joins { Self::CheckEmpty } else { Self::Nothing })
+        let is_reachable = urls(given, "listen-peer-urls")?.iter().any(|url| !url.is_any_port());
+        let forces = given.is_on("force-new-cluster");
+        let flags = Flags {
+            node: None,
+            joins: given.text("initial-cluster-state") == Some("existing"),
+            etcd: Some(EtcdFlags { forces, has_wal_dir: wal.is_some(), is_reachable }),
+        };
+        loop {
+            let (decision, files, found) = read_and_decide(common, dir, wal.as_deref(), &flags)?;
+            match (decision, found) {
+                (Decision::Prepare(step), _) => prepare(dir, &step)?,
+                (Decision::Refuse(refusal), _) => return Err(refused_start(refusal)),
+                (Decision::TakeOver { is_forced }, Some(found)) => {
+                    return Ok(Self::TakeOver { found: found.into(), is_forced });
+                }
+                (Decision::Force, _) => return Ok(Self::Force),
+                (Decision::Wait(Question::MembersWithData), _) => {
+                    return Ok(Self::CheckEmpty(files.into(), flags));
+                }
+                _ if forces && files.has_store() => return Ok(Self::IgnoreForce),
+                // The rest is decided once the flags have been translated.
+                _ => return Ok(Self::Nothing),
+            }
+        }
     }
 
     /// The place that overrides the flags, until the members have agreed on their ids.
@@ -130,7 +131,21 @@ impl Work {
         };
         match self {
             Self::Nothing => Ok(false),
-            Self::CheckEmpty => empty::check(&site(true)?).map(|()| false),
+            Self::CheckEmpty(files, flags) => {
+                let site = site(true)?;
+                let member_with_data = Some(empty::member_with_data(&site)?);
+                match decide(&files, &flags, &Answers { member_with_data, ..Answers::default() }) {
+                    Decision::Prepare(step) => prepare(&site.node.data_dir, &step).map(|()| false),
+                    _ => Ok(false),
+                }
+            }
+            Self::IgnoreForce => {
+                log::warn!(
+                    "flags: --force-new-cluster is ignored, because the last start had it too. To \
+                     use it again, start once without it"
+                );
+                Ok(false)
+            }
             Self::Force => forcing::force(&site(false)?).map(|()| true),
             Self::TakeOver { found, is_forced } => {
                 agreement::take_over(&site(false)?, &found, is_forced).map(|()| true)
@@ -139,51 +154,58 @@ impl Work {
     }
 }
 
-fn has_etcds_files(dir: &Path) -> Result<bool, Failed> {
-    let name = dir.display();
-    if replacing::is_unfinished(dir) {
-        Replacing::lock(dir).and_then(Replacing::switch).map_err(|error| unusable(&error))?;
-    }
-    match marker::find(dir).map_err(|error| unusable(&error))? {
-        marker::Member::Etcd => Ok(true),
-        marker::Member::Usual => Ok(false),
-        marker::Member::Removed => {
-            let kept =
-                Replacing::lock(dir).and_then(Replacing::reset).map_err(|it| unusable(&it))?;
-            let text = format!(
-                "{name}/member was removed, so this member starts without data, as etcd would. Its \
-                 data directory is kept as {}",
-                kept.display()
-            );
-            warn(false, &text);
-            Ok(false)
+/// Decides, and reads etcd's files if the decision needs them. `wal` is `--wal-dir`.
+pub(crate) fn read_and_decide(
+    common: &Common,
+    dir: &Path,
+    wal: Option<&Path>,
+    flags: &Flags,
+) -> Result<(Decision, Files, Option<EtcdDirectory>), Failed> {
+    let wal = wal.map_or_else(|| dir.join("member/wal"), Path::to_owned);
+    let mut files = survey_unlocked(dir).map_err(|error| unusable(&error))?;
+    let mut logs = Vec::new();
+    let mut found = None;
+    loop {
+        match decide(&files, flags, &Answers::default()) {
+            Decision::Read(Part::EtcdLog) => {
+                logs = etcd_directory::files(&wal, "wal")?;
+                let first_file = logs.first().map(|file| file.display().to_string());
+                files.etcd_log = Some(EtcdLog { path: wal.display().to_string(), first_file });
+            }
+            Decision::Read(Part::EtcdDatabase) => {
+                let etcd = found.insert(EtcdDirectory::read(common, dir, &logs)?);
+                files.is_restored_by_etcd = Some(etcd.account.is_restored);
+            }
+            decision => return Ok((decision, files, found)),
         }
-        marker::Member::Foreign => Err(not_changed(&format!(
-            "{name}/member belongs to another data directory, and holds no data: Quorate's data is \
-             in the files beside it. Put that whole directory back; it may be {name}/replaced-N"
-        ))),
     }
 }
 
-fn read(common: &Common, given: &Given, dir: &Path) -> Result<EtcdDirectory, Failed> {
-    let name = dir.display();
-    let wal = given.text("wal-dir").map_or_else(|| dir.join("member/wal"), PathBuf::from);
-    let logs = files(&wal, "wal")?;
-    if logs.is_empty() {
-        return Err(not_changed(&format!(
-            "etcd's log is not in {}, so its database may lack writes. Check --wal-dir. If the log is \
-             lost, restore {name}/{DATABASE} with `etcdutl snapshot restore --skip-hash-check`",
-            wal.display()
-        )));
+fn prepare(dir: &Path, step: &Step) -> Result<(), Failed> {
+    let failed = |error| unusable(&error);
+    match step {
+        Step::FinishSwitch => {
+            Replacing::lock(dir).and_then(Replacing::switch).map(drop).map_err(failed)
+        }
+        Step::SetDataAside => {
+            let kept = Replacing::lock(dir).and_then(Replacing::reset).map_err(failed)?;
+            let text = format!(
+                "{}/member was removed, so this member starts without data, as etcd would. Its data \
+                 directory is kept as {}",
+                dir.display(),
+                kept.display()
+            );
+            warn(false, &text);
+            Ok(())
+        }
+        Step::RecordOutlived(why) => {
+            let recorded = Replacing::lock(dir).map(|_lock| record_outlived(dir, why));
+            Err(wrong_directory(recorded.unwrap_or_else(|error| format!("{why}. Also, {error}"))))
+        }
+        Step::ForgetOutlived => std::fs::remove_file(dir.join(OUTLIVED))
+            .map_err(|error| Failed::file(&dir.to_string_lossy(), &error)),
+        Step::Discard => unreachable!("only a node with a configuration discards its first start"),
     }
-    let found = EtcdDirectory::read(common, dir, &logs)?;
-    if Place::stored(dir)?.is_some() && !found.account.is_restored {
-        return Err(not_changed(&format!(
-            "{name} has a store of Quorate, and etcd has run in {name}/member. To keep etcd's store, \
-             move `identity.toml` away. To keep Quorate's, move `member` and `in-place-of-etcd` away"
-        )));
-    }
-    Ok(found)
 }
 
 fn not_changed(why: &str) -> Failed {

@@ -11,7 +11,8 @@ use crate::cli::repair::doctor::unusable;
 use crate::cli::repair::restore::fill::{fill, new_cluster_id, nothing_restored};
 use crate::cli::shared::config_file::LOCAL_CONFIG;
 use crate::cli::shared::output::{Failed, exit};
-use crate::store::data_dir::{DataDir, FORCE_FLAG_SEEN, Wanted, write};
+use crate::store::data_dir::{DataDir, Wanted, write};
+use crate::store::layout::FORCE_FLAG_SEEN;
 use crate::store::replacing::Replacing;
 use crate::store::restoring::Restoring;
 
