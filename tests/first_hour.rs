@@ -82,6 +82,42 @@ fn config_init_keeps_the_data_directories_of_nodes_that_ran_without_a_file() {
     assert_eq!(run(command(folder.path(), &["config", "print"])).out, printed);
 }
 
+/// The built-in configuration has fixed ports, so the cluster gets a network of its own.
+#[test]
+#[ignore = "needs root and iproute2"]
+fn the_built_in_cluster_is_restored_as_the_manual_says() {
+    let manual = include_str!("../docs/backups.md");
+    let section = manual.split("### The built-in cluster").nth(1).unwrap();
+    let steps = section.split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
+    let script = format!(
+        "ip link set lo up
+        serve() {{ quorate cluster >&2 & until quorate status >&2; do sleep 0.2; done; }}
+        stop() {{ kill $!; wait; }}
+        serve; quorate put greeting hello; quorate backup save all.backup >&2
+        quorate put greeting later; stop
+        if quorate restore all.backup; then exit 1; fi
+        ({steps}) >&2
+        serve; quorate get greeting; stop"
+    );
+    let folder = TempDir::new().unwrap();
+    let path =
+        format!("{}:{}", quorate().parent().unwrap().display(), std::env::var("PATH").unwrap());
+    let mut shell = Command::new("timeout");
+    shell.args(["--signal=KILL", "200", "unshare", "--net", "--pid", "--fork", "--kill-child"]);
+    shell.args(["sh", "-ec", &script]).current_dir(&folder).env("PATH", path);
+    shell.env("QUORATE__STORAGE__MIN_FREE_BYTES", "0").env_remove("QUORATE_ENDPOINTS");
+    assert_eq!(run(shell).success().trim(), "hello");
+}
+
+#[test]
+fn a_restore_that_fails_leaves_no_built_in_cluster() {
+    let folder = TempDir::new().unwrap();
+    std::fs::write(folder.path().join("all.backup"), "not a backup").unwrap();
+    let (code, said) = run(command(folder.path(), &["restore", "all.backup"])).code_and_text();
+    assert!(code != Some(0) && said.contains("built-in configuration"), "{said}");
+    assert!(!folder.path().join("quorate-data").exists());
+}
+
 #[test]
 fn mistakes_in_a_configuration_are_named() {
     let folder = TempDir::new().unwrap();

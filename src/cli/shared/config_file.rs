@@ -90,8 +90,24 @@ pub(crate) fn load_for(
     common: &Common,
     node: Option<NodeId>,
 ) -> Result<(Config, Vec<Warning>), Failed> {
+    read(common, is_built_in(common), node)
+}
+
+/// Loads the built-in configuration, although its data directory may not exist yet.
+///
+/// # Errors
+/// If a variable or `--set` makes it invalid.
+pub(crate) fn load_built_in(common: &Common) -> Result<Config, Failed> {
+    read(common, true, None).map(|(config, _)| config)
+}
+
+fn read(
+    common: &Common,
+    is_built_in: bool,
+    node: Option<NodeId>,
+) -> Result<(Config, Vec<Warning>), Failed> {
     let loaded = crate::config::environment().and_then(|env| {
-        if is_built_in(common) {
+        if is_built_in {
             let name = "the built-in configuration";
             let text = shipped(BUILT_IN_DATA);
             return Config::parse(name, &text, Path::new(""), &env, &common.set, node);

@@ -5,9 +5,9 @@ project=$here/../../..
 mkdir "$SCRATCH"/{clone,sections,followed}
 cp -r "$project"/{packaging,docs,LICENSE,CHANGELOG.md,config.toml} "$SCRATCH/clone"
 cd "$SCRATCH/clone"
-# tests/etcd/flags/restores.rs runs the steps for etcd's flags.
+# tests/etcd/flags/restores.rs runs the steps for etcd's flags, and tests/first_hour.rs those of the built-in cluster.
 awk '/^## / { file = ENVIRON["SCRATCH"] "/sections/" substr($0, 4) }
-     /^### Nodes that etcd/ { file = "/dev/null" }
+     /^### (The built-in cluster|Nodes that etcd)/ { file = "/dev/null" }
      /^```/ { inside = !inside; wanted = $0 != "```console"; next }
      inside && wanted { print > file }' docs/{deploying,members,backups}.md
 for n in 1 2 3 4 5; do machine $n; done

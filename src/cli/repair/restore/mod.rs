@@ -18,7 +18,7 @@ use crate::cli::cluster::etcd::saved::describe;
 use crate::cli::repair::backup;
 use crate::cli::repair::backup::fits::check_fits;
 use crate::cli::repair::doctor::unusable;
-use crate::cli::shared::config_file::load;
+use crate::cli::shared::config_file::{BUILT_IN_DATA, is_there, load, load_built_in};
 use crate::cli::shared::output::{Failed, exit, print_line, warn};
 use crate::config::{Config, Node};
 use crate::store::data_dir::{DataDir, DataDirError, Wanted};
@@ -91,7 +91,16 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
 
 /// The configuration of the new cluster.
 fn new_config(common: &Common, args: &RestoreArgs) -> Result<Config, Failed> {
-    let mut config = load(common)?;
+    let mut config = if common.config.is_some() || is_there(common.config_file()) {
+        load(common)?
+    } else {
+        let text = format!(
+            "there is no config.toml here: using the built-in configuration of `quorate cluster`, \
+             whose three nodes keep their data in {BUILT_IN_DATA}"
+        );
+        warn(common.json(), &text);
+        load_built_in(common)?
+    };
     if args.single_node {
         if config.nodes.len() > 1 {
             return Err(Failed::usage(format!(
