@@ -1,5 +1,6 @@
-//! DirectoryActor writes the data directory's small files: the members' disks, the levels and the first
-//! start. It has its own thread, so that their syncs delay neither heartbeats nor the log.
+//! DirectoryActor writes the data directory's small files: the store's number, the members' disks, the
+//! levels and the first start. It has its own thread, so that their syncs delay neither
+//! heartbeats nor the log.
 
 use std::io;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use actix::{Actor, AsyncContext, Context, StreamHandler};
 use futures_util::stream::poll_fn;
 use quorate_core::founding::Record;
 use quorate_protocol::store::Incarnations;
-use quorate_protocol::types::{Index, NodeId};
+use quorate_protocol::types::{Index, NodeId, StoreId};
 use tokio::sync::mpsc;
 
 use crate::board::Board;
@@ -38,6 +39,15 @@ impl DirectoryActor {
         disks.set(self.files.known());
     }
 
+    fn remember_store(&mut self, number: StoreId) -> io::Result<()> {
+        let recorded = &self.board.directory.store;
+        if recorded.copy() != number && !self.board.shared.is_directory_lost() {
+            self.files.remember_store(number)?;
+            recorded.set(number);
+        }
+        Ok(())
+    }
+
     fn record_first_start(&mut self, write: impl FnOnce(&mut Box<dyn Record>) -> io::Result<()>) {
         if let Some(Err(error)) = self.first_start.as_mut().map(write) {
             fatal(exit::DISK, format_args!("disk error: cannot record the first start: {error}"));
@@ -60,6 +70,15 @@ impl StreamHandler<Write> for DirectoryActor {
         match write {
             Write::Disk { member, incarnation, done, .. } => {
                 self.remember(member, incarnation);
+                let _ = done.send(());
+            }
+            Write::Store { number, done: None } => {
+                warn_if_unsaved("the store's number", self.remember_store(number));
+            }
+            Write::Store { number, done: Some((done, _turn)) } => {
+                if let Err(error) = self.remember_store(number) {
+                    fatal(exit::DISK, format_args!("disk error: cannot record the store: {error}"));
+                }
                 let _ = done.send(());
             }
             Write::RequiredLevel(level) => {

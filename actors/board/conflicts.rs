@@ -1,16 +1,19 @@
-//! Recent handshakes that failed because the nodes belong to different clusters, or to a cluster
-//! that was founded twice. Conflicts are only reported; no decision depends on them.
+//! Recent handshakes that failed because the nodes belong to different clusters or stores. They are
+//! only reported: whether a peer may connect does not depend on them.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use quorate_core::wire::peer::RefusedWhy;
-use quorate_protocol::types::NodeId;
-use quorate_protocol::wire::client::Conflict;
+use quorate_protocol::types::{NodeId, StoreId};
+use quorate_protocol::wire::client::{Conflict, OtherStore};
 use quorate_sync::Published;
 
 /// How long a conflict is remembered. Nodes dial each other more than once a second.
 const KEPT: Duration = Duration::from_secs(2);
+/// The most conflicts that are remembered, and the most characters of an address. A refused peer
+/// chooses its own id and address.
+const MOST: usize = 256;
 
 type ConflictMap = BTreeMap<(NodeId, &'static str), Seen>;
 
@@ -23,17 +26,33 @@ struct Seen {
     at: Instant,
     /// Only a repeated conflict is reported, because many nodes exit at their first refusal.
     repeated: bool,
+    other: Option<OtherStore>,
 }
 
 impl Conflicts {
-    /// A peer has refused this node.
-    pub(crate) fn refused_by(&self, peer: NodeId, why: RefusedWhy) {
-        self.note(peer, why, Conflict::REFUSES_DISK);
+    /// A peer has refused this node's disk.
+    pub(crate) fn refuses_disk(&self, peer: NodeId) {
+        self.note(peer, Conflict::REFUSES_DISK, None);
     }
 
-    /// This node has refused a peer that is a member, or in its configuration.
-    pub fn refused(&self, peer: NodeId, why: RefusedWhy) {
-        self.note(peer, why, Conflict::OTHER_DISK);
+    /// This node has refused the peer at `address`, which has named `store`.
+    pub fn refused(&self, peer: NodeId, why: RefusedWhy, address: &str, store: StoreId) {
+        match why {
+            RefusedWhy::Cluster => self.other_cluster(peer, address, store),
+            RefusedWhy::Incarnation => self.note(peer, Conflict::OTHER_DISK, None),
+            RefusedWhy::Version
+            | RefusedWhy::Node
+            | RefusedWhy::Removed
+            | RefusedWhy::Secret
+            | RefusedWhy::Malformed => {}
+        }
+    }
+
+    /// The peer at `address` belongs to another cluster or store.
+    pub(crate) fn other_cluster(&self, id: NodeId, address: &str, store: StoreId) {
+        let peer = address.chars().filter(char::is_ascii_graphic).take(MOST).collect();
+        let other = store.is_known().then_some(OtherStore { id, peer, store: store.0 });
+        self.note(id, Conflict::OTHER_CLUSTER, other.as_ref());
     }
 
     /// A handshake with the peer has succeeded.
@@ -43,24 +62,29 @@ impl Conflicts {
 
     pub(crate) fn rows(&self) -> Vec<Conflict> {
         let all = self.0.get();
-        let lasting = all.iter().filter(|(_, seen)| seen.repeated && seen.at.elapsed() < KEPT);
+        let lasting = all.iter().filter(|(_, seen)| seen.lasts());
         lasting.map(|(&(id, kind), _)| Conflict { id, kind: kind.to_owned() }).collect()
     }
 
-    fn note(&self, peer: NodeId, why: RefusedWhy, kind_for_disk: &'static str) {
-        let kind = match why {
-            RefusedWhy::Cluster => Conflict::OTHER_CLUSTER,
-            RefusedWhy::Incarnation => kind_for_disk,
-            RefusedWhy::Version
-            | RefusedWhy::Node
-            | RefusedWhy::Removed
-            | RefusedWhy::Secret
-            | RefusedWhy::Malformed => return,
-        };
+    pub(crate) fn other_stores(&self) -> Vec<OtherStore> {
+        let all = self.0.get();
+        all.values().filter(|seen| seen.lasts()).filter_map(|seen| seen.other.clone()).collect()
+    }
+
+    fn note(&self, peer: NodeId, kind: &'static str, other: Option<&OtherStore>) {
         self.0.update(|all| {
             all.retain(|_, seen| seen.at.elapsed() < KEPT);
             let repeated = all.contains_key(&(peer, kind));
-            all.insert((peer, kind), Seen { at: Instant::now(), repeated });
+            if repeated || all.len() < MOST {
+                let other = other.cloned();
+                all.insert((peer, kind), Seen { at: Instant::now(), repeated, other });
+            }
         });
+    }
+}
+
+impl Seen {
+    fn lasts(&self) -> bool {
+        self.repeated && self.at.elapsed() < KEPT
     }
 }

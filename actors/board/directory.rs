@@ -1,10 +1,10 @@
-//! How other threads use DirectoryActor: the disks that it has recorded, and its mailbox.
+//! How other threads use DirectoryActor: the store and disks that it has recorded, and its mailbox.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_protocol::store::KnownDisks;
-use quorate_protocol::types::{Index, Member, NodeId};
+use quorate_protocol::types::{Index, Member, NodeId, StoreId};
 use quorate_raft::Status;
 use quorate_sync::Published;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -22,6 +22,8 @@ pub(crate) enum Write {
         done: oneshot::Sender<()>,
         _turn: OwnedSemaphorePermit,
     },
+    /// Records the store's number. `done` waits for a number that the log lacks.
+    Store { number: StoreId, done: Option<(oneshot::Sender<()>, OwnedSemaphorePermit)> },
     /// The level that the data needs.
     RequiredLevel(u64),
     /// The level that all members have.
@@ -41,16 +43,19 @@ pub(crate) enum Write {
 pub(crate) struct Directory {
     /// A disk appears here only once its record is durable.
     pub(crate) disks: Arc<Published<KnownDisks>>,
+    /// The recorded number of the store.
+    pub(crate) store: Arc<Published<StoreId>>,
     writes: mpsc::UnboundedSender<Write>,
     turns: Arc<Semaphore>,
 }
 
 impl Directory {
     /// Returns the handle and the actor's mailbox.
-    pub(crate) fn new(disks: KnownDisks) -> (Self, mpsc::UnboundedReceiver<Write>) {
+    pub(crate) fn new(disks: KnownDisks, store: StoreId) -> (Self, mpsc::UnboundedReceiver<Write>) {
         let (writes, mailbox) = mpsc::unbounded_channel();
         let turns = Arc::new(Semaphore::new(WAITING_DISKS));
-        (Self { disks: Arc::new(Published::new(disks)), writes, turns }, mailbox)
+        let disks = Arc::new(Published::new(disks));
+        (Self { disks, store: Arc::new(Published::new(store)), writes, turns }, mailbox)
     }
 
     pub(crate) fn write(&self, write: Write) {
@@ -62,6 +67,14 @@ impl Directory {
         let turn = Arc::clone(&self.turns).acquire_owned().await.ok()?;
         let (done, written) = oneshot::channel();
         self.write(Write::Disk { member, incarnation, done, _turn: turn });
+        written.await.ok()
+    }
+
+    /// Waits for a [`Write::Store`]. Returns `None` if the node ends first.
+    pub(crate) async fn adopt(&self, number: StoreId) -> Option<()> {
+        let turn = Arc::clone(&self.turns).acquire_owned().await.ok()?;
+        let (done, written) = oneshot::channel();
+        self.write(Write::Store { number, done: Some((done, turn)) });
         written.await.ok()
     }
 

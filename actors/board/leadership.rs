@@ -71,7 +71,7 @@ impl Leadership {
         now.since(Moment(self.changed.load(Ordering::Relaxed)))
     }
 
-    /// A counter that increases whenever the membership or its [standing](super::Standing) changes.
+    /// Increases when the membership changes or is committed, and when this node begins or ceases to lead.
     pub fn members_changed(&self) -> u64 {
         self.members_changed.load(Ordering::SeqCst)
     }

@@ -4,7 +4,8 @@
 //! Each side of a connection between nodes sends its level in a header of the websocket's upgrade.
 //! Version 0.1.0 neither sends nor reads it, so a node without the header is at level 0.
 
-use quorate_protocol::types::{Membership, NodeId};
+use quorate_core::replica::Mark;
+use quorate_protocol::types::{Membership, NodeId, StoreId};
 use quorate_protocol::wire::client::MemberLevel;
 use quorate_state::kv::drawn;
 pub use quorate_state::levels::LEVEL;
@@ -38,15 +39,20 @@ fn level_in(header: Option<&[u8]>) -> u64 {
     text.and_then(|text| text.parse().ok()).unwrap_or(V0_1)
 }
 
-/// The levels that were last read from the disk or sent to it.
+/// The levels and the store's number that were last read from the disk or sent to it.
 pub(crate) struct SavedLevels {
     common: u64,
     used: u64,
+    store: StoreId,
 }
 
 impl SavedLevels {
     pub(crate) fn new(board: &Board) -> Self {
-        Self { common: board.shared.levels().common(), used: V0_1 }
+        Self {
+            common: board.shared.levels().common(),
+            used: V0_1,
+            store: board.directory.store.copy(),
+        }
     }
 
     /// Saves a change in the background. Call it at each tick.
@@ -55,7 +61,10 @@ impl SavedLevels {
     /// message. Safety does not depend on it: otherwise they stop at the first entry that they
     /// cannot read.
     pub(crate) fn follow(&mut self, board: &Board) {
-        let used = board.shared.mark().used_level;
+        let Mark { used_level: used, store, .. } = board.shared.mark();
+        if store.is_known() && std::mem::replace(&mut self.store, store) != store {
+            board.directory.write(Write::Store { number: store, done: None });
+        }
         if used > self.used {
             self.used = used;
             board.directory.write(Write::RequiredLevel(used));

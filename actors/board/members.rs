@@ -3,7 +3,6 @@
 use quorate_core::health::member_rows;
 use quorate_protocol::types::{Index, Membership};
 use quorate_protocol::wire::client::MemberInfo;
-use quorate_raft::RoleKind;
 
 use super::Board;
 
@@ -12,16 +11,13 @@ use super::Board;
 pub struct Standing {
     /// Whether the membership is known to be committed.
     pub committed: bool,
-    /// Whether this node leads. A leader relies on its own entries until it is replaced.
-    pub leads: bool,
 }
 
 impl Board {
     /// The current membership, and how far it can be relied on.
     pub fn membership(&self) -> (Standing, Membership) {
         let raft = self.raft();
-        let leads = raft.role == RoleKind::Leader;
-        (Standing { committed: raft.membership_committed, leads }, raft.membership.clone())
+        (Standing { committed: raft.membership_committed }, raft.membership.clone())
     }
 
     /// The index of the entry that added this node, if known; see `PeerHello::added`.

@@ -5,6 +5,7 @@ use std::sync::{Arc, mpsc};
 
 use actix::prelude::*;
 use quorate_core::floor::Floor;
+use quorate_core::handshake::StoreNumber;
 use quorate_core::levels::Levels;
 use quorate_protocol::types::Index;
 use quorate_raft as raft;
@@ -58,14 +59,16 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let awaited = newest_access(&start.boot.entries, start.state.applied())
         .or(start.boot.unloaded.newest_access());
     let floor = Floor::at_start(start.floor.found(), &start.boot);
+    let recorded = start.incarnations.store();
+    let store = StoreNumber::at_start(recorded, start.state.store(), &start.boot);
     let mut node = raft::Node::new(settings.raft.clone(), start.boot, now);
     floor.replay().into_iter().for_each(|input| node.step(now, input));
     let status = node.status();
     let space = Space::new(start.disk, start.values, settings.min_free_bytes);
     let (observer, reports) = Observer::new();
-    let (directory, writes) = Directory::new(start.incarnations.known());
+    let (directory, writes) = Directory::new(start.incarnations.known(), recorded);
     let board = Arc::new(Board::new(clock, &settings, status, space, observer, directory));
-    fill_board(&board, start.log_store.bytes(), start.incarnations.level());
+    fill_board(&board, start.log_store.bytes(), start.incarnations.level(), store);
     board.shared.comparison.resume(start.state_files.standing().unwrap_or_default());
     let view = Arc::new(View::of(Arc::clone(&board), Logins::new(&settings.web)));
     view.access.wait_for(awaited);
@@ -122,7 +125,8 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
 }
 
 /// Publishes what the node knows from its disk.
-fn fill_board(board: &Arc<Board>, log_bytes: u64, common_level: u64) {
+fn fill_board(board: &Arc<Board>, log_bytes: u64, common_level: u64, store: StoreNumber) {
+    board.shared.start_store(store);
     // From here on, growth of the log counts against the free space.
     board.space.log_bytes.store(log_bytes, Ordering::Relaxed);
     let has_met = |node| board.directory.disks.get().contains_key(&(node, Index(0)));

@@ -8,7 +8,7 @@ use quorate_core::founding::{Answer, FIRST_TERM};
 use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 use quorate_net::Stream;
-use quorate_protocol::types::NodeId;
+use quorate_protocol::types::{NodeId, StoreId};
 use tokio::io::BufWriter;
 use tokio_tungstenite::WebSocketStream;
 
@@ -57,7 +57,7 @@ impl Dialler {
         let since = Instant::now();
         let queued = Arc::default();
         let way = Way { address, listed, turn: 0, missed: false };
-        Dial { settings, board, peer, way, path, queued, seed, since }
+        Dial { settings, board, peer, way, path, queued, seed, since, told_store: None }
     }
 }
 
@@ -177,6 +177,8 @@ pub struct Dial {
     pub seed: u64,
     /// When dialling began.
     pub since: Instant,
+    /// The store's number that the peer was last told; `None` if its version compares none.
+    pub(super) told_store: Option<StoreId>,
 }
 
 /// A connection that this node has dialled.

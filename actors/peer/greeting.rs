@@ -4,44 +4,53 @@ use std::sync::Arc;
 
 use futures_util::{SinkExt, StreamExt};
 use quorate_core::founding::Answer;
+use quorate_core::handshake::{Disk, Peer};
 use quorate_core::wire::peer::{
     Challenge, Handshake, RAFT_PATH, Refused, RefusedWhy, decode_handshake, encode_handshake,
 };
+use quorate_protocol::types::StoreId;
 use tokio_tungstenite::tungstenite::Message;
 
 use super::complaints::NoConnection;
 use super::dial::{Dial, Socket};
-use super::handshake::{Disk, FORCED, compare_timeouts, hello, judge_challenge, judge_disk};
+use super::handshake::{FORCED, admit, compare_timeouts, hello, judge_challenge};
 use crate::board::directory::Write;
 use crate::runtime::fatal::{exit, fatal};
 
-pub(super) async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<(), NoConnection> {
+/// `store` is the number that the peer has sent in its response.
+pub(super) async fn shake_hands(
+    dial: &mut Dial,
+    socket: &mut Socket,
+    store: StoreId,
+) -> Result<(), NoConnection> {
     let settings = Arc::clone(&dial.settings);
     let hello = hello(&settings, dial.peer, dial.board.added());
     let challenge = match exchange(socket, &Handshake::Hello(hello.clone())).await? {
         Handshake::Challenge(challenge) => challenge,
-        other => return Err(turned_away(dial, other)),
+        other => return Err(turned_away(dial, other, store)),
     };
     let proof = judge_challenge(&settings, &hello, &challenge).map_err(NoConnection::unverified)?;
     if dial.path == RAFT_PATH {
         compare_timeouts(&hello, &challenge);
     }
     let Challenge { incarnation, added, .. } = challenge;
-    let disk = Disk { node: dial.peer, incarnation, added };
-    if let Err(refused) = judge_disk(&dial.board, disk).await {
-        dial.board.peers.conflicts.refused(dial.peer, refused.why);
-        return Err(NoConnection::unverified(refused.reason));
-    }
+    let peer = Peer { disk: Disk { node: dial.peer, incarnation, added }, store };
+    dial.board.judge(|own| own.judge(peer)).map_err(|it| refuse(dial, it, store))?;
     match exchange(socket, &Handshake::Proof(proof)).await? {
-        Handshake::Welcome => Ok(()),
-        other => Err(turned_away(dial, other)),
+        Handshake::Welcome => admit(&dial.board, peer).await.map_err(|it| refuse(dial, it, store)),
+        other => Err(turned_away(dial, other, store)),
     }
+}
+
+fn refuse(dial: &Dial, refused: Refused, store: StoreId) -> NoConnection {
+    dial.board.peers.conflicts.refused(dial.peer, refused.why, &dial.way.address, store);
+    NoConnection::unverified(refused.reason)
 }
 
 /// Handles a refusal. This node halts if the peer says that it was removed, or that it had another
 /// disk, since its log and votes are then lost. It does not halt while it hears a leader: then it
 /// is a member, and the refusing peer is out of date.
-fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {
+fn turned_away(dial: &Dial, answer: Handshake, store: StoreId) -> NoConnection {
     let Handshake::Refused(refused) = answer else {
         return NoConnection::unverified("an unexpected answer during the handshake".to_owned());
     };
@@ -50,7 +59,11 @@ fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {
     {
         return NoConnection { why, answer: Answer::Refused, is_late: false };
     }
-    dial.board.peers.conflicts.refused_by(dial.peer, refused.why);
+    if refused.why == RefusedWhy::Incarnation {
+        dial.board.peers.conflicts.refuses_disk(dial.peer);
+    } else {
+        dial.board.peers.conflicts.refused(dial.peer, refused.why, &dial.way.address, store);
+    }
     // Otherwise the old members could elect a leader once the node that has left them is down.
     if let Some(file) = &dial.settings.outlived_file
         && refused.reason.contains(FORCED)

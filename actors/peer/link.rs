@@ -2,7 +2,7 @@
 //! connection fails, it pauses and dials again.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use actix::Recipient;
@@ -11,6 +11,7 @@ use futures_util::{SinkExt, StreamExt};
 use quorate_core::founding::Answer;
 use quorate_core::wire::forward::{ANSWERS_BYTES, FORWARD_PATH};
 use quorate_core::wire::peer::{HANDSHAKE_BYTES, PICTURE_PATH, RAFT_PATH, decode_messages};
+use quorate_protocol::types::StoreId;
 use quorate_raft::{self as raft, Random};
 use tokio::io::BufWriter;
 use tokio::sync::{Notify, mpsc};
@@ -24,7 +25,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use super::complaints::{Complaints, NoConnection, REFUSED, not_upgraded, plain, plain_end};
 use super::dial::{Dial, Socket};
 use super::greeting::shake_hands;
-use super::handshake::judge_certificate;
+use super::handshake::{STORE_HEADER, judge_certificate, store_in, store_ping};
 use super::pings::Pings;
 use crate::board::first_start;
 use crate::board::levels;
@@ -83,7 +84,7 @@ pub(crate) async fn keep_connected(
                 let deliver = |messages| received.do_send(Received { from: dial.peer, messages });
                 let ended = tokio::select! {
                     biased;
-                    ended = carry(socket, frames, &dial.queued, pings, deliver) => ended,
+                    ended = carry(socket, frames, &dial, pings, deliver) => ended,
                     () = hang_up.notified() => "the queued entries are outdated".to_owned(),
                 };
                 log::info!(
@@ -127,7 +128,11 @@ pub async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoCo
     let is_down = opened.as_ref().is_err_and(|error| error.why == REFUSED);
     dial.board.peers.traffic.of(dial.peer).is_down.store(is_down, Ordering::Relaxed);
     let (mut socket, response) = opened?;
-    timeout(patience, shake_hands(dial, &mut socket)).await.map_err(late)??;
+    let store = response.headers().get(STORE_HEADER).map(|it| store_in(it.as_bytes()));
+    dial.told_store = store.and(dial.told_store);
+    timeout(patience, shake_hands(dial, &mut socket, store.unwrap_or_default()))
+        .await
+        .map_err(late)??;
     dial.reached();
     dial.board.learn_level(dial.peer, levels::level_header(&response));
     Ok(socket)
@@ -161,6 +166,9 @@ async fn open(dial: &mut Dial) -> Result<(Socket, Response), NoConnection> {
         .max_write_buffer_size(usize::MAX);
     let no_peer = not_upgraded;
     let mut request = levels::upgrade(&dial.way.address, dial.path).map_err(no_peer)?;
+    let store = dial.board.shared.store_number().number();
+    dial.told_store = Some(store);
+    request.headers_mut().insert(STORE_HEADER, store.0.into());
     if dial.is_empty() {
         request.headers_mut().insert(first_start::HEADER, 1.into());
     }
@@ -192,10 +200,12 @@ fn limit_unsent(stream: &tokio::net::TcpStream) {
 async fn carry(
     mut socket: Socket,
     mut frames: mpsc::UnboundedReceiver<Bytes>,
-    queued: &AtomicUsize,
+    dial: &Dial,
     mut pings: Pings<'_>,
     deliver: impl Fn(Vec<raft::Message>),
 ) -> String {
+    // Founders connect before their store has a number. The peer gets it before any later message.
+    let mut owes_store = dial.told_store == Some(StoreId::UNKNOWN);
     loop {
         tokio::select! {
             biased;
@@ -204,10 +214,17 @@ async fn carry(
                     return "the send queue is full, or this node is stopping".to_owned();
                 };
                 let packed = pack(first, &mut frames);
+                let store = owes_store.then(|| dial.board.shared.store_number().number());
+                if let Some(store) = store.filter(|store| store.is_known()) {
+                    owes_store = false;
+                    if let Err(error) = socket.feed(Message::Ping(store_ping(store))).await {
+                        return error.to_string();
+                    }
+                }
                 let bytes = packed.len();
                 pings.traffic.sent_bytes.inc_by(bytes as u64);
                 let sent = socket.send(Message::Binary(packed)).await;
-                let _ = queued.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |now| {
+                let _ = dial.queued.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |now| {
                     Some(now.saturating_sub(bytes))
                 });
                 if let Err(error) = sent {

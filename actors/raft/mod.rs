@@ -120,6 +120,9 @@ impl RaftActor {
     fn act(&mut self, ctx: &mut Context<Self>) -> bool {
         let now = self.board.clock.now();
         let mut effects = self.replica.drain(now);
+        if let Some(why) = effects.halt.take() {
+            fatal(exit::WRONG_DATA_DIRECTORY, why);
+        }
         if let Some(membership) = effects.membership.take() {
             self.below.peers.follow(membership);
         }

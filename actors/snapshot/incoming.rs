@@ -133,7 +133,14 @@ impl SnapshotActor {
     pub(super) fn whole(&mut self, reply: oneshot::Sender<SnapshotMessage>) {
         let Some(receiving) = self.receiving.take() else { return };
         let written = receiving.builder.written_bytes();
+        let own = self.view.shared.store_number();
         match receiving.builder.finish() {
+            Ok(state) if own.is_other(state.store()) => {
+                let why = format!("it is of store {:x}, not {:x}", state.store(), own.number());
+                log::warn!("snapshot: refused the one from node {}: {why}", receiving.from);
+                self.view.peers.conflicts.other_cluster(receiving.from, "", state.store());
+                drop(reply.send(SnapshotMessage::Refused(why)));
+            }
             Ok(_) if !self.may_store(receiving.bytes.saturating_sub(written)) => {
                 self.lacks_room_for = Some(receiving.bytes);
                 log::warn!("snapshot: refused, as there is {NO_ROOM}");

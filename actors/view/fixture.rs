@@ -32,7 +32,8 @@ pub(crate) fn view(free: u64, reserve: u64) -> Arc<View> {
     let settings = crate::settings::fixture::settings(1, None);
     let node = raft::Node::new(settings.raft.clone(), raft::Boot::default(), Moment(0));
     let space = Space::new(Box::new(Free(free)), Arc::new(MemoryFiles::default()), reserve);
-    let (observer, directory) = (Observer::new().0, Directory::new([].into()).0);
+    let (observer, directory) =
+        (Observer::new().0, Directory::new([].into(), Default::default()).0);
     let board = Board::new(Clock::start(), &settings, node.status(), space, observer, directory);
     Arc::new(View::of(Arc::new(board), Default::default()))
 }

@@ -111,6 +111,7 @@ impl View {
                 hash: format!("{:016x}", summary.hash),
             },
             conflicts: self.peers.conflicts.rows(),
+            other_stores: self.peers.conflicts.other_stores(),
             not_ready: self.not_ready(),
             levels: self.level_rows(&self.membership().1),
             round_trips: self.peers.round_trips.rows(),

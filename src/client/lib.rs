@@ -157,8 +157,8 @@ pub use quorate_protocol::wire::client::{
     AccessOp, Admin, Append, Compare, CompareAndSwap, Conflict, Consistency, Delete, DeleteRange,
     ErrorCode, Event, EventKind, Events, Expect, Failure, Get, Grant, Increment, KeyRange,
     KeyValue, Leader, Lease as LeaseInfo, LeaseOp, Limits, MemberInfo, MemberLevel, Mode, Op,
-    PeerStatus, Put, Range, Relation, Resolved, Role, RoundTrip, StateHash, Status, Success,
-    Successor, Target, Token, TokenHash, Tokens, Transaction, Watch, Watched, Welcome,
+    OtherStore, PeerStatus, Put, Range, Relation, Resolved, Role, RoundTrip, StateHash, Status,
+    Success, Successor, Target, Token, TokenHash, Tokens, Transaction, Watch, Watched, Welcome,
 };
 pub use store::{Scan, Store};
 // Shared with the `quorate` command. They may change in any version.

@@ -6,6 +6,7 @@
 //! * [`replica`]: a node's decisions between a request and its reply.
 //! * [`start`]: what a node does at its start, and why it may refuse to.
 //! * [`founding`]: when a node without data may found a cluster.
+//! * [`handshake`]: which peers may connect, so that two stores never mix.
 //! * [`verdict`]: whether the log and the checkpoint are whole.
 //! * [`floor`]: keeps a restarted node from answering from an older state.
 //! * [`compare`]: how a node finds that its state differs from its peers', and what follows.
@@ -34,6 +35,7 @@ pub mod forward;
 pub mod founding;
 pub mod fs;
 pub mod gateway;
+pub mod handshake;
 pub mod health;
 pub mod levels;
 pub mod log_feed;

@@ -327,6 +327,14 @@ impl quorate_protocol::store::Incarnations for StoredIncarnations {
         self.0.remember(node, added, incarnation)
     }
 
+    fn store(&self) -> quorate_protocol::types::StoreId {
+        self.0.store()
+    }
+
+    fn remember_store(&mut self, store: quorate_protocol::types::StoreId) -> std::io::Result<()> {
+        self.0.remember_store(store)
+    }
+
     fn level(&self) -> u64 {
         self.0.level()
     }

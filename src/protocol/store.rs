@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::{fmt, io};
 
-use crate::types::{Index, NodeId};
+use crate::types::{Index, NodeId, StoreId};
 
 /// Why the log could not be read or written.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,6 +102,15 @@ pub trait Incarnations: Send {
     /// # Errors
     /// On a disk error, which is fatal.
     fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()>;
+
+    /// The store's number, as last recorded.
+    fn store(&self) -> StoreId;
+
+    /// Durably records the store's number.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn remember_store(&mut self, store: StoreId) -> io::Result<()>;
 
     /// The members' common level, as last recorded.
     fn level(&self) -> u64;

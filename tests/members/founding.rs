@@ -12,16 +12,16 @@ use tempfile::TempDir;
 
 use super::quorate;
 
-const NO_WAIT: &[&str] = &["--set", "cluster.first_start_wait_ms=0"];
-const THREE: &[usize] = &[1, 2, 3];
+pub(super) const NO_WAIT: &[&str] = &["--set", "cluster.first_start_wait_ms=0"];
+pub(super) const THREE: &[usize] = &[1, 2, 3];
 
 /// Five machines, each with a configuration file of its own.
-struct Site {
+pub(super) struct Site {
     name: String,
     nodes: BTreeMap<usize, Running>,
     dir: TempDir,
-    clients: Vec<String>,
-    peers: Vec<String>,
+    pub(super) clients: Vec<String>,
+    pub(super) peers: Vec<String>,
 }
 
 impl Site {
@@ -37,7 +37,7 @@ impl Site {
     }
 
     /// Starts a cluster of these nodes, and waits until each has stored one key.
-    async fn with_data(list: &[usize]) -> Self {
+    pub(super) async fn with_data(list: &[usize]) -> Self {
         let mut site = Self::new();
         list.iter().for_each(|id| site.start(*id, list, &[]));
         site.run(list[0], "put order 1");
@@ -47,7 +47,7 @@ impl Site {
         site
     }
 
-    fn path(&self, id: usize, ending: &str) -> PathBuf {
+    pub(super) fn path(&self, id: usize, ending: &str) -> PathBuf {
         self.dir.path().join(format!("n{id}{ending}"))
     }
 
@@ -61,13 +61,13 @@ impl Site {
         std::fs::write(self.path(id, ".toml"), text).unwrap();
     }
 
-    fn command(&self, id: usize) -> Command {
+    pub(super) fn command(&self, id: usize) -> Command {
         let mut command = Command::new(quorate());
         command.arg("--config").arg(self.path(id, ".toml"));
         command
     }
 
-    fn start(&mut self, id: usize, list: &[usize], more: &[&str]) {
+    pub(super) fn start(&mut self, id: usize, list: &[usize], more: &[&str]) {
         self.kill(id);
         self.configure(id, list);
         let mut command = self.command(id);
@@ -76,31 +76,31 @@ impl Site {
         self.nodes.insert(id, Running::start(&mut command));
     }
 
-    fn kill(&mut self, id: usize) {
+    pub(super) fn kill(&mut self, id: usize) {
         self.nodes.remove(&id);
     }
 
-    fn wipe(&mut self, id: usize) {
+    pub(super) fn wipe(&mut self, id: usize) {
         self.kill(id);
         std::fs::remove_dir_all(self.path(id, "")).unwrap();
     }
 
-    fn run(&self, id: usize, words: &str) {
+    pub(super) fn run(&self, id: usize, words: &str) {
         let mut command = self.command(id);
         let output =
             command.args(["--timeout-ms", "30000"]).args(words.split(' ')).output().unwrap();
         assert!(output.status.success(), "{words}: {output:?}");
     }
 
-    fn log(&self, id: usize) -> String {
+    pub(super) fn log(&self, id: usize) -> String {
         std::fs::read_to_string(self.path(id, ".log")).unwrap()
     }
 
-    fn ask(&self, id: usize, request: &str) -> (u16, String) {
+    pub(super) fn ask(&self, id: usize, request: &str) -> (u16, String) {
         http(&self.clients[id], request, b"").unwrap_or_default()
     }
 
-    async fn has_key(&self, id: usize) {
+    pub(super) async fn has_key(&self, id: usize) {
         let read = || self.ask(id, "GET /v1/kv/order?consistency=stale");
         wait_for("key", PATIENCE, async || (read() == (200, "1".into())).then_some(())).await;
     }
@@ -114,7 +114,7 @@ impl Site {
         }
     }
 
-    fn exit_code(&mut self, id: usize) -> Option<i32> {
+    pub(super) fn exit_code(&mut self, id: usize) -> Option<i32> {
         self.nodes.get_mut(&id)?.try_wait().unwrap()?.code()
     }
 
@@ -326,6 +326,10 @@ async fn split_is_reported(mut site: Site, expected: &str) {
     site.start(1, THREE, &[]);
     let is_split = || site.ask(1, "GET /metrics").1.contains("\nquorate_cluster_split 1\n");
     wait_for("the gauge", PATIENCE, async || is_split().then_some(())).await;
+    // Node 1 sees the others' disks only when they dial it.
+    let status = || site.command(1).args(["--endpoints", &site.clients[1], "status"]).output();
+    let is_explained = || String::from_utf8(status().unwrap().stdout).unwrap().contains(expected);
+    wait_for(expected, PATIENCE, async || is_explained().then_some(())).await;
     for (id, word) in [(1, "status"), (1, "doctor"), (2, "status"), (2, "doctor")] {
         let output =
             site.command(id).args(["--endpoints", &site.clients[id], word]).output().unwrap();

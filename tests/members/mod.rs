@@ -15,6 +15,7 @@ mod health;
 mod priorities;
 mod removed;
 mod slips;
+mod two_stores;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))

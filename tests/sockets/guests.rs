@@ -156,3 +156,16 @@ async fn sessions_are_numbered_as_the_oldest_member_reads_it() {
         .await;
     }
 }
+
+#[tokio::test]
+async fn a_peer_that_learns_of_another_store_after_its_handshake_is_disconnected() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let own = cluster.client().await.status().await.unwrap().store;
+    for (store, stays) in [(own, true), (own + 1, false)] {
+        let mut guest = introduce(&cluster, 9, &free_addresses(1)[0]).await.unwrap();
+        guest.send(Message::Ping(format!("store {store}").into())).await.unwrap();
+        guest.send(Message::Ping("next".into())).await.unwrap();
+        let answer = timeout(PATIENCE, guest.next()).await.unwrap();
+        assert_eq!(matches!(answer, Some(Ok(Message::Pong(_)))), stays, "{answer:?}");
+    }
+}

@@ -14,9 +14,12 @@ use subtle::ConstantTimeEq;
 use crate::board::Board;
 use crate::settings::Settings;
 
+mod admission;
 mod disks;
 
-pub use disks::{Disk, judge_disk, judge_founder, stop_if_outlived};
+pub(super) use admission::store_ping;
+pub use admission::{STORE_HEADER, admit, store_in, store_in_ping};
+pub use disks::stop_if_outlived;
 
 /// The header in which a dialler sends [`Settings::restored_history`]. Older versions ignore it.
 pub const RESTORED_HEADER: &str = "x-quorate-restored-history";

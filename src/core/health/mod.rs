@@ -38,6 +38,7 @@ pub use distance::too_far;
 pub use findings::Findings;
 pub use greed::Greed;
 pub use report::{member_rows, report};
+pub use split::serving_verdict;
 pub use words::names;
 
 /// The health of a cluster.

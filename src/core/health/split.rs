@@ -1,28 +1,40 @@
 //! Detects nodes that should form one cluster but belong to two.
 //!
-//! Clusters founded with different member lists have different ids. A cluster that was recreated
-//! from empty disks with the same list has the same id, and is called another *life* of the
-//! cluster. The store's number distinguishes two lives. For a node that has applied nothing since
-//! it started, the peer disks that it remembers are compared instead.
+//! Clusters founded with different member lists have different ids. One that was founded or restored
+//! a second time has the same id, but another store number. The disks that the nodes remember show
+//! which came first. They are also the only evidence among nodes of 0.6.0 that have applied nothing.
 
 use std::collections::BTreeSet;
 
-use super::{Sides, known_leader, leads, names};
+use super::{Health, Sides, Verdict, assess, known_leader, leads, names};
 use quorate_protocol::types::NodeId;
-use quorate_protocol::wire::client::{Conflict, Status};
+use quorate_protocol::wire::client::{Conflict, OtherStore, Status};
 
 const KEEP_ALL: &str = "The two do not share their writes. Keep every data directory, and check \
-    the addresses. Stop the nodes that do not belong; quorate recover reads their data, and \
-    quorate member add brings them in with an empty directory. After a restore, give all nodes the \
-    same file and options";
+    the addresses. Stop the nodes that do not belong; quorate recover reads their data. To bring \
+    one in, run quorate member remove if it is listed, then quorate member add, and start it with \
+    an empty directory. After a restore, give all nodes the same file and options";
 
 /// If there are two clusters, describes the evidence and the remedy.
 pub(super) fn find(reports: &[&Status]) -> Option<String> {
-    let found = earlier_life(reports).or_else(|| groups(reports)).or_else(|| refused(reports));
-    found.map(|what| format!("TWO CLUSTERS: {what}"))
+    let sides = groups(reports).or_else(|| other_stores(reports)).or_else(|| refused(reports));
+    let remedy = sides.is_some().then(|| KEEP_ALL.to_owned());
+    let found: Vec<String> = [sides, earlier_life(reports), remedy].into_iter().flatten().collect();
+    (!found.is_empty()).then(|| format!("TWO CLUSTERS: {}", found.join(". ")))
 }
 
-/// Whether two reports could come from the same life of the same cluster.
+/// The verdict on the part that a leader serves, for probes. Nodes of another store count only if
+/// they outnumber its healthy voters. Otherwise one stray node would take a working majority out of
+/// its load balancer.
+#[must_use]
+pub fn serving_verdict(leader: &Status) -> Verdict {
+    let alone = Status { conflicts: Vec::new(), other_stores: Vec::new(), ..leader.clone() };
+    let Health { verdict, voters_up, .. } = assess(&[&alone]);
+    let others: BTreeSet<NodeId> = leader.conflicts.iter().map(|it| it.id).collect();
+    if others.len() > voters_up { Verdict::Split } else { verdict }
+}
+
+/// Whether two reports could come from the same store.
 pub(super) fn same_cluster(a: &Status, b: &Status) -> bool {
     let same_store = a.store == b.store || a.store == 0 || b.store == 0;
     a.cluster == b.cluster && a.cluster_id == b.cluster_id && same_store
@@ -37,7 +49,7 @@ fn groups(reports: &[&Status]) -> Option<String> {
         }
     }
     let described: Vec<String> = groups.iter().filter_map(|group| describe(group)).collect();
-    (groups.len() > 1).then(|| format!("{}. {KEEP_ALL}", described.join(", but ")))
+    (groups.len() > 1).then(|| described.join(", but "))
 }
 
 fn describe(group: &[&Status]) -> Option<String> {
@@ -50,6 +62,25 @@ fn describe(group: &[&Status]) -> Option<String> {
     ))
 }
 
+/// Finds nodes that sent no report, but have named another store in a handshake.
+fn other_stores(reports: &[&Status]) -> Option<String> {
+    let report = reports.iter().find(|it| !it.other_stores.is_empty())?;
+    let describe = |OtherStore { id, peer, store }: &OtherStore| {
+        let at = if peer.is_empty() { String::new() } else { format!(" at {peer}") };
+        format!("n{id}{at} has store {store:x}")
+    };
+    let others: Vec<String> = report.other_stores.iter().map(describe).collect();
+    let own = match report.store {
+        0 => "has applied no store's number yet".to_owned(),
+        store => format!("has store {store:x}"),
+    };
+    Some(format!(
+        "n{} {own}, but {}: they have different cluster ids, or were founded or restored separately",
+        report.node,
+        others.join(", and ")
+    ))
+}
+
 /// Finds a node that sent no report, but whose handshake shows that it is in another cluster.
 fn refused(reports: &[&Status]) -> Option<String> {
     reports.iter().find_map(|report| {
@@ -58,7 +89,7 @@ fn refused(reports: &[&Status]) -> Option<String> {
         (!others.is_empty()).then(|| {
             format!(
                 "the cluster id of {others} differs from that of n{own}, or they were restored from \
-                 different states. {KEEP_ALL}"
+                 different states"
             )
         })
     })
@@ -86,8 +117,8 @@ fn earlier_life(reports: &[&Status]) -> Option<String> {
     let described: Vec<String> = earlier.iter().map(describe).collect();
     (!earlier.is_empty()).then(|| {
         format!(
-            "{}. The others were restarted with empty disks, so that may be the only copy of the \
-             data: keep its directory, stop the node, and see quorate recover",
+            "{}. The others were restored, or restarted with empty disks, so that may be the only \
+             copy of its data: keep its directory, stop the node, and see quorate recover",
             described.join(", ")
         )
     })

@@ -185,6 +185,8 @@ pub struct Apply<R> {
 /// What the caller must do, in this order. See [`raft::Effects`] for the fields that both types
 /// have.
 pub struct Effects<H: Host> {
+    /// Why the process must end at once. There are no other effects then.
+    pub halt: Option<String>,
     /// The membership, if it has changed. The messages may be for its new members.
     pub membership: Option<Membership>,
     /// Events to log.
@@ -224,6 +226,7 @@ pub struct Effects<H: Host> {
 impl<H: Host> Default for Effects<H> {
     fn default() -> Self {
         Self {
+            halt: None,
             membership: None,
             notes: Vec::new(),
             messages: Vec::new(),

@@ -85,6 +85,8 @@ pub struct Replica<H: Host> {
     replay: Replay,
     /// Whether new requests are refused.
     is_stopping: bool,
+    /// Whether the store's number is committed in this node's log.
+    has_store: bool,
     /// Requests for a checkpoint, each with the last entry that it must cover.
     await_checkpoint: Vec<(Index, H::Reply)>,
     /// The answers that the inputs since the last drain have caused directly.
@@ -103,6 +105,7 @@ impl<H: Host> Replica<H> {
             reported: Reported::default(),
             replay: Replay::new(config.snapshot_entries),
             is_stopping: false,
+            has_store: false,
             await_checkpoint: Vec::new(),
             out: Effects::default(),
         }
@@ -213,6 +216,7 @@ impl<H: Host> Replica<H> {
             self.advances.settled();
             self.admission.advance_settled(ticket, is_committed)
         });
+        self.has_store = self.has_store || self.raft.shared.keep_to_store(&mut out);
         if let Some(last) = out.apply.as_ref().and_then(|apply| apply.entries.last()) {
             self.replay.handed = last.index;
         }

@@ -1,6 +1,6 @@
 //! The error messages for refused requests.
 
-use quorate_protocol::types::{ChangeRefusal, NodeId};
+use quorate_protocol::types::{ChangeRefusal, NodeId, StoreId};
 use quorate_protocol::wire::client::{ErrorCode, Failure};
 use quorate_raft::Refusal;
 
@@ -108,6 +108,15 @@ pub(super) fn damaged_memory(own: NodeId) -> Failure {
 #[must_use]
 pub fn leaving() -> Failure {
     Failure::new(ErrorCode::NoLeader, "this node is stopping: nothing was done, use another node")
+}
+
+/// Why a node stops rather than apply the entries of another store.
+pub(super) fn other_store(node: NodeId, own: StoreId, other: StoreId) -> String {
+    format!(
+        "node {node} has joined store {own:x}, but its log belongs to store {other:x}. It stops, so \
+         that the two do not mix. Keep its data directory, and see \"Two clusters\" in \
+         docs/troubleshooting.md"
+    )
 }
 
 #[cfg(test)]

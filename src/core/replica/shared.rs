@@ -6,11 +6,12 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::refusals;
+use super::{Effects, Host, refusals};
 use crate::capacity::Capacities;
 use crate::compare::Comparison;
 use crate::floor::Floor;
 use crate::gateway::{Freshness, Upgrade};
+use crate::handshake::StoreNumber;
 use crate::levels::Levels;
 use crate::names::Names;
 use crate::space::{Full, LeaseRoom};
@@ -83,6 +84,7 @@ pub struct Shared {
     pub names: Names,
     status: Published<Status>,
     mark: Published<Mark>,
+    store: Published<StoreNumber>,
     levels: Published<Levels>,
     capacities: Published<Capacities>,
     /// On a leader, the highest index that any node may have applied.
@@ -103,6 +105,7 @@ impl Shared {
             names: Names::default(),
             status: Published::new(status),
             mark: Published::new(Mark { is_above_floor: false, ..empty }),
+            store: Published::new(StoreNumber::default()),
             levels: Published::new(levels),
             capacities: Published::new(capacities),
             read_index: AtomicU64::new(0),
@@ -166,6 +169,35 @@ impl Shared {
     /// Reports that the data directory is lost or back. The replica reacts at its next tick.
     pub fn set_directory_lost(&self, is_lost: bool) {
         self.is_directory_lost.store(is_lost, Ordering::Relaxed);
+    }
+
+    // ---- the store's number ----
+
+    /// Which store the node belongs to. It may know that before its state does.
+    pub fn store_number(&self) -> StoreNumber {
+        self.store.copy()
+    }
+
+    /// Sets what a starting node knows from its disk.
+    pub fn start_store(&self, store: StoreNumber) {
+        self.store.set(store);
+    }
+
+    /// See [`StoreNumber::adopt`].
+    pub fn adopt_store(&self, theirs: StoreId, has_met: bool) -> bool {
+        self.store.update(|store| store.adopt(theirs, has_met))
+    }
+
+    /// Keeps a drain's effects within the node's store. Returns whether the number is committed.
+    pub(super) fn keep_to_store<H: Host>(&self, effects: &mut Effects<H>) -> bool {
+        let applied = self.mark.get().store;
+        let (followed, store) = self.store.update(|it| (it.follow(applied, effects), *it));
+        store.hold_back(effects);
+        if let Err(other) = followed {
+            let halt = Some(refusals::other_store(self.node(), store.number(), other));
+            *effects = Effects { halt, ..Effects::default() };
+        }
+        store.is_committed()
     }
 
     // ---- reads ----

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_actors::access::logins;
 use quorate_actors::runtime::supervisor;
 use quorate_core::health::disables_node;
-use quorate_core::health::{Verdict, assess};
+use quorate_core::health::{Verdict, serving_verdict};
 use quorate_protocol::wire::client::{Failure, Status};
 use tokio::time::timeout;
 
@@ -54,7 +54,7 @@ impl Check {
         // Reads go on while the leader's disk is full, or the disks of its followers hang.
         let leader = api.gateway.leader_status().await.map_err(failed)?;
         self.alarms(api, &leader)?;
-        match assess(&[&leader]).verdict {
+        match serving_verdict(&leader) {
             Verdict::Healthy | Verdict::Degraded => Ok(()),
             Verdict::Stalled => Err("too few voters store the leader's entries".to_owned()),
             Verdict::Split => Err("the nodes belong to different clusters".to_owned()),

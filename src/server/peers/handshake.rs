@@ -1,29 +1,25 @@
 //! The accepting side of the peers' handshake.
 
-use std::net::SocketAddr;
-
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_actors::peer::handshake::{
-    Disk, judge_certificate, judge_disk, judge_founder, judge_hello, judge_restore, nonce,
-    proof_holds, prove, refused, stop_if_outlived,
+    admit, judge_certificate, judge_hello, judge_restore, nonce, proof_holds, prove, refused,
+    stop_if_outlived,
 };
+use quorate_core::handshake::{Disk, Peer, judge_founder};
 use quorate_core::wire::peer::{
     Challenge, Handshake, PeerHello, Prover, Refused, RefusedWhy, decode_handshake,
     encode_handshake,
 };
 
-use super::Acceptor;
+use super::{Acceptor, Upgrade};
 use crate::accept::PeerCertificate;
 
 impl Acceptor {
     pub(super) async fn shake_hands(
         &self,
-        shown: Option<&PeerCertificate>,
-        from: Option<SocketAddr>,
-        is_empty: bool,
-        restored: Option<u64>,
+        upgrade: &Upgrade,
         session: &mut Session,
         stream: &mut AggregatedMessageStream,
     ) -> Result<PeerHello, Refused> {
@@ -33,24 +29,20 @@ impl Acceptor {
                 "the handshake must begin with Hello".into(),
             ));
         };
-        let source = self.judge_source(shown, from, Some(&hello.address)).await;
+        let shown = upgrade.shown.as_ref();
+        let source =
+            self.judge_source(shown, upgrade.address.parse().ok(), Some(&hello.address)).await;
         source.map_err(|why| refused(RefusedWhy::Node, format!("node {}: {why}", hello.from)))?;
         // This check runs only without a secret. It cannot wait for the proof, because a peer of
         // the real cluster would refuse this node's disk before sending one.
-        if self.settings.secrets.own().is_none() && !is_empty {
+        if self.settings.secrets.own().is_none() && !upgrade.is_empty {
             stop_if_outlived(&self.settings, &self.board, Some(&hello)).await;
         }
-        let judged = judge_hello(&self.settings, &hello);
-        judged.and_then(|()| judge_restore(&self.settings, hello.from, restored)).inspect_err(
-            |refused| {
-                // Record a conflict only if the peer suggests a second cluster. An unlisted node
-                // does not, and neither does a node without data, which exits.
-                let is_listed = self.settings.configured.contains_key(&hello.from);
-                if is_listed && !is_empty && hello.cluster == self.settings.cluster {
-                    self.board.peers.conflicts.refused(hello.from, refused.why);
-                }
-            },
-        )?;
+        let peer = Peer { disk: Disk::of(&hello), store: upgrade.store };
+        judge_hello(&self.settings, &hello)
+            .and_then(|()| judge_restore(&self.settings, hello.from, upgrade.restored))
+            .and_then(|()| self.board.judge(|own| own.judge_store(peer)))
+            .inspect_err(|refused| self.note_conflict(&hello, upgrade, refused.why))?;
         if let Some(PeerCertificate(certificate)) = shown {
             judge_certificate(
                 &self.settings,
@@ -66,12 +58,37 @@ impl Acceptor {
             return Err(refused(RefusedWhy::Malformed, "a proof was expected".into()));
         };
         self.judge_proof(&hello, &challenge, &proof)?;
-        self.judge_disk(&hello).await?;
-        if is_empty {
+        admit(&self.board, peer).await?;
+        if upgrade.is_empty {
             judge_founder(&self.board.membership().1, hello.from)?;
         }
         say(session, &Handshake::Welcome).await?;
         Ok(hello)
+    }
+
+    /// Records a refusal if it suggests a second cluster. A node without data does not, because it
+    /// exits. Nor does one with an unlisted id or another cluster's name, except with etcd's flags:
+    /// a restore then changes both.
+    fn note_conflict(&self, hello: &PeerHello, upgrade: &Upgrade, why: RefusedWhy) {
+        let Self { settings, board, .. } = self;
+        let is_listed = settings.configured.contains_key(&hello.from)
+            || board.raft().membership.member(hello.from).is_some();
+        let is_ours = hello.cluster == settings.cluster
+            && (is_listed || hello.cluster_id == settings.cluster_id);
+        let may_be_ours = !settings.web.etcd_name.is_empty() && settings.secrets.own().is_none();
+        if upgrade.is_empty || !(is_ours || may_be_ours) {
+            return;
+        }
+        let note =
+            |why| board.peers.conflicts.refused(hello.from, why, &hello.address, upgrade.store);
+        note(why);
+        // The disks show which of two stores from one list came first.
+        if hello.cluster_id == settings.cluster_id
+            && why == RefusedWhy::Cluster
+            && let Err(disk) = board.judge(|own| own.judge_disk(Disk::of(hello)))
+        {
+            note(disk.why);
+        }
     }
 
     fn challenge(&self, hello: &PeerHello) -> Challenge {
@@ -105,10 +122,6 @@ impl Acceptor {
             hello.from
         );
         Err(refused(RefusedWhy::Secret, text))
-    }
-
-    pub(super) async fn judge_disk(&self, hello: &PeerHello) -> Result<(), Refused> {
-        judge_disk(&self.board, Disk::of(hello)).await
     }
 }
 

@@ -14,7 +14,9 @@ use quorate_actors::board::first_start;
 use quorate_actors::board::levels;
 use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
 use quorate_actors::peer::complaints::plain_end;
-use quorate_actors::peer::handshake::{NAME_HEADER, RESTORED_HEADER};
+use quorate_actors::peer::handshake::{
+    NAME_HEADER, RESTORED_HEADER, STORE_HEADER, admit, store_in, store_in_ping,
+};
 use quorate_actors::peer::link::LONGEST_HANDSHAKE;
 use quorate_actors::peer::pings::answer_ping;
 use quorate_actors::raft::RaftActor;
@@ -23,10 +25,9 @@ use quorate_actors::runtime::tasks;
 use quorate_actors::settings::{Settings, peer_frame_bytes};
 use quorate_actors::snapshot::SnapshotActor;
 use quorate_actors::sockets::guard::{FrameLimit, guarded};
-use quorate_core::wire::peer::{
-    HANDSHAKE_BYTES, Handshake, PeerHello, decode_messages, encode_handshake,
-};
-use quorate_protocol::types::{Moment, NodeId};
+use quorate_core::handshake::{Disk, Peer};
+use quorate_core::wire::peer::{HANDSHAKE_BYTES, Handshake, decode_messages, encode_handshake};
+use quorate_protocol::types::{Moment, NodeId, StoreId};
 
 use crate::accept::PeerCertificate;
 use crate::ui::Reporter;
@@ -90,6 +91,8 @@ async fn open(
     let name = HeaderName::from_static(levels::HEADER);
     let level = request.headers().get(&name).cloned();
     response.headers_mut().insert(name, levels::LEVEL.into());
+    let own = acceptor.board.shared.store_number().number();
+    response.headers_mut().insert(HeaderName::from_static(STORE_HEADER), own.0.into());
     let most = peer_frame_bytes(&acceptor.settings);
     let stream = stream.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
     let from = request.peer_addr().map(|address| address.to_string()).unwrap_or_default();
@@ -98,13 +101,15 @@ async fn open(
     let restored = request.headers().get(RESTORED_HEADER);
     let restored = restored.and_then(|hash| hash.to_str().ok()?.parse().ok());
     let name = request.headers().get(NAME_HEADER).cloned();
-    let from = From { address: from, level, name, shown, is_empty, restored };
-    tasks::spawn(serve(acceptor.clone(), session, stream, limit, from, lane));
+    let store = request.headers().get(STORE_HEADER).map(|it| store_in(it.as_bytes()));
+    let store = store.unwrap_or_default();
+    let upgrade = Upgrade { address: from, level, name, shown, is_empty, restored, store };
+    tasks::spawn(serve(acceptor.clone(), session, stream, limit, upgrade, lane));
     Ok(response)
 }
 
 /// The facts known about a peer before its handshake.
-struct From {
+struct Upgrade {
     address: String,
     level: Option<HeaderValue>,
     name: Option<HeaderValue>,
@@ -113,6 +118,7 @@ struct From {
     is_empty: bool,
     /// The hash of the history that the peer was restored with.
     restored: Option<u64>,
+    store: StoreId,
 }
 
 async fn serve(
@@ -120,21 +126,15 @@ async fn serve(
     mut session: Session,
     mut stream: AggregatedMessageStream,
     limit: FrameLimit,
-    From { address, level, name, shown, is_empty, restored }: From,
+    upgrade: Upgrade,
     lane: Lane,
 ) {
-    let shaking = acceptor.shake_hands(
-        shown.as_ref(),
-        address.parse().ok(),
-        is_empty,
-        restored,
-        &mut session,
-        &mut stream,
-    );
+    let Upgrade { address, level, name, .. } = &upgrade;
+    let shaking = acceptor.shake_hands(&upgrade, &mut session, &mut stream);
     let hello = match tokio::time::timeout(LONGEST_HANDSHAKE, shaking).await {
         Ok(Ok(hello)) => hello,
         Ok(Err(refusal)) => {
-            acceptor.complain(&address, &refusal.reason);
+            acceptor.complain(address, &refusal.reason);
             let bytes = encode_handshake(&Handshake::Refused(refusal));
             drop(session.binary(bytes).await);
             drop(session.close(Some(CloseCode::Policy.into())).await);
@@ -144,21 +144,22 @@ async fn serve(
     };
     limit.set(peer_frame_bytes(&acceptor.settings));
     let peer = hello.from;
+    let identity = Peer { disk: Disk::of(&hello), store: upgrade.store };
     acceptor.board.learn_level(peer, level.as_ref().map(HeaderValue::as_bytes));
     acceptor.board.shared.names.learn(peer, name.as_ref().map(HeaderValue::as_bytes));
     let ended = match lane {
         Lane::Raft => {
             log::info!("peer: node {peer} connected from {address}");
             acceptor.raft.do_send(Introduced { peer, address: hello.address.clone() });
-            acceptor.board.peers.duplicates.opened(acceptor.board.clock.now(), peer, &address);
+            acceptor.board.peers.duplicates.opened(acceptor.board.clock.now(), peer, address);
             let returning = acceptor.board.peers.return_paths.serve(peer, session.clone());
             let ended = tokio::select! {
                 biased;
-                ended = acceptor.receive(&hello, &address, &mut session, &mut stream, &limit) => ended,
+                ended = acceptor.receive(identity, address, &mut session, &mut stream, &limit) => ended,
                 () = returning => "connection lost".to_owned(),
             };
             acceptor.raft.do_send(Silenced { peer });
-            acceptor.board.peers.duplicates.closed(peer, &address);
+            acceptor.board.peers.duplicates.closed(peer, address);
             acceptor.board.shared.change_capacities(|all| all.forget(peer));
             ended
         }
@@ -172,7 +173,7 @@ async fn serve(
             snapshots::receive(peer, &acceptor.snapshots, &mut session, &mut stream).await
         }
         Lane::Forward => {
-            let is_member = async || acceptor.judge_disk(&hello).await.is_ok();
+            let is_member = async || admit(&acceptor.board, identity).await.is_ok();
             acceptor.reporter.gateway.serve_peer(peer, &mut session, &mut stream, is_member).await
         }
         Lane::Picture => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
@@ -190,17 +191,17 @@ impl Acceptor {
     /// Forwards Raft messages until the connection closes. Returns the reason.
     async fn receive(
         &self,
-        hello: &PeerHello,
+        mut identity: Peer,
         from: &str,
         session: &mut Session,
         stream: &mut AggregatedMessageStream,
         limit: &FrameLimit,
     ) -> String {
-        let peer = hello.from;
+        let peer = identity.disk.node;
         let gate = &self.board.first_start;
         let received_bytes = self.board.peers.traffic.of(peer).received_bytes;
-        // The loop below checks the peer's disk again: it was not recorded if `gate` was closed
-        // during the handshake.
+        // The loop below judges the peer again: nothing was recorded if `gate` was closed during
+        // the handshake.
         let mut judged = None;
         let mut reported = Moment(0);
         loop {
@@ -219,11 +220,11 @@ impl Acceptor {
             {
                 gate.overheard(self.board.clock.now(), &decode_messages(frame).unwrap_or_default());
             }
-            // Disconnect a removed peer, even a silent one; it learns why when it dials again. Its
-            // messages must be ignored, because its id may have been added again since.
-            let changed = (!gate.is_closed()).then(|| self.board.leadership.members_changed());
-            if changed != judged && self.judge_disk(hello).await.is_err() {
-                return "it was removed, or came back with another disk".to_owned();
+            // Disconnect a peer that is refused by now, even a silent one; it learns why when it dials
+            // again. Its messages must be ignored, because its id may have been added again since.
+            let changed = (!gate.is_closed()).then(|| self.judged_by(identity));
+            if changed != judged && admit(&self.board, identity).await.is_err() {
+                return "it was removed, or has another disk or store".to_owned();
             }
             judged = changed;
             let Ok(next) = next else { continue };
@@ -239,6 +240,10 @@ impl Acceptor {
                     }
                 }
                 Ok(AggregatedMessage::Ping(bytes)) => {
+                    if let Some(store) = store_in_ping(&bytes) {
+                        identity.store = store;
+                        continue;
+                    }
                     self.board.peers.duplicates.pinged(self.board.clock.now(), peer, from);
                     drop(session.pong(&answer_ping(&self.board, peer, &bytes)).await);
                 }
@@ -248,6 +253,13 @@ impl Acceptor {
                 Err(error) => return error.to_string(),
             }
         }
+    }
+
+    /// Changes whenever a connected peer must be judged again.
+    fn judged_by(&self, peer: Peer) -> (u64, bool, StoreId, StoreId) {
+        let Board { leadership, shared, .. } = &*self.board;
+        let own = shared.store_number().number();
+        (leadership.members_changed(), shared.is_directory_lost(), own, peer.store)
     }
 
     /// Reports that a part of a message has arrived, at most twice per heartbeat interval.

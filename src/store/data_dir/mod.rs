@@ -81,6 +81,9 @@ struct Identity {
     /// See [`DataDir::former_cluster`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     former_cluster: Option<ClusterId>,
+    /// See [`DataDir::store`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    store: Option<u64>,
 }
 
 impl DataDir {
@@ -317,6 +320,7 @@ impl DataDir {
             founded: None,
             restored_history: None,
             former_cluster: None,
+            store: None,
         };
         Self::locked_to_read(path, identity).map(Some)
     }
@@ -393,6 +397,7 @@ fn first_identity(
         founded,
         restored_history: None,
         former_cluster: None,
+        store: None,
     };
     let written = write(path, "identity.toml", &toml_of(&identity));
     written.map_err(|error| failed("write", &path.join("identity.toml"), error))?;

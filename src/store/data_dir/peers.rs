@@ -1,11 +1,12 @@
-//! `peers.toml`: the incarnation that each other member had at first contact.
+//! What a node compares its peers with: the store's number, and in `peers.toml` the incarnation that
+//! each other member had at first contact.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
 use quorate_protocol::store::KnownDisks;
-use quorate_protocol::types::{Index, NodeId};
+use quorate_protocol::types::{Index, NodeId, StoreId};
 
 use super::files::{parse, read, toml_of, write};
 use super::{DataDir, DataDirError};
@@ -14,6 +15,21 @@ use super::{DataDir, DataDirError};
 const CHECKSUM: &str = "# checksum ";
 
 impl DataDir {
+    /// The store's number, if it is recorded. Versions up to 0.6.0 drop it when they rewrite the file.
+    #[must_use]
+    pub fn store(&self) -> StoreId {
+        self.identity.store.map_or(StoreId::UNKNOWN, StoreId)
+    }
+
+    /// Durably records the store's number.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn remember_store(&mut self, store: StoreId) -> io::Result<()> {
+        self.identity.store = Some(store.0);
+        write(&self.path, "identity.toml", &toml_of(&self.identity))
+    }
+
     /// The incarnations that the members had at first contact.
     #[must_use]
     pub fn known_disks(&self) -> KnownDisks {

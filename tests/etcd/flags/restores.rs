@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Stdio;
 
+use quorate_harness::bare::http;
 use quorate_harness::{Finished, Running, free_addresses, run, wait_until};
 use serde_json::{Value, json};
 
@@ -238,4 +239,21 @@ fn a_member_that_once_joined_does_not_start_until_its_interrupted_restore_is_rep
         assert!(refused.code == Some(65) && refused.err.contains("interrupted"), "{refused:?}");
     }
     restore(&mut hosts, "quorate restore $backup --config data.old", &backup);
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+fn a_member_that_is_restored_alone_fails_its_probe_and_the_majority_passes() {
+    let mut hosts = grown(3, "http");
+    let backup = hosts[0].backup("");
+    kill(&mut hosts[..1]);
+    hosts[0].shell(&format!("{} --single-node", manual()[0].trim()), &backup, "").success();
+    hosts[0].node = Some(hosts[0].machine.start(&hosts[0].name, &hosts[0].flags));
+    let health = |host: &Host| http(&host.client, "GET /health", b"").unwrap_or_default();
+    wait_until("a failed probe", || health(&hosts[0]).1.contains("different clusters"));
+    for host in &hosts {
+        let doctor = || host.machine.quorate("doctor --config data").out;
+        wait_until("both stores", || doctor().matches("store 1").count() >= 2);
+    }
+    hosts[1..].iter().for_each(|host| wait_until("health", || health(host).0 == 200));
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use quorate_core::health::names;
-use quorate_protocol::types::{Membership, NodeId, Position};
+use quorate_protocol::types::{ClusterId, Membership, NodeId, Position, StoreId};
 
 use crate::cli::args::{Common, RecoverArgs};
 use crate::cli::cluster::status::{Answer, Survey};
@@ -17,7 +17,7 @@ use crate::store::data_dir::DataDir;
 use crate::store::salvage::{Rebuilt, reach};
 
 /// Compares the log that gave `rebuilt` with those of the named directories, and with the directories
-/// and running nodes of the configuration.
+/// and running nodes of the configuration. The length of another store's log says nothing about this one.
 pub(super) fn require(
     common: &Common,
     args: &RecoverArgs,
@@ -25,12 +25,16 @@ pub(super) fn require(
     rebuilt: &Rebuilt,
 ) -> Result<(), Failed> {
     let own = rebuilt.to;
+    let store = Some(rebuilt.state.store()).filter(|it| it.is_known()).unwrap_or(data.store());
+    let is_ours = |cluster: ClusterId, theirs: StoreId| {
+        cluster == data.cluster_id() && (theirs == store || !theirs.is_known() || !store.is_known())
+    };
     let mut compared = BTreeSet::from([data.node()]);
     let is_other = |dir: &&Path| dir.canonicalize().ok() != args.from.canonicalize().ok();
     let mut longer = Vec::new();
     for dir in args.compare.iter().map(AsRef::as_ref).filter(is_other) {
         let other = DataDir::look(dir).map_err(|error| unusable(&error))?;
-        if other.cluster_id() != data.cluster_id() {
+        if !is_ours(other.cluster_id(), other.store()) {
             return Err(Failed::usage(format!("{} belongs to another cluster", dir.display())));
         }
         compared.insert(other.node());
@@ -41,19 +45,21 @@ pub(super) fn require(
     for dir in listed.filter(is_other).filter(|dir| !args.compare.iter().any(|it| it == dir)) {
         // A directory that is in use belongs to a node that is asked below.
         if let Some(other) =
-            DataDir::look(dir).ok().filter(|it| it.cluster_id() == data.cluster_id())
+            DataDir::look(dir).ok().filter(|it| is_ours(it.cluster_id(), it.store()))
         {
             compared.insert(other.node());
             longer.extend(of_directory(common, dir, &other, own)?);
         }
     }
     if config.is_some() || !common.endpoints.is_empty() {
-        let answers = answers(common);
+        let mut answers = answers(common);
+        answers.retain(|answer| {
+            let status = answer.status.as_ref().ok();
+            status.is_none_or(|it| is_ours(ClusterId(it.cluster_id), StoreId(it.store)))
+        });
         let reports = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
-        compared.extend(
-            reports.filter(|it| it.cluster_id == data.cluster_id().0).map(|it| NodeId(it.node)),
-        );
-        longer.extend(answers.iter().filter_map(|answer| of_node(answer, data, own)));
+        compared.extend(reports.map(|it| NodeId(it.node)));
+        longer.extend(answers.iter().filter_map(|answer| of_node(answer, own)));
     }
     if longer.is_empty() {
         let voters = rebuilt.state.membership().into_iter().flat_map(Membership::voters);
@@ -106,18 +112,13 @@ fn answers(common: &Common) -> Vec<Answer> {
 }
 
 /// A node does not report the term of its last entry, so its current term is used instead.
-fn of_node(answer: &Answer, data: &DataDir, own: Position) -> Option<String> {
+fn of_node(answer: &Answer, own: Position) -> Option<String> {
     let Answer { address, status, runs, .. } = answer;
     match status {
-        Ok(it)
-            if it.cluster_id == data.cluster_id().0
-                && (it.term > own.term.0 || it.last_index > own.index.0) =>
-        {
-            Some(format!(
-                "node {} runs at {address} and has {} entries in term {}",
-                it.node, it.last_index, it.term
-            ))
-        }
+        Ok(it) if it.term > own.term.0 || it.last_index > own.index.0 => Some(format!(
+            "node {} runs at {address} and has {} entries in term {}",
+            it.node, it.last_index, it.term
+        )),
         Ok(_) => None,
         Err(_) => {
             runs.as_ref().map(|why| format!("a node runs at {address} and gives no status ({why})"))

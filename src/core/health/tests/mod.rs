@@ -97,6 +97,17 @@ fn another_store_is_another_cluster_and_one_without_a_number_is_not() {
 }
 
 #[test]
+fn a_probe_fails_only_where_the_nodes_of_another_store_outnumber_the_healthy_voters() {
+    let conflict = |id: &u64| Conflict { id: NodeId(*id), kind: Conflict::OTHER_CLUSTER.into() };
+    let meeting =
+        |report, ids: &[u64]| Status { conflicts: ids.iter().map(conflict).collect(), ..report };
+    let majority = meeting(leader(&voters(3), &[2]), &[3]);
+    assert_eq!(assess(&[&majority]).verdict, Verdict::Split);
+    assert_eq!(serving_verdict(&majority), Verdict::Degraded);
+    assert_eq!(serving_verdict(&meeting(leader(&voters(1), &[]), &[2, 3])), Verdict::Split);
+}
+
+#[test]
 fn a_quorum_of_new_disks_is_another_life_and_one_new_disk_is_not() {
     let new_disk = |id| Conflict { id: NodeId(id), kind: Conflict::OTHER_DISK.into() };
     let mut report = Status { leader: None, conflicts: vec![new_disk(2)], ..follower(1) };

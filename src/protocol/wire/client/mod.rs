@@ -42,8 +42,9 @@ pub use status::{
     ALARMS, ARCHIVE_LAGS, ArchiveStatus, CANNOT_RECONNECT, CANNOT_RESTART, CERTIFICATE_ENDS,
     CLOCKS_DIFFER, Conflict, CopyStatus, DAMAGE_FOUND, DIRECTORY_LOST, DISK_HANGS,
     DUPLICATE_MEMBER, GREEDY_CLIENT, LACKS_STATE, LOW_MEMORY, LOW_SPACE, MemberInfo, MemberLevel,
-    NOT_MEMBERS, PeerStatus, QUOTA_REACHED, RoundTrip, SLOW_DISK, STATE_REPLACED, STATE_WRONG,
-    STATES_DIFFER, StateHash, Status, Successor, THREAD_STUCK, UPKEEP_STUCK, VALUES_DAMAGED,
+    NOT_MEMBERS, OtherStore, PeerStatus, QUOTA_REACHED, RoundTrip, SLOW_DISK, STATE_REPLACED,
+    STATE_WRONG, STATES_DIFFER, StateHash, Status, Successor, THREAD_STUCK, UPKEEP_STUCK,
+    VALUES_DAMAGED,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};

@@ -172,6 +172,9 @@ pub struct Status {
     pub disconnected: Vec<NodeId>,
     /// The peers whose handshakes fail because the cluster id or a disk does not match.
     pub conflicts: Vec<Conflict>,
+    /// The stores of those peers, as far as they have named them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_stores: Vec<OtherStore>,
     /// The node's `raft.election_timeout_ms`.
     pub election_timeout_ms: Option<u64>,
     /// Milliseconds since the node heard from the leader, or since the leader heard from a quorum.
@@ -279,6 +282,17 @@ pub struct Conflict {
     pub id: NodeId,
     /// The cause: one of this type's constants.
     pub kind: String,
+}
+
+/// A peer that belongs to another store.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct OtherStore {
+    /// The peer's id in its own cluster.
+    pub id: NodeId,
+    /// Its peer address, if known.
+    pub peer: String,
+    /// Its store's number.
+    pub store: u64,
 }
 
 impl Conflict {

@@ -7,10 +7,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use quorate_core::handshake::{Disk, Own, StoreNumber};
 use quorate_core::levels::Levels;
+use quorate_core::wire::peer::RefusedWhy;
 use quorate_protocol::types::{Index, Membership, NodeId};
 use quorate_protocol::wire::client::{ErrorCode, Failure, LeaseOp, Op};
-use quorate_raft::RoleKind;
 use quorate_state::kv::{Command, WriteOp};
 use quorate_state::levels::{LEVEL, V0_1, V0_3, V0_4};
 
@@ -42,20 +43,12 @@ const WELCOME: Duration = Duration::from_secs(10);
 const LOOKED_AFTER_US: u64 = 500_000;
 
 impl Machine {
-    /// Whether this node has ever seen `node` with that disk, in any membership.
-    fn has_met(&self, node: NodeId, incarnation: u64) -> bool {
-        let of_node = (node, Index(0))..=(node, Index(u64::MAX));
-        self.met.range(of_node).any(|(_, known)| *known == incarnation)
-    }
-
     /// The index of the entry that added this node; `None` if it knows no membership.
     pub(crate) fn added(&self) -> Option<Index> {
         self.status()?.added
     }
 
-    /// Decides whether to accept a peer that claims to have been added at some index. Unknown nodes
-    /// and nodes added later are accepted, because this node's membership may be outdated. A node
-    /// that was removed itself does not reject others as removed.
+    /// Asks the core whether to accept a peer. All nodes of a run belong to one store.
     fn judge(
         &mut self,
         node: NodeId,
@@ -63,26 +56,18 @@ impl Machine {
         added: Option<Index>,
     ) -> Result<(), TurnedAway> {
         let Some(status) = self.status() else { return Ok(()) };
-        let members = &status.membership;
-        if let Some(member) = members.member(node) {
-            if added.is_some_and(|added| added < member.added) {
-                // An uncommitted membership may be overwritten, so only the leader relies on it.
-                let counts = status.membership_committed || status.role == RoleKind::Leader;
-                return if counts { Err(TurnedAway::FormerDisk) } else { Ok(()) };
+        let own = Own { status, disks: &self.met, store: &StoreNumber::default() };
+        let member = status.membership.member(node);
+        let is_former = member.zip(added).is_some_and(|(member, added)| added < member.added);
+        match own.judge_disk(Disk { node, incarnation, added }) {
+            Ok(new) => {
+                self.met.extend(new.map(|added| ((node, added), incarnation)));
+                Ok(())
             }
-            let added = member.added.max(added.unwrap_or_default());
-            let first = *self.met.entry((node, added)).or_insert(incarnation);
-            return if first == incarnation { Ok(()) } else { Err(TurnedAway::OtherDisk) };
+            Err(refused) if refused.why == RefusedWhy::Removed => Err(TurnedAway::Removed),
+            Err(_) if is_former => Err(TurnedAway::FormerDisk),
+            Err(_) => Err(TurnedAway::OtherDisk),
         }
-        let removed = status.membership_committed && members.removed.contains(&node);
-        let removed = removed && members.member(self.id).is_some();
-        if removed
-            && self.has_met(node, incarnation)
-            && added.unwrap_or_default() <= self.knows_up_to()
-        {
-            return Err(TurnedAway::Removed);
-        }
-        Ok(())
     }
 
     /// Whether no leader treats this node as a member. A node in contact with a leader is a member,
@@ -93,11 +78,6 @@ impl Machine {
         let hears = process.status.leader_contact.is_some_and(|at| local.since(at) < HEARD);
         let waits = self.joins && local.since(process.since) < WELCOME;
         !hears && !waits
-    }
-
-    /// The index up to which this node knows of added members.
-    fn knows_up_to(&self) -> Index {
-        self.status().map_or(Index(0), |status| status.commit)
     }
 }
 
