@@ -22,6 +22,7 @@
 //! | Check linearizability | [`history`] |
 //! | Explain a failure | [`story`], [`shrink`] |
 //! | Test the simulator itself | [`canary`], [`coverage`], `bugs/` |
+//! | Check wipes and restores of a cluster | [`lifecycle`] |
 //! | Check users and roles | [`users`] |
 //! | Check the copy of another store | [`copy`] |
 //! | Check streams on a short history | [`streams`] |
@@ -65,6 +66,7 @@ mod host;
 pub mod invariants;
 pub mod known;
 pub mod ledger;
+pub mod lifecycle;
 mod line;
 pub mod observer;
 pub mod old_reader;

@@ -103,6 +103,9 @@ fn run_smaller(seed: u64, observer: &mut Observer) {
             observer.violated(&invariant, format!("{what} (sim --gateways 1 --from {seed})"));
         }
     }
+    for Violation { invariant, what } in crate::lifecycle::run(seed) {
+        observer.violated(&invariant, what);
+    }
     if seed % USERS_EVERY == 3
         && let Err(what) = users::run(seed)
     {

@@ -69,9 +69,8 @@ pub(crate) fn claim(id: &str) -> String {
     if let Some(invariant) = known {
         return invariant.claim().to_owned();
     }
-    if let Some((_, claim)) =
-        world::CLAIMS.into_iter().chain(world::AUDITS).find(|(known, _)| *known == id)
-    {
+    let listed = world::CLAIMS.into_iter().chain(world::AUDITS);
+    if let Some((_, claim)) = listed.chain(quorate_sim::lifecycle::CLAIMS).find(|it| it.0 == id) {
         return claim.to_owned();
     }
     let sentence = match id {
