@@ -10,7 +10,7 @@ mod records;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 
 use prost::Message;
@@ -190,6 +190,16 @@ impl Log {
         (covered, None)
     }
 
+    /// The members that etcd is known to have accepted: those in its database, and those that a
+    /// later entry changes. A client never learns the id of a member that was rejected.
+    fn accepted(&self, stored: &[StoredMember]) -> BTreeSet<u64> {
+        let changed = self.changes.iter().filter_map(|(_, change)| match change {
+            Change::Members(change) => change.needs_member().then_some(change.member),
+            Change::Data(_) | Change::Old(_) => None,
+        });
+        stored.iter().map(|it| it.id).chain(changed).collect()
+    }
+
     /// Applies the committed entries to the earliest store that the log continues.
     fn old_store(
         &self,
@@ -204,9 +214,10 @@ impl Log {
             ..OldStore::default()
         });
         let start = Index(store.index);
+        let accepted = self.accepted(stored);
         for (at, change) in self.changes.iter().filter(|(at, _)| at.index > start) {
             match change {
-                Change::Members(change) if at.index <= self.commit => store.change(change, stored),
+                Change::Members(it) if at.index <= self.commit => store.change(it, &accepted),
                 Change::Old(request) => store.write(request),
                 Change::Members(_) | Change::Data(_) => {}
             }

@@ -21,6 +21,8 @@ const KEYS: &str = "/1/";
 pub struct OldStore {
     pub(super) index: u64,
     pub(super) members: BTreeMap<u64, StoredMember>,
+    /// The ids that can never be added again.
+    pub(super) removed: BTreeSet<u64>,
     pub(super) keys: BTreeSet<String>,
 }
 
@@ -62,6 +64,9 @@ impl OldStore {
                 serde_json::from_str(node["Children"]["raftAttributes"]["Value"].as_str()?);
             store.members.insert(id, StoredMember { id, ..member.ok()? });
         }
+        let removed = root["0"]["Children"]["removed_members"]["Children"].as_object();
+        let removed = removed.into_iter().flat_map(|all| all.keys());
+        store.removed.extend(removed.filter_map(|id| u64::from_str_radix(id, 16).ok()));
         store.add_keys(&root["1"]);
         Some(store)
     }
@@ -91,22 +96,35 @@ impl OldStore {
     }
 
     /// Applies a change unless etcd has rejected it (`ValidateConfigurationChange`). The limit on
-    /// learners is a flag, so only the database's rows, `stored`, show that a learner was accepted.
-    pub(super) fn change(&mut self, change: &MemberChange, stored: &[StoredMember]) {
+    /// learners is a flag, so a learner was accepted only if its id is among the `accepted`.
+    pub(super) fn change(&mut self, change: &MemberChange, accepted: &BTreeSet<u64>) {
         let new: StoredMember = serde_json::from_slice(&change.json).unwrap_or_default();
-        let is_promotion =
-            serde_json::from_slice::<Value>(&change.json).is_ok_and(|it| it["isPromote"] == true);
+        let is_promotion = change.is_promotion();
         let mut others = self.members.values().filter(|it| it.id != change.member);
         let is_taken = others.any(|it| it.peers().iter().any(|url| new.peers().contains(url)));
         match self.members.get_mut(&change.member) {
-            _ if change.kind == REMOVE => drop(self.members.remove(&change.member)),
+            Some(_) if change.kind == REMOVE => {
+                self.members.remove(&change.member);
+                self.removed.insert(change.member);
+            }
             Some(known) if is_promotion => known.is_learner = false,
             Some(known) if change.kind == UPDATE && !is_taken => known.peer_urls = new.peer_urls,
             Some(_) => {}
-            None if is_taken || is_promotion || change.kind == UPDATE => {}
-            None if new.is_learner && stored.iter().all(|it| it.id != new.id) => {}
+            None if is_taken || change.needs_member() || self.removed.contains(&change.member) => {}
+            None if new.is_learner && !accepted.contains(&change.member) => {}
             None => drop(self.members.insert(change.member, new)),
         }
+    }
+}
+
+impl MemberChange {
+    /// Whether it promotes, updates or removes a member, instead of adding one.
+    pub(super) fn needs_member(&self) -> bool {
+        [REMOVE, UPDATE].contains(&self.kind) || self.is_promotion()
+    }
+
+    fn is_promotion(&self) -> bool {
+        serde_json::from_slice::<Value>(&self.json).is_ok_and(|it| it["isPromote"] == true)
     }
 }
 

@@ -126,6 +126,18 @@ fn changes_that_etcd_has_rejected_add_no_member() {
 }
 
 #[test]
+fn a_learner_that_was_removed_has_kept_its_address_and_its_id_from_others() {
+    let change = |(kind, member, url): (i32, u64, &str)| {
+        let json = json!({"id": member, "peerURLs": [url], "isLearner": kind == 3});
+        MemberChange { kind, member, json: json.to_string().into() }.encode_to_vec()
+    };
+    let all = [(0, 1, "a"), (3, 2, "b"), (0, 3, "b"), (1, 2, ""), (0, 2, "b"), (0, 4, "b")];
+    let all = all.map(change);
+    let members = Writer::of(&all.each_ref().map(|it| (1, &it[..]))).account().unwrap().members;
+    assert_eq!(members.iter().map(|it| it.id).collect::<Vec<_>>(), [1, 4]);
+}
+
+#[test]
 fn keys_of_version_2_are_noticed_until_they_are_deleted() {
     let [put, delete] = [("PUT", "/1/a/b"), ("DELETE", "/1/a")].map(|(method, path)| {
         OldRequest { method: method.into(), path: path.into(), is_folder: false }.encode_to_vec()
