@@ -53,6 +53,7 @@ fn the_first_of_three_nodes_finishes_its_start_and_feeds_the_watchdog_without_a_
         starting.contains("STATUS=not ready: first start: waiting for nodes 2, 3"),
         "{starting}"
     );
+    assert!(starting.contains("EXTEND_TIMEOUT_USEC="), "{starting}");
     for _ in 0..3 {
         receive_until(&socket, "WATCHDOG=1");
     }

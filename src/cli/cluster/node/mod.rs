@@ -72,7 +72,9 @@ pub(super) struct Launch {
     pub(super) etcd: Option<FromFlags>,
 }
 
+/// Begins to follow the supervisor: its signals, and its limit on the time of a start.
 pub(super) fn listen() -> Result<(Stop, Reloads), Failed> {
+    systemd::extend_start();
     Ok((Stop::listen().map_err(no_signals)?, Reloads::listen().map_err(no_signals)?))
 }
 

@@ -1,5 +1,6 @@
 //! Reports a node's state to systemd, and feeds its watchdog (sd_notify(3)).
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_server::run::{Alive, Probe};
@@ -12,10 +13,28 @@ const LEADER_WAIT: Duration = Duration::from_secs(3);
 const CATCH_UP_WAIT: Duration = Duration::from_secs(60);
 const STARTING_INTERVAL: Duration = Duration::from_millis(50);
 const RUNNING_INTERVAL: Duration = Duration::from_secs(1);
+/// How much longer a start may take after each request for more time, in microseconds.
+const EXTENSION_US: u32 = 30_000_000;
+
+/// Whether systemd has been told that the start is over.
+static HAS_STARTED: AtomicBool = AtomicBool::new(false);
 
 /// Whether this process belongs to a unit with `Type=notify`.
 pub(super) fn supervises() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some_and(|socket| !socket.is_empty())
+}
+
+/// Asks for more time until the node is ready or stops. A start may wait for other members, convert
+/// etcd's database or load a large store. Most units allow it 90 s, and would then begin it again.
+pub(super) fn extend_start() {
+    if supervises() {
+        std::thread::spawn(|| {
+            while !HAS_STARTED.load(Ordering::Relaxed) {
+                notify(NotifyState::ExtendTimeoutUsec(EXTENSION_US));
+                std::thread::sleep(RUNNING_INTERVAL);
+            }
+        });
+    }
 }
 
 /// Sets the line that `systemctl status` shows.
@@ -29,6 +48,7 @@ pub(super) async fn report_until(probe: &Probe, stop: impl Future<Output = ()>) 
         () = stop => {}
         () = report(probe), if supervises() => {}
     }
+    HAS_STARTED.store(true, Ordering::Relaxed);
     notify(NotifyState::Stopping);
     status("");
 }
@@ -49,6 +69,7 @@ async fn report(probe: &Probe) {
         }
         let wait = if alive.has_leader { CATCH_UP_WAIT } else { LEADER_WAIT };
         if !started && (alive.not_ready.is_none() || began.elapsed() >= wait) {
+            HAS_STARTED.store(true, Ordering::Relaxed);
             notify(NotifyState::Ready);
             started = true;
         }
