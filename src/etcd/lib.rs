@@ -4,6 +4,8 @@
 //! some requests take several reads. It needs no runtime: with a store that answers at once, it
 //! finishes at the first poll. The headers of its responses have only a revision; the gateway adds
 //! the rest.
+//!
+//! It also reads etcd's [files](mod@file), and decides their [`takeover`].
 
 mod errors;
 pub mod file;
@@ -14,6 +16,7 @@ pub mod lease;
 pub mod messages;
 pub mod protobuf;
 mod store;
+pub mod takeover;
 pub mod watch;
 
 pub use errors::{Code, Error};

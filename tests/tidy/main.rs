@@ -60,7 +60,7 @@ fn the_core_has_no_clock_disk_socket_thread_or_unordered_map() {
     for (name, text) in all() {
         // The simulator's command line tool may use files, threads and a clock.
         let tool = name.starts_with("src/sim/bin/");
-        let is_pure = ["sync", "protocol", "raft", "state", "core", "sim"]
+        let is_pure = ["sync", "protocol", "raft", "state", "core", "sim", "etcd/takeover"]
             .iter()
             .any(|it| name.starts_with(&format!("src/{it}/")));
         if !is_pure || name.contains("tests") || tool {

@@ -1,4 +1,4 @@
-//! Answers members that still have etcd's files: see `src/cli/cluster/etcd/takeover/`.
+//! Answers members that still have etcd's files: see `src/etcd/takeover/`.
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use quorate_actors::board::first_start;

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_harness::{Running, free_addresses, run, split, unique_name, wait_until};
+use quorate_harness::{Finished, Running, free_addresses, run, split, unique_name, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -23,7 +23,7 @@ pub(super) struct Host {
     process: Option<Running>,
     dir: TempDir,
     pub(super) name: String,
-    client: String,
+    pub(super) client: String,
     pub(super) peer: String,
     /// The `--initial-*` flags.
     pub(super) initial: String,
@@ -51,6 +51,11 @@ impl Host {
 
     pub(super) fn shell(&self, script: &str) {
         run(Command::new("sh").args(["-ec", script]).current_dir(&self.dir)).success();
+    }
+
+    /// Like a terminal, this goes on after a command has failed.
+    pub(super) fn paste(&self, script: &str) -> Finished {
+        run(Command::new("sh").args(["-c", script]).current_dir(&self.dir))
     }
 
     pub(super) fn gateway(&self) -> Gateway {
@@ -129,7 +134,7 @@ impl Host {
         answer.unwrap()
     }
 
-    fn attempt(&self, path: &str, request: &Value) -> Option<Value> {
+    pub(super) fn attempt(&self, path: &str, request: &Value) -> Option<Value> {
         // Without a deadline, etcd waits forever for a change of members that was dropped.
         let answer = self.gateway().with("Grpc-Timeout", "3S").send(
             "POST",
@@ -157,7 +162,7 @@ impl Host {
         self.insist("/cluster/member/list", &json!({}))["members"].as_array().unwrap().clone()
     }
 
-    fn id_at(&self, peer: &str) -> Option<u64> {
+    pub(super) fn id_at(&self, peer: &str) -> Option<u64> {
         self.members()
             .iter()
             .find(|it| it["peerURLs"][0] == peer)

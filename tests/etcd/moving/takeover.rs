@@ -1,15 +1,16 @@
 //! Quorate starts on the directories of a real etcd.
 
+use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
-use quorate_harness::wait_until;
+use quorate_harness::{PATIENCE, run, wait_until};
 use serde_json::json;
 
 use super::etcd::restore_tool;
 use super::hosts::Binary::{Etcd, Quorate};
 use super::hosts::{Host, WHOLE, founders, restore, serve, stop, wait_for_members};
 use super::{add_users, assert_same, contents, everything, fill, log_in};
-use crate::etcd::quorate;
+use crate::etcd::{b64, quorate};
 
 /// Makes etcd commit its database only when it stops.
 const LATE_COMMITS: &str = "--backend-batch-interval 1h";
@@ -19,6 +20,13 @@ fn etcd(size: usize, more: &str) -> Vec<Host> {
     serve(&mut hosts, Etcd);
     hosts[0].create("first");
     hosts
+}
+
+/// The manual's commands that undo a takeover.
+fn undo() -> String {
+    let (_, page) =
+        include_str!("../../../docs/coming-from.md").split_once("**To undo a takeover**").unwrap();
+    page.split("```").nth(1).unwrap().strip_prefix("sh").unwrap().replace("/var/lib/etcd", "data")
 }
 
 #[test]
@@ -39,12 +47,131 @@ fn a_member_keeps_its_history_leases_and_users_and_etcd_starts_only_by_the_way_b
         hosts[0].start(Etcd);
         assert!(!hosts[0].serves());
     }
-    let (_, page) =
-        include_str!("../../../docs/coming-from.md").split_once("**To undo a takeover**").unwrap();
-    let steps = page.split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
-    hosts[0].shell(&steps.replace("/var/lib/etcd", "data"));
+    hosts[0].paste(&undo()).success();
     serve(&mut hosts, Etcd);
     assert_same(&before, &seen());
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_undo_moves_nothing_unless_it_can_bring_etcds_files_back() {
+    let mut hosts = etcd(1, "");
+    stop(&mut hosts);
+    let assert_refused = |host: &Host| {
+        let files = || host.paste("find . | sort").out;
+        let before = files();
+        let undone = host.paste(&undo());
+        assert!(undone.code != Some(0) && files() == before, "{}", undone.text());
+    };
+    assert_refused(&hosts[0]);
+    serve(&mut hosts, Quorate);
+    stop(&mut hosts);
+    for harm in ["mkdir data/replaced-2", "rm -r data/replaced-*", "mv data elsewhere"] {
+        hosts[0].shell(harm);
+        assert_refused(&hosts[0]);
+    }
+}
+
+#[test]
+#[ignore = "needs etcd and etcdctl"]
+fn a_waiting_member_names_the_missing_one_and_asks_systemd_for_time_but_serves_nobody() {
+    let mut hosts = etcd(2, "");
+    wait_for_members(&hosts);
+    stop(&mut hosts);
+    let notify = hosts[0].path("notify");
+    let systemd = UnixDatagram::bind(&notify).unwrap();
+    systemd.set_read_timeout(Some(PATIENCE)).unwrap();
+    hosts[0].start_as(Command::new(quorate()).arg("etcd").env("NOTIFY_SOCKET", notify));
+    let missing = format!("waiting for {}", hosts[1].peer.strip_prefix("http://").unwrap());
+    for wanted in [&missing, "EXTEND_TIMEOUT_USEC=", "EXTEND_TIMEOUT_USEC="] {
+        wait_until(wanted, || {
+            let mut message = [0; 1_024];
+            let length = systemd.recv(&mut message).unwrap();
+            String::from_utf8_lossy(&message[..length]).contains(wanted)
+        });
+    }
+    drop(systemd);
+    let client = &hosts[0].client;
+    for command in ["status", "doctor"] {
+        wait_until(command, || {
+            let asked = run(Command::new(quorate()).args([command, "--endpoints", client]));
+            assert_eq!(asked.code, Some(69), "{}", asked.text());
+            asked.text().contains(&format!("takeover of etcd: {missing}"))
+        });
+    }
+    for path in ["/health", "/readyz", "/livez", "/version"] {
+        assert_eq!(hosts[0].gateway().send("GET", path, "").unwrap().0, 503, "{path}");
+    }
+    let health = format!("etcdctl --endpoints {client} --command-timeout 1s endpoint health");
+    assert!(hosts[0].paste(&health).text().contains("unhealthy"));
+    serve(&mut hosts, Quorate);
+    assert_eq!(hosts[0].entries().len(), 1);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_member_that_etcd_has_rejected_is_not_awaited() {
+    let mut hosts = etcd(1, "");
+    let (host, url) = (&hosts[0], Host::new("never").peer.clone());
+    let add = |is_learner: bool| {
+        host.attempt("/cluster/member/add", &json!({"peerURLs": [url], "isLearner": is_learner}))
+    };
+    wait_until("learner", || add(true).is_some() || host.id_at(&url).is_some());
+    // etcd derives a member's id from its URL and the second.
+    std::thread::sleep(std::time::Duration::from_millis(1_100));
+    assert_eq!(add(false), None);
+    wait_until("removal", || {
+        let id = host.id_at(&url);
+        id.map(|id| host.attempt("/cluster/member/remove", &json!({"ID": id}))).is_none()
+    });
+    stop(&mut hosts);
+    serve(&mut hosts, Quorate);
+    wait_for_members(&hosts);
+}
+
+#[test]
+#[ignore = "needs etcd and etcdctl"]
+fn a_host_that_was_restored_alone_refuses_if_an_earlier_one_lists_it() {
+    let mut source = etcd(1, "");
+    let snapshot = source[0].path("saved.db");
+    source[0].save(&snapshot);
+    source[0].kill();
+    let mut hosts = founders(2, "");
+    hosts[0].initial.clear();
+    let restore = |host: &Host| {
+        let (tool, file) = (restore_tool(), snapshot.display());
+        host.shell(&format!("rm -rf data; {tool} snapshot restore {file} --data-dir data"));
+    };
+    restore(&hosts[1]);
+    serve(&mut hosts[1..], Quorate);
+    let late = &mut hosts[0];
+    // On a busy machine, no call may arrive while the member listens.
+    wait_until("refusal", || {
+        late.kill();
+        restore(late);
+        late.start(Quorate);
+        !late.serves()
+    });
+    late.refuses("restored as a cluster of its own");
+    assert_eq!(hosts[1].entries().len(), 1);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_store_that_exceeds_the_quota_is_refused_until_the_named_flag_is_raised() {
+    let mut hosts = etcd(1, "");
+    let value = b64(&"v".repeat(700_000));
+    for key in ["a", "b", "c"] {
+        hosts[0].insist("/kv/put", &json!({"key": b64(key), "value": value}));
+    }
+    let host = &mut hosts[0];
+    host.stop();
+    for (quota, fits) in [(1_100_000, false), (100_000_000, true)] {
+        host.more = format!("--quota-backend-bytes {quota}");
+        host.start(Quorate);
+        assert_eq!(host.serves(), fits);
+        assert_eq!(host.log().contains("that is --quota-backend-bytes"), !fits);
+    }
 }
 
 #[test]

@@ -95,6 +95,13 @@ pub(super) fn preferred(urls: &[Url]) -> Option<&Url> {
     urls.iter().min_by_key(|url| (!url.has_tls, url.is_local()))
 }
 
+/// The address of the preferred one among a member's URLs, in whatever order it has them.
+pub(super) fn best_address(urls: &[String]) -> Option<String> {
+    let mut urls: Vec<_> = urls.iter().filter_map(|it| Url::parse("", it).ok()).collect();
+    urls.sort();
+    preferred(&urls).map(Url::address)
+}
+
 /// A probe of `localhost` may use IPv6, where etcd's `0.0.0.0` listens too.
 fn add_ipv6_loopback(urls: &mut Vec<Url>) {
     let has_ipv6 = |port| urls.iter().any(|url| url.port == port && url.host.starts_with('['));

@@ -140,8 +140,9 @@ pub(super) const GROUPS: &[Group] = &[
         &[("peer-client-cert-file", Text), ("peer-client-key-file", Text)],
     ),
     (
-        Refused,
-        "members are not discovered: list them in `--initial-cluster`",
+        Becomes,
+        "as in etcd, a member with data does not read it. A first start is refused: list the members \
+         in `--initial-cluster`",
         &[("discovery", Text), ("discovery-srv", Text), ("discovery-endpoints", Text)],
     ),
     (Refused, "version 2 of the API is not served", &[("enable-v2v3", Text), ("proxy", Text)]),
@@ -217,6 +218,11 @@ pub(super) const GROUPS: &[Group] = &[
     ),
     (
         Ignored,
+        "the files of etcd 3.4 to 3.7 are taken over without it",
+        &[("next-cluster-version-compatible", Switch)],
+    ),
+    (
+        Ignored,
         "connections have Quorate's own pings, timeouts and socket options",
         &[
             ("grpc-keepalive-interval", Time),
@@ -234,6 +240,7 @@ pub(super) const GROUPS: &[Group] = &[
         "the node logs to standard error, with its own messages",
         &[
             ("logger", Text),
+            ("log-output", Text),
             ("log-outputs", Text),
             ("log-package-levels", Text),
             ("enable-log-rotation", Switch),

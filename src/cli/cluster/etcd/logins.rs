@@ -8,11 +8,13 @@ use super::refused;
 use crate::cli::shared::output::Failed;
 
 const JWT_TTL: Duration = Duration::from_secs(300);
+/// What `--auth-token-ttl=0` means (`etcd:server/auth/simple_token.go`).
+const SIMPLE_TTL: Duration = Duration::from_secs(300);
 
 /// How long a login lasts without use. etcd reads that flag only for simple tokens.
 pub(super) fn idle(given: &Given) -> Option<Duration> {
-    let seconds = given.number("auth-token-ttl").filter(|_| !is_jwt(given));
-    seconds.map(Duration::from_secs)
+    let is_read = given.text("auth-token-ttl").is_some() && !is_jwt(given);
+    is_read.then(|| given.number("auth-token-ttl").map_or(SIMPLE_TTL, Duration::from_secs))
 }
 
 fn is_jwt(given: &Given) -> bool {

@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use quorate_protocol::types::NodeId;
+
 use super::flags::GROUPS;
 use super::given::Given;
+use super::members::Place;
 use super::translation::Translation;
 use super::{table, yaml};
 use crate::config::Config;
@@ -152,11 +155,30 @@ fn logins_last_as_long_as_in_etcd_if_a_flag_asks_for_that() {
     for (line, wanted) in [
         ("--auth-token simple", [0, 0]),
         ("--auth-token-ttl 60", [0, 60_000]),
+        ("--auth-token-ttl 0", [0, 300_000]),
         ("--auth-token jwt,priv-key=k --auth-token-ttl 60", [300_000, 0]),
         ("--auth-token jwt,pub-key=p,priv-key=k,sign-method=RS512,ttl=10m", [600_000, 0]),
     ] {
         let etcd = config(line).unwrap().etcd;
         assert_eq!([etcd.login_ttl_ms, etcd.login_idle_ms], wanted, "{line}");
+    }
+}
+
+#[test]
+fn flags_that_only_etcd_3_4_has_are_ignored() {
+    let given = given("--log-output stderr --next-cluster-version-compatible", &[]).unwrap();
+    assert_eq!(table::judge(&given).unwrap().len(), 2);
+}
+
+#[test]
+fn discovery_is_refused_only_without_data() {
+    for flag in ["discovery", "discovery-srv", "discovery-endpoints"] {
+        let given = given(&format!("--{flag} example.invalid"), &[]).unwrap();
+        assert!(translated(&given).unwrap_err().starts_with(&format!("--{flag} is refused")));
+        let mut notes = table::judge(&given).unwrap();
+        let place = Place::new("etcd-7".to_owned(), NodeId(1));
+        assert!(Translation::of(&given, Some(place), true, &mut notes).is_ok());
+        assert_eq!(notes, [format!("--{flag} is ignored: this member has data")]);
     }
 }
 

@@ -118,6 +118,20 @@ fn check_own_entry(given: &Given, listed: Option<&Url>) -> Result<(), Failed> {
     }
 }
 
+/// etcd discovers its members only if it has no data (`etcd:server/embed/etcd.go`).
+fn check_discovery(given: &Given, has_data: bool, notes: &mut Vec<String>) -> Result<(), Failed> {
+    let flags = ["discovery", "discovery-srv", "discovery-endpoints"];
+    for flag in flags.into_iter().filter(|flag| given.text(flag).is_some()) {
+        if !has_data {
+            return Err(refused(format!(
+                "--{flag} is refused: members are not discovered: list them in `--initial-cluster`"
+            )));
+        }
+        notes.push(format!("--{flag} is ignored: this member has data"));
+    }
+    Ok(())
+}
+
 fn mixed_peers() -> Failed {
     refused("the peer URLs must all begin with http://, or all with https://")
 }
@@ -133,6 +147,7 @@ impl Translation {
     ) -> Result<Self, Failed> {
         let (name, data_dir) = (name(given), data_dir(given)?);
         let stored = taken.map_or_else(|| Place::stored(&data_dir), |place| Ok(Some(place)))?;
+        check_discovery(given, stored.is_some(), notes)?;
         let listed = members::listed(given)?;
         if stored.is_none() && !listed.is_empty() {
             check_own_entry(given, listed.get(name))?;

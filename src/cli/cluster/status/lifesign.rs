@@ -6,7 +6,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::cli::shared::connect::http_get;
-use crate::cli::shared::connect::refusal::Refusal;
+use crate::cli::shared::connect::refusal::{Refusal, TAKEOVER};
+use crate::cli::shared::output::escape;
 
 /// Fragments of the error messages that only a running node can cause.
 const REFUSALS: [&str; 4] =
@@ -16,7 +17,7 @@ const REFUSALS: [&str; 4] =
 pub(super) struct Lifesign {
     /// Send on this to make the request at once. Drop it to cancel the request.
     hurry: oneshot::Sender<()>,
-    task: JoinHandle<Option<bool>>,
+    task: JoinHandle<Option<Result<(), String>>>,
 }
 
 impl Lifesign {
@@ -26,7 +27,7 @@ impl Lifesign {
         let (hurry, hurried) = oneshot::channel();
         let task = tokio::spawn(async move {
             tokio::time::timeout(timeout / 4, hurried).await.unwrap_or(Ok(())).ok()?;
-            tokio::task::spawn_blocking(move || is_ready(&address, timeout / 2)).await.ok()?
+            tokio::task::spawn_blocking(move || readiness(&address, timeout / 2)).await.ok()?
         });
         Self { hurry, task }
     }
@@ -37,20 +38,19 @@ impl Lifesign {
             return Some(error.to_owned());
         }
         let _ = self.hurry.send(());
-        let is_ready = self.task.await.ok()??;
-        Some(if is_ready {
-            error.to_owned()
-        } else {
-            format!("it is not ready, and may have no leader: {error}")
+        Some(match self.task.await.ok()?? {
+            Ok(()) => error.to_owned(),
+            Err(why) if why.starts_with(TAKEOVER) => escape(why.as_bytes()),
+            Err(_) => format!("it is not ready, and may have no leader: {error}"),
         })
     }
 }
 
-/// `None` if no node answers.
-fn is_ready(address: &str, timeout: Duration) -> Option<bool> {
+/// Whether the node is ready, or why not. `None` if no node answers.
+fn readiness(address: &str, timeout: Duration) -> Option<Result<(), String>> {
     let request = http_get(address, "/readyz").config().timeout_global(Some(timeout));
     match request.build().call() {
-        Ok(mut answer) => (answer.body_mut().read_to_string().ok()? == "ready\n").then_some(true),
-        Err(error) => Refusal::of(&error).filter(|it| it.is_not_ready()).map(|_| false),
+        Ok(mut answer) => (answer.body_mut().read_to_string().ok()? == "ready\n").then_some(Ok(())),
+        Err(error) => Refusal::of(&error)?.not_ready().map(|why| Err(why.to_owned())),
     }
 }

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use crate::cli::args::Common;
 use crate::cli::shared::connect::cluster_filter::ClusterFilter;
+use crate::cli::shared::connect::refusal::TAKEOVER;
 use crate::cli::shared::connect::{client, http_get};
 use crate::cli::shared::output::{Failed, exit, is_read, print_line};
 
@@ -165,6 +166,8 @@ async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
             Ok(_) => None,
             Err(error) => sign.explain(error).await,
         };
+        let takeover = runs.clone().filter(|why| why.starts_with(TAKEOVER));
+        let status = status.map_err(|error| takeover.unwrap_or(error));
         return Answer { address, status, took, is_full, runs };
     }
     let started = Instant::now();

@@ -15,7 +15,8 @@ pub(crate) fn check_fits(
     let size = outline.summary().size_bytes;
     if size >= quota_bytes {
         return Err(does_not_fit(&format!(
-            "it takes {} here, and the quota is {}: give the nodes more memory, or raise storage.quota_bytes",
+            "it takes {} here, and the quota is {}: give the nodes more memory, or raise \
+             storage.quota_bytes. With etcd's flags, that is --quota-backend-bytes",
             in_words(size),
             in_words(quota_bytes)
         )));

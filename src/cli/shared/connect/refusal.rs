@@ -12,7 +12,9 @@ use crate::cli::shared::output::{Failed, exit};
 const BODY_BYTES: u64 = 16 << 10;
 
 /// How the plain text of a failed probe begins.
-const NOT_READY: &str = "not ready: ";
+pub(crate) const NOT_READY: &str = "not ready: ";
+/// How that text goes on at a member that has not yet taken over etcd's directory.
+pub(crate) const TAKEOVER: &str = "takeover of etcd: ";
 
 /// An HTTP error status with the node's message.
 #[derive(Debug, thiserror::Error)]
@@ -23,9 +25,9 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    /// Whether this is the answer of a node's `/readyz`.
-    pub(crate) fn is_not_ready(&self) -> bool {
-        self.message.starts_with(NOT_READY)
+    /// Why a node is not ready, if this is the answer of its `/readyz`.
+    pub(crate) fn not_ready(&self) -> Option<&str> {
+        self.message.strip_prefix(NOT_READY)
     }
 
     /// The refusal inside an error, if it is one.

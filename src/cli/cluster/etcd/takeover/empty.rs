@@ -4,10 +4,10 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use quorate_core::start::MemberWithData;
+use quorate_etcd::takeover::Stage;
 
 use super::Site;
 use super::lobby::Lobby;
-use super::peers::Stage;
 use crate::cli::shared::output::Failed;
 
 /// Members dial a missing one at least twice a second.

@@ -9,13 +9,13 @@ use std::thread::sleep;
 
 use quorate_actors::board::levels::draw;
 use quorate_backup::verified::Verified;
+use quorate_etcd::takeover::{Stage, forcing};
 use quorate_protocol::types::{ClusterId, Membership, NodeId};
 use quorate_state::kv::Jump;
 use quorate_state::kv::backup::Head;
 
 use super::lobby::Lobby;
 use super::new_store::NewStore;
-use super::peers::Stage;
 use super::{LINGER, Site, not_changed};
 use crate::cli::repair::doctor::{offline, unusable};
 use crate::cli::repair::recover::{missing, require_state};
@@ -55,8 +55,8 @@ pub(super) fn force(site: &Site<'_>) -> Result<(), Failed> {
     }
     let former = data.cluster_id();
     let peers = old.members.iter().map(|it| it.peer.clone()).collect();
-    let lobby = Lobby::open(site, peers, Stage::Leaving(former))?;
-    check(site, &lobby, former, &old, id)?;
+    let _lobby = Lobby::open(site, peers, Stage::Leaving(former))?;
+    check(site, former, &old, id)?;
     let name = data.cluster().to_owned();
     let state = found.best.state.nameless();
     let head = Head::of(&state, &name, former, env!("CARGO_PKG_VERSION"));
@@ -75,48 +75,12 @@ pub(super) fn force(site: &Site<'_>) -> Result<(), Failed> {
 }
 
 /// Refuses if the other members would go on as a second store.
-pub(super) fn check(
-    site: &Site<'_>,
-    lobby: &Lobby,
-    old: ClusterId,
-    members: &Membership,
-    own: NodeId,
-) -> Result<(), Failed> {
-    // Of two members that start together, at least one sees the other.
-    lobby.show(Stage::Leaving(old));
-    let others = members.members.iter().filter(|it| it.id != own);
-    let others: Vec<_> =
-        others.map(|it| it.peer.clone()).filter(|it| *it != site.node.peer_advertise).collect();
-    let mut running = Vec::new();
-    for (address, stage) in site.peers.stages(&others) {
-        match stage {
-            Stage::Running { former, .. } if former == Some(old) => {
-                return Err(removed_by(&address));
-            }
-            Stage::Leaving(cluster) if cluster == old => {
-                sleep(LINGER);
-                return Err(not_changed(&format!(
-                    "{address} was started with --force-new-cluster too. Give that flag to only one member"
-                )));
-            }
-            Stage::Running { .. } | Stage::Waiting { .. } | Stage::Etcd => running.push(address),
-            Stage::Empty | Stage::Leaving(_) | Stage::Silent(_) => {}
+fn check(site: &Site<'_>, old: ClusterId, members: &Membership, own: NodeId) -> Result<(), Failed> {
+    let stages = site.peers.stages(&forcing::others(members, own, &site.node.peer_advertise));
+    forcing::check(old, members, &stages).map_err(|why| {
+        if stages.iter().any(|(_, stage)| matches!(stage, Stage::Leaving(_))) {
+            sleep(LINGER);
         }
-    }
-    running.retain(|at| members.members.iter().any(|it| it.peer == *at && members.votes(it.id)));
-    if 2 * running.len() > members.voters().count() {
-        return Err(not_changed(&format!(
-            "--force-new-cluster would make a second cluster, because a majority still runs at {}. \
-             Remove the flag, or stop those members",
-            running.join(", ")
-        )));
-    }
-    Ok(())
-}
-
-pub(super) fn removed_by(address: &str) -> Failed {
-    not_changed(&format!(
-        "{address} has removed all other members with --force-new-cluster. Run `etcdctl member add` \
-         there, and start this member with an empty data directory and --initial-cluster-state existing"
-    ))
+        not_changed(&why)
+    })
 }

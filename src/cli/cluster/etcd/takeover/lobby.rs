@@ -1,4 +1,5 @@
-//! Answers the other members at the peer addresses, before the node itself runs.
+//! Answers the other members at the peer addresses, before the node itself runs. During a takeover,
+//! it also tells clients why this member does not serve.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -18,6 +19,7 @@ use quorate_actors::board::first_start;
 use quorate_actors::sockets::tls::Tls;
 use quorate_backup::etcd_directory::DATABASE;
 use quorate_core::wire::peer::RAFT_PATH;
+use quorate_etcd::takeover::{Caller, Stage};
 use quorate_net::Stream;
 use quorate_net::tls::certificate::names_host;
 use quorate_net::tls::{accept, names_source};
@@ -29,8 +31,11 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::Site;
-use super::peers::{DATABASE_PATH, PASS_HEADER, STAGE_PATH, Stage, has_auto_tls, is_of_etcd, pass};
+use super::peers::{
+    CALLER_HEADER, DATABASE_PATH, PASS_HEADER, STAGE_PATH, has_auto_tls, is_of_etcd, pass,
+};
 use crate::cli::cluster::etcd::refused;
+use crate::cli::shared::connect::refusal::{NOT_READY, TAKEOVER};
 use crate::cli::shared::output::Failed;
 
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
@@ -46,9 +51,19 @@ pub(super) struct Lobby {
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
+/// Who connects to a socket.
+#[derive(Clone, Copy)]
+enum Side {
+    Peers,
+    Clients,
+}
+
 struct Shared {
     stage: Published<Stage>,
     caller: Published<Option<IpAddr>>,
+    restored_caller: Published<Option<Caller>>,
+    /// Why this member does not serve.
+    reason: Published<String>,
     tls: Tls,
     has_auto_tls: bool,
     members: Vec<String>,
@@ -63,18 +78,39 @@ impl Lobby {
         members: Vec<String>,
         stage: Stage,
     ) -> Result<Self, Failed> {
+        Self::listen(site, members, stage, false)
+    }
+
+    /// Like [`Self::open`], but also refuses each request at the client address, with the reason.
+    pub(super) fn open_to_clients(
+        site: &Site<'_>,
+        members: Vec<String>,
+        stage: Stage,
+    ) -> Result<Self, Failed> {
+        Self::listen(site, members, stage, true)
+    }
+
+    fn listen(
+        site: &Site<'_>,
+        members: Vec<String>,
+        stage: Stage,
+        answers_clients: bool,
+    ) -> Result<Self, Failed> {
         let Site { config, node, .. } = site;
         let main = Listeners::bind(&node.client, &node.peer).map_err(quorate_node::Error::from)?;
-        let mut sockets = vec![main.peers];
+        let mut sockets = vec![(main.peers, Side::Peers)];
+        sockets.extend(answers_clients.then_some((main.clients, Side::Clients)));
         for address in &config.listen.peers {
             let socket = std::net::TcpListener::bind(address)
                 .and_then(|socket| socket.set_nonblocking(true).map(|()| socket));
-            sockets
-                .push(socket.map_err(|it| refused(format!("cannot listen on {address}: {it}")))?);
+            let socket = socket.map_err(|it| refused(format!("cannot listen on {address}: {it}")));
+            sockets.push((socket?, Side::Peers));
         }
         let shared = Arc::new(Shared {
             stage: Published::new(stage),
             caller: Published::new(None),
+            restored_caller: Published::new(None),
+            reason: Published::new("asking the other members".to_owned()),
             tls: site.tls.clone(),
             has_auto_tls: has_auto_tls(config),
             members,
@@ -85,8 +121,8 @@ impl Lobby {
         let for_thread = Arc::clone(&shared);
         let thread = std::thread::spawn(move || {
             actix_rt::System::new().block_on(async {
-                for socket in sockets {
-                    actix_rt::spawn(listen(socket, Arc::clone(&for_thread)));
+                for (socket, side) in sockets {
+                    actix_rt::spawn(listen(socket, side, Arc::clone(&for_thread)));
                 }
                 drop(stopped.await);
             });
@@ -96,6 +132,18 @@ impl Lobby {
 
     pub(super) fn show(&self, stage: Stage) {
         self.shared.stage.set(stage);
+    }
+
+    /// Sets the reason that clients get. Returns whether it has changed.
+    pub(super) fn explain(&self, reason: &str) -> bool {
+        let has_changed = self.shared.reason.copy() != reason;
+        self.shared.reason.set(reason.to_owned());
+        has_changed
+    }
+
+    /// The last node that has said that it was restored alone.
+    pub(super) fn restored_caller(&self) -> Option<Caller> {
+        self.shared.restored_caller.copy()
     }
 
     /// The address of a member with data that has connected, be it etcd or Quorate.
@@ -113,7 +161,7 @@ impl Drop for Lobby {
     }
 }
 
-async fn listen(socket: std::net::TcpListener, shared: Arc<Shared>) -> io::Result<()> {
+async fn listen(socket: std::net::TcpListener, side: Side, shared: Arc<Shared>) -> io::Result<()> {
     let socket = TcpListener::from_std(socket)?;
     let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
     while let Ok(place) = Arc::clone(&places).acquire_owned().await {
@@ -121,7 +169,7 @@ async fn listen(socket: std::net::TcpListener, shared: Arc<Shared>) -> io::Resul
             sleep(PAUSE).await;
             continue;
         };
-        let serving = serve(tcp, from, Arc::clone(&shared));
+        let serving = serve(tcp, from, side, Arc::clone(&shared));
         actix_rt::spawn(async move {
             serving.await;
             drop(place);
@@ -130,15 +178,37 @@ async fn listen(socket: std::net::TcpListener, shared: Arc<Shared>) -> io::Resul
     Ok(())
 }
 
-async fn serve(tcp: TcpStream, from: SocketAddr, shared: Arc<Shared>) -> Option<()> {
-    let stream = timeout(HANDSHAKE_TIME, shared.admit(tcp, from.ip())).await.ok()??;
-    let answer =
-        fn_service(move |it: Request| ready(Ok::<_, Infallible>(shared.answer(&it, from.ip()))));
+async fn serve(tcp: TcpStream, from: SocketAddr, side: Side, shared: Arc<Shared>) -> Option<()> {
+    let stream = match side {
+        Side::Peers => timeout(HANDSHAKE_TIME, shared.admit(tcp, from.ip())).await,
+        Side::Clients => timeout(HANDSHAKE_TIME, shared.admit_client(tcp)).await,
+    };
+    let stream = stream.ok()??;
+    let answer = fn_service(move |request: Request| {
+        ready(Ok::<_, Infallible>(match side {
+            Side::Peers => shared.answer(&request, from.ip()),
+            Side::Clients => shared.not_ready(),
+        }))
+    });
     let http = HttpService::<Stream, _, _>::build().keep_alive(KeepAlive::Disabled).h1(answer);
     http.new_service(()).await.ok()?.call((stream, Some(from))).await.ok()
 }
 
 impl Shared {
+    async fn admit_client(&self, tcp: TcpStream) -> Option<Stream> {
+        match self.tls.as_ref().and_then(|it| it.clients.as_ref()) {
+            Some(keyring) => accept(tcp, keyring, false).await.ok(),
+            None => Some(Stream::Clear(tcp)),
+        }
+    }
+
+    /// The answer of a node's `/readyz`, at every path. Nothing here speaks HTTP/2, so a client of
+    /// gRPC fails to connect, and tries another member.
+    fn not_ready(&self) -> Response<BoxBody> {
+        let text = format!("{NOT_READY}{TAKEOVER}{}\n", self.reason.copy());
+        Response::with_body(StatusCode::SERVICE_UNAVAILABLE, BoxBody::new(text))
+    }
+
     /// Asks as much of a certificate as the running node does.
     async fn admit(&self, tcp: TcpStream, from: IpAddr) -> Option<Stream> {
         let Some((tls, keyring)) = self.tls.as_ref().and_then(|it| Some((it, it.peers.as_ref()?)))
@@ -165,6 +235,9 @@ impl Shared {
         }
         let shown = request.headers().get(PASS_HEADER);
         let is_allowed = shown.is_some_and(|it| it.as_bytes().ct_eq(self.pass.as_bytes()).into());
+        if let Some(caller) = caller_in(request).filter(|_| is_allowed) {
+            self.restored_caller.set(Some(caller));
+        }
         let body = match path {
             STAGE_PATH | DATABASE_PATH if !is_allowed => {
                 return Response::new(StatusCode::FORBIDDEN);
@@ -177,6 +250,11 @@ impl Shared {
         let status = if body.is_some() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         Response::with_body(status, body.unwrap_or_else(|| BoxBody::new(())))
     }
+}
+
+fn caller_in(request: &Request) -> Option<Caller> {
+    let (name, address) = request.headers().get(CALLER_HEADER)?.to_str().ok()?.split_once(' ')?;
+    Some(Caller { name: name.to_owned(), address: address.to_owned() })
 }
 
 fn contents(file: File) -> io::Result<BoxBody> {

@@ -1,18 +1,16 @@
 //! Gives a node the store that etcd would start with, given the same flags and directory.
 //!
 //! [`decide`] says what is to be done. This module reads the files for it, and carries that out: a
-//! takeover in [`agreement`], `--force-new-cluster` in [`forcing`], and the question of a node without
+//! takeover in [`driver`], `--force-new-cluster` in [`forcing`], and the question of a node without
 //! data in [`empty`].
 
-mod agreement;
-mod choice;
+mod calls;
+mod driver;
 mod empty;
 pub(super) mod forcing;
 mod lobby;
 mod new_store;
 mod peers;
-mod restored;
-mod roster;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,11 +20,12 @@ use quorate_backup::etcd_directory::{self, EtcdDirectory};
 use quorate_core::start::{
     Answers, Decision, EtcdFlags, EtcdLog, Files, Flags, Part, Question, Step, decide,
 };
+use quorate_etcd::takeover::cluster_name;
 use quorate_node::founding::record_outlived;
 use quorate_protocol::types::{Member, Membership, NodeId};
 
 use self::peers::Peers;
-use super::addresses::urls;
+use super::addresses::{best_address, urls};
 use super::given::Given;
 use super::members::Place;
 use super::translation::{Translation, data_dir};
@@ -111,8 +110,8 @@ impl Work {
         let Self::TakeOver { found, .. } = self else { return None };
         let account = &found.account;
         let own = account.members.iter().find(|it| it.id == account.member);
-        let address = own.and_then(|own| roster::address(own).ok());
-        Some(Place { address, ..Place::new(roster::cluster_name(account), NodeId(1)) })
+        let address = own.and_then(|own| best_address(own.peers()));
+        Some(Place { address, ..Place::new(cluster_name(account), NodeId(1)) })
     }
 
     /// Returns whether the directory may now belong to another cluster.
@@ -148,7 +147,7 @@ impl Work {
             }
             Self::Force => forcing::force(&site(false)?).map(|()| true),
             Self::TakeOver { found, is_forced } => {
-                agreement::take_over(&site(false)?, &found, is_forced).map(|()| true)
+                driver::take_over(&site(false)?, &found, is_forced).map(|()| true)
             }
         }
     }

@@ -1,11 +1,11 @@
 //! Restores a state beside the store that it will replace.
 
 use quorate_backup::verified::Verified;
+use quorate_etcd::takeover::salted;
 use quorate_protocol::types::{ClusterId, NodeId};
 use quorate_state::kv::{Outline, in_words};
 
 use super::Site;
-use super::restored::salted;
 use crate::cli::cluster::etcd::members::Place;
 use crate::cli::repair::doctor::unusable;
 use crate::cli::repair::restore::fill::{fill, new_cluster_id, nothing_restored};

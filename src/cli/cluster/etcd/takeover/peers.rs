@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use quorate_actors::board::first_start;
 use quorate_actors::sockets::tls::Tls;
-use quorate_protocol::types::ClusterId;
+use quorate_etcd::takeover::{Caller, Stage};
 use rustls::{AlertDescription, CertificateError};
-use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use ureq::tls::TlsConfig;
-use ureq::{Agent, Body};
+use ureq::typestate::WithoutBody;
+use ureq::{Agent, Body, RequestBuilder};
 
-use super::choice::Report;
 use crate::cli::cluster::etcd::fixtures;
 use crate::cli::shared::access::http_tls_of;
 use crate::cli::shared::connect::agent_with;
@@ -22,31 +21,12 @@ use crate::config::Config;
 pub(super) const STAGE_PATH: &str = "/v1/takeover";
 pub(super) const DATABASE_PATH: &str = "/v1/takeover/database";
 pub(super) const PASS_HEADER: &str = "x-quorate-takeover";
+/// Has the name and the address of a [`Caller`], with a space between them.
+pub(super) const CALLER_HEADER: &str = "x-quorate-restored-alone";
 
 const ANSWER_TIME: Duration = Duration::from_secs(3);
 /// Enough for etcd's largest advised database, 8 GiB, at 40 Mbit/s.
 const COPY_TIME: Duration = Duration::from_secs(1_800);
-
-/// What a member is doing.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Stage {
-    /// It has no data, and is about to found a cluster.
-    Empty,
-    /// It has etcd's directory, and may have prepared the store of a new cluster.
-    Waiting { report: Box<Report>, prepared: Option<ClusterId> },
-    /// It is about to leave this cluster by `--force-new-cluster`.
-    Leaving(ClusterId),
-    /// The answer of a node. `former` is the cluster that it has left, and `awaited` has the peer
-    /// addresses of the founders that it has never met.
-    Running { name: String, cluster: ClusterId, former: Option<ClusterId>, awaited: Vec<String> },
-    /// It is etcd.
-    #[serde(skip)]
-    Etcd,
-    /// It does not answer, for this reason.
-    #[serde(skip)]
-    Silent(String),
-}
 
 /// Shows that a member knows `cluster.secret_file`, if there is one. No web page can send it.
 pub(super) fn pass(config: &Config) -> String {
@@ -117,13 +97,22 @@ impl Peers {
         self.get(address, DATABASE_PATH, COPY_TIME).map(Body::into_reader).map_err(|it| plain(&it))
     }
 
+    /// Presents this node at an address, whoever listens there.
+    pub(super) fn call(&self, address: &str, own: &Caller) {
+        let request = self.request(address, STAGE_PATH, ANSWER_TIME);
+        drop(request.header(CALLER_HEADER, format!("{} {}", own.name, own.address)).call());
+    }
+
     fn get(&self, address: &str, path: &str, time: Duration) -> Result<Body, ureq::Error> {
+        Ok(self.request(address, path, time).call()?.into_body())
+    }
+
+    fn request(&self, address: &str, path: &str, time: Duration) -> RequestBuilder<WithoutBody> {
         let mut request = self.agent.get(format!("{}://{address}{path}", self.scheme));
         if self.is_empty {
             request = request.header(first_start::HEADER, "1");
         }
         let request = request.header(PASS_HEADER, &self.pass).config().max_redirects(0);
-        let request = request.timeout_connect(Some(ANSWER_TIME)).timeout_global(Some(time));
-        Ok(request.build().call()?.into_body())
+        request.timeout_connect(Some(ANSWER_TIME)).timeout_global(Some(time)).build()
     }
 }

@@ -4,24 +4,9 @@
 //! logs of a majority. Just after a change of members, that can be exactly half of the new voters.
 //! So a database will do if fewer than half of the voters have a write that it does not reflect.
 
-use quorate_etcd::file::StoredMember;
-use quorate_etcd::file::log::Account;
-use serde::{Deserialize, Serialize};
-
-use crate::cli::shared::output::escape;
-
-/// What a member says about its directory.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Report {
-    pub(super) account: Account,
-    pub(super) keys_hash: u64,
-    /// Covers the leases and the compaction too.
-    pub(super) hash: u64,
-    /// The member's `storage.history_bytes`. All members use that of the chosen one.
-    pub(super) history_bytes: u64,
-    /// A random number if the member was restored, and otherwise 0.
-    pub(super) salt: u64,
-}
+use super::Report;
+use crate::file::StoredMember;
+use crate::file::log::Account;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Choice<'a> {
@@ -74,7 +59,9 @@ pub(super) fn choose<'a>(reports: &[&'a Report]) -> Choice<'a> {
     let voters: Vec<_> =
         best.account.members.iter().filter(|it| !it.is_learner).filter_map(of).collect();
     let ahead = voters.iter().filter(|it| !best.account.covers(&it.account)).count();
-    if 2 * ahead >= voters.len() {
+    // A restore has erased its member's log, which may have had the same writes.
+    let erased = voters.iter().filter(|it| it.account.is_restored).count();
+    if ahead > 0 && 2 * (ahead + erased) >= voters.len() {
         return Choice::Refuse(format!(
             "etcd's log may hold writes that its database lacks (after entry {}), as when etcd was \
              killed. Start etcd again on all members that are left, with the same flags. Stop its \
@@ -109,7 +96,7 @@ fn conflict(best: &Report, reports: &[&Report]) -> Option<String> {
         format!(
             "etcd may have keys in version 2 of its API, such as \"/{}\", and Quorate would drop \
              them. To go on without them, start etcd, and save and restore a snapshot",
-            escape(key.as_bytes())
+            key.escape_debug()
         )
     })
 }
@@ -163,6 +150,24 @@ mod tests {
         });
         assert_eq!(choose(&[&a, &b, &old]), Choice::Take(&a));
         assert!(matches!(choose(&[&old, &a, &b]), Choice::Refuse(_)));
+    }
+
+    #[test]
+    fn a_restored_member_may_have_had_the_write_that_only_one_other_log_holds() {
+        let members: Vec<_> =
+            (1..=3).map(|id| StoredMember { id, ..StoredMember::default() }).collect();
+        let [restored, killed, lagging] = [(1, 0), (2, 6), (3, 5)].map(|(member, logged)| {
+            let account = Account {
+                member,
+                members: members.clone(),
+                last_write: Position { term: Term(2), index: Index(logged) },
+                settled: Index(logged.min(5)),
+                is_restored: member == 1,
+                ..Account::default()
+            };
+            Report { account, ..Report::default() }
+        });
+        assert!(matches!(choose(&[&restored, &killed, &lagging]), Choice::Refuse(_)));
     }
 
     #[test]

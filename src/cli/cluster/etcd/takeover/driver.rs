@@ -1,0 +1,165 @@
+//! Carries out what the state machine of a [`Takeover`] decides.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::Instant;
+
+use quorate_actors::board::levels::draw;
+use quorate_backup::etcd_directory::{DATABASE, EtcdDirectory};
+use quorate_backup::verified::Verified;
+use quorate_etcd::takeover::{Action, Conversion, Input, Report, Start, Takeover, cluster_name};
+use quorate_node::settings::quota_bytes;
+use quorate_protocol::types::Moment;
+
+use super::lobby::Lobby;
+use super::new_store::NewStore;
+use super::{LINGER, PAUSE, Site, calls, not_changed};
+use crate::cli::cluster::etcd::addresses::best_address;
+use crate::cli::cluster::node::systemd;
+use crate::cli::repair::backup::fits::check_fits;
+use crate::cli::repair::doctor::unusable;
+use crate::cli::shared::output::Failed;
+use crate::store::replacing::Replacing;
+
+struct Driver<'a> {
+    site: &'a Site<'a>,
+    found: &'a EtcdDirectory,
+    takeover: Takeover,
+    replacing: Replacing,
+    lobby: Lobby,
+    /// The last reason to wait that was logged.
+    logged: String,
+}
+
+/// Takes over etcd's directory together with the other members.
+pub(super) fn take_over(
+    site: &Site<'_>,
+    found: &EtcdDirectory,
+    is_forced: bool,
+) -> Result<(), Failed> {
+    let history_bytes = site.config.storage.history_bytes;
+    let EtcdDirectory { keys_hash, hash, .. } = *found;
+    let salt = if found.account.is_restored { draw() } else { 0 };
+    let replacing = Replacing::lock(&site.node.data_dir).map_err(|error| unusable(&error))?;
+    let start = Start {
+        own: Report { account: found.account.clone(), keys_hash, hash, history_bytes, salt },
+        prepared: replacing.prepared().and_then(|note| serde_json::from_str(&note).ok()),
+        is_forced,
+        address: site.node.peer_advertise.clone(),
+        listed: site.translation.named.clone(),
+        address_of: best_address,
+    };
+    let takeover = Takeover::new(start).map_err(|why| not_changed(&why))?;
+    let lobby = Lobby::open_to_clients(site, takeover.addresses(), takeover.stage())?;
+    let mut driver = Driver { site, found, takeover, replacing, lobby, logged: String::new() };
+    let addresses = driver.run().inspect_err(|_| driver.linger())?;
+    calls::begin(site, &cluster_name(&found.account), addresses);
+    let kept = driver.replacing.switch().map_err(|error| unusable(&error))?;
+    log::info!("takeover: done. etcd's files are kept in {}", kept.display());
+    Ok(())
+}
+
+impl Driver<'_> {
+    /// Returns when this member may switch, with the addresses that it must call.
+    fn run(&mut self) -> Result<Vec<String>, Failed> {
+        let began = Instant::now();
+        let mut input = Input::Ready;
+        loop {
+            let action = self.takeover.step(Moment(0) + began.elapsed(), input);
+            self.lobby.show(self.takeover.stage());
+            input = match action {
+                Action::Ask(addresses) => {
+                    let stages = self.site.peers.stages(&addresses);
+                    Input::Answered { stages, caller: self.lobby.restored_caller() }
+                }
+                Action::Prepare(conversion) => self.prepare(*conversion)?,
+                Action::Record(prepared) => {
+                    let note = serde_json::json!(prepared).to_string();
+                    self.replacing.set_prepared(&note).map_err(|error| unusable(&error))?;
+                    Input::Ready
+                }
+                Action::Wait(wait) => {
+                    self.wait(wait.to_string());
+                    Input::Ready
+                }
+                Action::Switch { calls } => return Ok(calls),
+                Action::Refuse(why) => return Err(not_changed(&why)),
+            };
+        }
+    }
+
+    fn wait(&mut self, why: String) {
+        self.report(&why);
+        if why != self.logged {
+            log::warn!("takeover: {why}. So far, etcd can start here again");
+            self.logged = why;
+        }
+        sleep(PAUSE);
+    }
+
+    /// Tells `quorate status` and `systemctl status` what this member is doing.
+    fn report(&self, text: &str) {
+        if self.lobby.explain(text) {
+            systemd::status(text);
+        }
+    }
+
+    fn linger(&self) {
+        if !self.takeover.addresses().is_empty() {
+            sleep(LINGER);
+        }
+    }
+
+    fn prepare(&self, conversion: Conversion) -> Result<Input, Failed> {
+        let Site { common, config, node, peers, .. } = self.site;
+        let Conversion { source, holder, members, id, salt, former } = conversion;
+        let Report { account, history_bytes, hash, .. } = source;
+        let text = format!("converting etcd's database at revision {}", account.revision);
+        log::info!("takeover: {text}");
+        self.report(&text);
+        if self.found.account.is_restored && !account.is_restored {
+            log::warn!(
+                "takeover: only a minority was restored, so the other members' data is used"
+            );
+        }
+        let dir = &node.data_dir;
+        let path = dir.join(DATABASE);
+        let (backup, state) = match &holder {
+            None => {
+                let file = File::open(&path).map_err(|it| Failed::file(DATABASE, &it))?;
+                Verified::of_etcds(*common, &path, (Some(file), io::empty()), dir, history_bytes)?
+            }
+            Some(at) => {
+                let copied = peers.database(at).and_then(|from| {
+                    Verified::of_etcds(*common, Path::new(at), (None, from), dir, history_bytes)
+                        .map_err(|error| error.message)
+                });
+                match copied {
+                    Ok(copy) => copy,
+                    Err(why) => {
+                        let why = format!("cannot copy the database of {at}: {why}");
+                        return Ok(Input::NotCopied(why));
+                    }
+                }
+            }
+        };
+        let Some(snapshot) = backup.of_etcd().filter(|it| it.hash() == hash) else {
+            return Ok(Input::NotCopied("the chosen database has changed".to_owned()));
+        };
+        let limits = [config.limits.key_bytes, config.limits.value_bytes, quota_bytes(config)];
+        check_fits(snapshot, &state, limits)?;
+        let members = if members.members.len() == 1 { self.site.alone(id) } else { members };
+        let store = NewStore {
+            name: cluster_name(&account),
+            id,
+            backup,
+            state: state.continued(members),
+            history_bytes: Some(history_bytes),
+            salt,
+            former,
+        };
+        store.write(self.site, &self.replacing).map(Input::Written)
+    }
+}
