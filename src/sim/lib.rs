@@ -25,6 +25,7 @@
 //! | Check wipes and restores of a cluster | [`lifecycle`] |
 //! | Check users and roles | [`users`] |
 //! | Check the copy of another store | [`copy`] |
+//! | Check the takeover of etcd's directories | [`takeover`] |
 //! | Check streams on a short history | [`streams`] |
 //! | Try every interleaving of a small cluster | [`search`] |
 //! | Run campaigns and record their results | `bin/sim/`, [`ledger`] |
@@ -77,6 +78,7 @@ pub mod shrink;
 mod slices;
 pub mod story;
 pub mod streams;
+pub mod takeover;
 pub mod tenant;
 pub mod users;
 pub mod warden;

@@ -45,6 +45,8 @@ const USERS_EVERY: u64 = 4;
 const STREAMS_EVERY: u64 = 4;
 /// One seed in this many also runs the simulation of a copy of another store.
 const COPY_EVERY: u64 = 4;
+/// One seed in this many also runs the simulation of a takeover.
+const TAKEOVER_EVERY: u64 = 2;
 
 /// The result of a run.
 pub struct Run {
@@ -105,6 +107,11 @@ fn run_smaller(seed: u64, observer: &mut Observer) {
     }
     for Violation { invariant, what } in crate::lifecycle::run(seed) {
         observer.violated(&invariant, what);
+    }
+    if seed.is_multiple_of(TAKEOVER_EVERY)
+        && let Err((claim, what)) = crate::takeover::run(seed)
+    {
+        observer.violated(claim, what);
     }
     if seed % USERS_EVERY == 3
         && let Err(what) = users::run(seed)

@@ -70,7 +70,9 @@ pub(crate) fn claim(id: &str) -> String {
         return invariant.claim().to_owned();
     }
     let listed = world::CLAIMS.into_iter().chain(world::AUDITS);
-    if let Some((_, claim)) = listed.chain(quorate_sim::lifecycle::CLAIMS).find(|it| it.0 == id) {
+    let mut listed =
+        listed.chain(quorate_sim::lifecycle::CLAIMS).chain(quorate_sim::takeover::CLAIMS);
+    if let Some((_, claim)) = listed.find(|(known, _)| *known == id) {
         return claim.to_owned();
     }
     let sentence = match id {
