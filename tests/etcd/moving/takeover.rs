@@ -160,7 +160,7 @@ fn a_host_that_was_restored_alone_refuses_if_an_earlier_one_lists_it() {
 #[ignore = "needs etcd"]
 fn a_store_that_exceeds_the_quota_is_refused_until_the_named_flag_is_raised() {
     let mut hosts = etcd(1, "");
-    let value = b64(&"v".repeat(700_000));
+    let value = b64("v".repeat(700_000));
     for key in ["a", "b", "c"] {
         hosts[0].insist("/kv/put", &json!({"key": b64(key), "value": value}));
     }
