@@ -90,6 +90,9 @@ impl Event {
             Note::Diverged { .. } => {
                 Self { what: EventKind::Dropped, ..Self::default() }.because(&note.to_string())
             }
+            Note::WentBack { peer, .. } => {
+                Self::about(EventKind::Dropped, *peer).because("its log went back")
+            }
             Note::Dropped { from, what } => Self::about(EventKind::Dropped, *from).because(what),
             Note::NeedsSnapshot { peer } => Self::about(EventKind::SendsSnapshot, *peer),
             Note::SnapshotSent { peer, index } => {

@@ -59,6 +59,7 @@ impl Elections {
             | Note::Serves { .. }
             | Note::Truncated { .. }
             | Note::Diverged { .. }
+            | Note::WentBack { .. }
             | Note::Dropped { .. }
             | Note::NeedsSnapshot { .. }
             | Note::SnapshotSent { .. }

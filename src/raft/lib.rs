@@ -128,6 +128,7 @@
 //! | accepted senders | members | any node that passed the handshake, except removed ones | this node's membership may be out of date |
 //! | a removed leader | steps down | asks its best successor to campaign, then steps down | saves an election timeout |
 //! | snapshots | InstallSnapshot, tied to a term | sent outside of Raft's messages | committed state is valid from any sender; needs a separate channel |
+//! | a follower that loses acknowledged entries | not considered | the leader that notices sends it no entries, and ignores its replies | it may have lost a vote too; a later leader cannot notice |
 //! | a lost state | not considered | the node votes and stores entries, does not campaign, and asks for a snapshot | safety does not depend on the checkpoint |
 //! | transfer | dissertation §3.10 | also waits for the leader's pending writes | no write ends as unknown |
 //! | priorities | not considered | a leader transfers to a voter of higher priority | elections are unchanged; a failover may be followed by a transfer |

@@ -85,6 +85,15 @@ pub enum Note {
         /// This node's commit index.
         commit: Index,
     },
+    /// A follower has lost entries that it had acknowledged to this leader.
+    WentBack {
+        /// The follower.
+        peer: NodeId,
+        /// The last entry that it had acknowledged.
+        acknowledged: Index,
+        /// Where its log ends now.
+        last: Index,
+    },
     /// The node dropped a message that no correct node would send.
     Dropped {
         /// The sender.
@@ -243,6 +252,12 @@ impl fmt::Display for Note {
             Note::Diverged { theirs, commit } => write!(
                 f,
                 "the leader's entry {theirs} conflicts with the entries committed here, up to {commit}"
+            ),
+            Note::WentBack { peer, acknowledged, last } => write!(
+                f,
+                "the log of node {peer} went back from index {acknowledged} to {last}, as on an older \
+                 copy of its data directory, so it counts in no quorum: stop it, and run quorate \
+                 member replace {peer}"
             ),
             Note::Dropped { from, what } => write!(f, "dropped a message from node {from}: {what}"),
             Note::NeedsSnapshot { peer } => {

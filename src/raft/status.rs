@@ -127,6 +127,8 @@ pub struct Follower {
     pub last_contact: Moment,
     /// Whether the follower is known to store the leader's entries in time.
     pub keeps_up: bool,
+    /// Whether the follower has lost entries that it had acknowledged, and so counts in no quorum.
+    pub went_back: bool,
 }
 
 /// The most terms in [`Status::newest_terms`].

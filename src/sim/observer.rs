@@ -359,6 +359,8 @@ impl Observer {
                 self.campaigned.remove(&node);
             }
             Note::Diverged { .. } => self.violated("ASSERT", format!("node {node}: {note}")),
+            // No simulated disk loses what it has acknowledged, so this is a false alarm.
+            Note::WentBack { .. } => self.violated("I20", format!("node {node}: {note}")),
             Note::Truncated { .. } => self.sometimes(Sometimes::ConflictTruncated),
             Note::AsksPreVotes { .. }
             | Note::Voted { .. }

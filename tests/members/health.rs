@@ -2,11 +2,12 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::Stdio;
 
 use quorate_client::{NodeId, PeerStatus, StateHash};
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::Way;
-use quorate_harness::{Cluster, Setup, split, wait_until};
+use quorate_harness::{Cluster, PATIENCE, Running, Setup, split, wait_for, wait_until};
 use serde_json::Value;
 
 use super::quorate;
@@ -70,6 +71,45 @@ async fn standbys_and_nodes_that_are_only_in_the_file_do_not_count() {
     says(&cluster, "members", "a quorum is 2 of 3, may lose 0\n! n3 does not answer");
     let listed = cluster.quorate(&["members"]).success();
     assert!(listed.lines().last().unwrap().starts_with("3 voters: "), "{listed}");
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+async fn a_follower_on_an_older_copy_is_named_and_the_advice_brings_it_back() {
+    // Only the leader that got the acknowledgements can notice, so no election may come between.
+    let mut cluster = Cluster::start(quorate(), 3, "[raft]\nelection_timeout_ms = 3000\n");
+    let [leader, old, _] = roles(&cluster).await;
+    cluster.kill(old);
+    let copy = cluster.copy_aside(old);
+    cluster.start_node(old);
+    cluster.quorate(&split("put key later")).success();
+    let written = cluster.status(leader).await.unwrap().last_index;
+    let row = async |cluster: &Cluster| {
+        cluster.status(leader).await?.peers.into_iter().find(|peer| peer.id == old)
+    };
+    let has_stored = async || row(&cluster).await.filter(|it| it.match_index >= written);
+    wait_for("an acknowledgement", PATIENCE, has_stored).await;
+    cluster.kill(old);
+    cluster.put_back(old, &copy);
+    cluster.start_node(old);
+
+    let (_, status) = says(&cluster, "status", &format!("! n{old} has a log that went back"));
+    assert!(status.contains("2 of 3 voters up") && status.contains("went_back"), "{status}");
+    assert_eq!(row(&cluster).await.unwrap().match_index, 0);
+    let (code, doctor) = says(&cluster, "doctor", "older copy");
+    assert!(code == Some(1) && !doctor.contains("MTU"), "{doctor}");
+    let advice = format!("member replace {old}");
+    let log = std::fs::read_to_string(cluster.log_of(leader)).unwrap();
+    assert!(log.contains(&format!("the log of node {old} went back")), "{log}");
+    assert!(doctor.contains(&advice) && log.contains(&advice), "{doctor}");
+
+    cluster.kill(old);
+    let replaced = cluster.quorate(&split(&format!("{advice} --yes"))).success();
+    let start = replaced.lines().find_map(|line| line.split_once("directory: quorate ")).unwrap().1;
+    cluster.wipe(old);
+    let _node = Running::start(cluster.command(&split(start)).stderr(Stdio::null()));
+    says(&cluster, "status", "3 of 3 voters up, may lose 1");
+    says(&cluster, "doctor", "nothing is wrong");
 }
 
 #[tokio::test]

@@ -64,6 +64,9 @@ pub struct Health {
     /// The members that are [behind](Condition::Behind) because a thread is stuck.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stuck: Vec<NodeId>,
+    /// The members that are behind because they have lost entries which they had acknowledged.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub went_back: Vec<NodeId>,
 }
 
 /// A one-word summary of a cluster's health.
@@ -174,9 +177,11 @@ pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health 
         Verdict::Stalled => Some(0),
         Verdict::Unknown | Verdict::NoLeader | Verdict::NoQuorum | Verdict::Split => None,
     };
+    let went_back = best.peers.iter().filter(|it| has_gone_back(it)).map(|it| NodeId(it.id));
+    let went_back = went_back.collect();
     let leader = known_leader(best);
     let voters_up = up.len();
-    Health { verdict, split, leader, voters, voters_up, may_lose, members, broken_links, stuck }
+    Health { verdict, split, leader, voters, voters_up, may_lose, members, broken_links, stuck, went_back }
 }
 
 /// The size of a quorum for this number of voters.
@@ -265,7 +270,15 @@ fn condition(id: NodeId, own: Option<&Status>, leader: Option<&Status>) -> Condi
     }
 }
 
+fn has_gone_back(peer: &PeerStatus) -> bool {
+    peer.connected && peer.state == report::WENT_BACK
+}
+
 fn as_follower(id: NodeId, own: Option<&Status>, leader: &Status) -> Condition {
+    // The leader ignores its replies, so it would seem to be cut off.
+    if leader.peers.iter().any(|peer| peer.id == id.0 && has_gone_back(peer)) {
+        return Condition::Behind;
+    }
     let is_heard = |peer: &&PeerStatus| {
         peer.connected && Duration::from_millis(peer.last_contact_ms) < election_timeout(leader) * 2
     };

@@ -8,6 +8,9 @@ use quorate_protocol::wire::client::{
 };
 use quorate_raft::{self as raft, Follower, RoleKind};
 
+/// The state of a follower that has lost entries which it had acknowledged.
+pub(super) const WENT_BACK: &str = "went_back";
+
 /// The fields of `status` that Raft knows. The others have their defaults.
 #[must_use]
 pub fn report(raft: &raft::Status, now: Moment) -> Status {
@@ -57,7 +60,7 @@ fn peer_row(membership: &Membership, follower: &Follower, now: Moment) -> PeerSt
         role: member.map_or("leaving", |member| member.role.as_str()).to_owned(),
         match_index: follower.match_index.0,
         next_index: follower.next_index.0,
-        state: follower.state.as_str().to_owned(),
+        state: if follower.went_back { WENT_BACK } else { follower.state.as_str() }.to_owned(),
         connected: follower.connected,
         last_contact_ms: millis(now.since(follower.last_contact)),
         keeps_up: Some(follower.keeps_up),

@@ -23,7 +23,11 @@ impl Health {
     }
 
     fn words(&self, it: &MemberHealth) -> &'static str {
-        if self.stuck.contains(&it.member.id) { "is stuck" } else { it.condition.words() }
+        match it.member.id {
+            id if self.stuck.contains(&id) => "is stuck",
+            id if self.went_back.contains(&id) => "has a log that went back: run quorate doctor",
+            _ => it.condition.words(),
+        }
     }
 
     /// A sentence for each unhealthy member and each broken link.

@@ -48,7 +48,8 @@ impl Node {
         {
             leader.sent.pop_front();
         }
-        for (peer, progress) in &leader.progress {
+        for (peer, progress) in &mut leader.progress {
+            progress.round_begins(round);
             // A heartbeat has no `prev` to check, so it may commit only entries that are known to
             // match. The follower's later entries may differ from the leader's.
             let commit = commit.min(progress.match_index);
@@ -69,6 +70,13 @@ impl Node {
         round: u64,
         last: Index,
     ) {
+        if last > Index(0)
+            && let Role::Leader(leader) = &mut self.role
+            && let Some(progress) = leader.progress.get_mut(&from)
+            && let Some(acknowledged) = progress.check_log_end(round, last)
+        {
+            self.note(Note::WentBack { peer: from, acknowledged, last });
+        }
         if !self.lost_its_log(from, last) {
             self.round_answered(now, from, round, Some(last));
         }

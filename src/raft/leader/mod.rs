@@ -70,6 +70,7 @@ impl Leader {
                 connected: progress.connected,
                 last_contact: progress.last_contact,
                 keeps_up: progress.keeping_up.is_confirmed(),
+                went_back: progress.went_back,
             })
             .collect()
     }
@@ -216,10 +217,11 @@ impl Node {
         lost
     }
 
-    /// Records, for check-quorum, that a follower has replied in this term.
+    /// Records, for check-quorum, that a follower has replied in this term. `None` if its replies do
+    /// not count.
     pub(super) fn contacted(&mut self, now: Moment, from: NodeId) -> Option<&mut Progress> {
         let Role::Leader(leader) = &mut self.role else { return None };
-        let progress = leader.progress.get_mut(&from)?;
+        let progress = leader.progress.get_mut(&from).filter(|it| !it.went_back)?;
         progress.last_contact = now;
         Some(progress)
     }

@@ -56,8 +56,14 @@ pub(crate) struct Flight {
 #[derive(Clone, Debug)]
 pub(crate) struct Progress {
     pub(crate) state: ProgressState,
-    /// The highest index known to be durable on the follower. Never decreases.
+    /// The highest index known to be durable on the follower. It decreases only with `went_back`.
     pub(crate) match_index: Index,
+    /// The highest match index so far, and a round that began after it was acknowledged. Replies to
+    /// earlier rounds may have been overtaken, so they say nothing about that entry.
+    pub(super) promised: (Index, u64),
+    /// The follower has lost entries that it had acknowledged. It may have forgotten a vote too, so
+    /// it gets no appends, and its replies count for nothing.
+    pub(super) went_back: bool,
     /// The next entry to send.
     pub(crate) next_index: Index,
     pub(crate) connected: bool,
@@ -102,6 +108,8 @@ impl Progress {
         Self {
             state: ProgressState::Probe,
             match_index: Index(0),
+            promised: (Index(0), 0),
+            went_back: false,
             next_index: last.next(),
             connected,
             last_contact: now,
@@ -161,7 +169,7 @@ impl Progress {
             }
             ProgressState::Snapshot => false,
         };
-        self.connected && open
+        self.connected && open && !self.went_back
     }
 
     /// Whether to delay the next append to collect more entries. The delay ends `pause` after the
@@ -202,6 +210,31 @@ impl Progress {
             self.state = ProgressState::Replicate;
             self.next_index = self.match_index.next();
         }
+    }
+
+    /// Records that a round of heartbeats begins.
+    pub(super) fn round_begins(&mut self, round: u64) {
+        if self.match_index > self.promised.0 {
+            self.promised = (self.match_index, round);
+        }
+    }
+
+    /// Compares the end of the follower's log, from its reply to `round`, with what it has
+    /// acknowledged. Returns the acknowledged index if this shows that the log went back. The follower
+    /// counts again once it has that entry, as when its right directory is back.
+    pub(super) fn check_log_end(&mut self, round: u64, last: Index) -> Option<Index> {
+        let (promised, since) = self.promised;
+        if round < since || self.went_back == (last < promised) {
+            return None;
+        }
+        self.went_back = last < promised;
+        self.promised = (promised, round + 1);
+        self.match_index = Index(0);
+        self.keeping_up = KeepingUp::default();
+        if self.state != ProgressState::Snapshot {
+            self.probe_from(self.next_index);
+        }
+        self.went_back.then_some(promised)
     }
 
     /// Returns to probing from `next`, but never at or below the match index.

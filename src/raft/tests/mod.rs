@@ -33,3 +33,4 @@ mod status;
 mod stuck;
 mod trust;
 mod view;
+mod went_back;

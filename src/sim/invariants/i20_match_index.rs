@@ -3,6 +3,8 @@
 //! There are two exceptions: a follower in a later term, whose entries another leader may have
 //! replaced, and a follower that has since got a new disk. This is stronger than I5, which notices
 //! a wrong match index only if it leads to a commit.
+//!
+//! So no leader may find that a follower's log went back. The observer checks that on Raft's notes.
 
 use super::Invariant;
 use crate::facts::Fact;

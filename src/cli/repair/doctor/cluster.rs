@@ -214,6 +214,12 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
             "the leader cannot reach n{id} at {peer}: check that address and its network{}",
             compare_logs(own?, survey.leader()?)
         )),
+        Condition::Behind if survey.health.went_back.contains(id) => Some(format!(
+            "n{id} has lost entries that it had acknowledged{}: its log went back, as on an older \
+             copy of its data directory. It may have forgotten votes too, so it counts in no quorum. \
+             Stop it, and run quorate member replace {id}",
+            own.map(|it| format!(", and has only {} left", it.last_index)).unwrap_or_default()
+        )),
         // Its alarm names the cause.
         Condition::Behind if survey.health.stuck.contains(id) => None,
         Condition::Behind => {

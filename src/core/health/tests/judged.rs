@@ -10,6 +10,7 @@ fn alarmed(node: u64, alarm: &str) -> Status {
 fn a_followers_condition_follows_from_its_own_report_and_the_leaders() {
     let heard = || leader(&voters(3), &[3]).peers.remove(0);
     let own = || Some(follower(3));
+    let went_back = |connected| PeerStatus { state: "went_back".into(), last_contact_ms: 9_000, connected, ..heard() };
     for (peer, own, fault) in [
         (heard(), None, ""),
         (PeerStatus { last_contact_ms: 999, ..heard() }, own(), ""),
@@ -18,6 +19,8 @@ fn a_followers_condition_follows_from_its_own_report_and_the_leaders() {
         (PeerStatus { state: "snapshot".into(), ..heard() }, own(), "n3 needs a snapshot"),
         (PeerStatus { match_index: 0, ..heard() }, own(), "n3 answers the leader, but"),
         (PeerStatus { keeps_up: Some(false), ..heard() }, own(), "n3 answers the leader, but"),
+        (went_back(true), own(), "n3 has a log that went back"),
+        (went_back(false), None, "n3 does not answer"),
         (heard(), Some(Status { leader: None, ..follower(3) }), "n3 runs, but has no contact"),
         (heard(), Some(alarmed(3, DIRECTORY_LOST)), "n3 has lost its data directory"),
         (heard(), Some(alarmed(3, DISK_HANGS)), "n3 waits for its disk"),

@@ -200,6 +200,7 @@ fn a_report_has_each_figure_of_raft() {
             connected: true,
             last_contact: Moment(0),
             keeps_up: true,
+            went_back: false,
         }],
         ..following()
     };

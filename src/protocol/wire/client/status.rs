@@ -349,7 +349,7 @@ pub struct PeerStatus {
     pub match_index: u64,
     /// The next entry to send.
     pub next_index: u64,
-    /// `probe`, `replicate` or `snapshot`.
+    /// `probe`, `replicate`, `snapshot`, or `went_back` if it has lost acknowledged entries.
     pub state: String,
     /// Whether the leader is connected to the follower.
     pub connected: bool,

@@ -200,6 +200,7 @@ fn believes(matches: u64) -> Status {
         state: ProgressState::Replicate,
         connected: true,
         keeps_up: true,
+        went_back: false,
         last_contact: Moment(0),
     };
     Status { followers: vec![follower], ..leader(1, 2, 1, 2) }

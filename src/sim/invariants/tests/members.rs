@@ -180,6 +180,7 @@ fn i16_an_address_that_may_be_wrong_leaves_a_quorum() {
         state: ProgressState::Replicate,
         connected: true,
         keeps_up: true,
+        went_back: false,
         last_contact: Moment(0),
     };
     let leader = &Status { followers: vec![follower], membership: members(), ..leader(1, 2, 2, 2) };
@@ -197,6 +198,7 @@ fn i20_a_belief_in_the_disk_before_is_noticed_unless_its_member_is_meant() {
         state: ProgressState::Replicate,
         connected: true,
         keeps_up: true,
+        went_back: false,
         last_contact: Moment(0),
     };
     let mut feed = Feed::of("I20");
@@ -225,6 +227,7 @@ fn a_transfer_waits_until_its_target_has_the_whole_log() {
             connected: true,
             last_contact: Moment(0),
             keeps_up: true,
+            went_back: false,
         };
         let mut feed = Feed::of("I44");
         feed.send(1, 2, &Message::TimeoutNow { term: Term(2) })?;
