@@ -218,7 +218,10 @@ impl Witness {
 /// Logs a note from the core at the appropriate level.
 fn log_note(note: &Note) {
     match note {
-        Note::Diverged { .. } | Note::WentBack { .. } | Note::Dropped { .. } | Note::NeedsSnapshot { .. } => {
+        Note::Diverged { .. }
+        | Note::WentBack { .. }
+        | Note::Dropped { .. }
+        | Note::NeedsSnapshot { .. } => {
             log::warn!("raft: {note}");
         }
         Note::Voted { .. }

@@ -60,7 +60,8 @@ pub trait Inspector: Send {
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 pub struct Notes {
-    archives: Archives,
+    /// The continuous backups.
+    pub archives: Archives,
     /// The names that the membership lacks, because an older version leads.
     names: BTreeMap<NodeId, String>,
     copies: Copies,

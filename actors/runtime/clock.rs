@@ -47,7 +47,8 @@ pub fn millis(duration: Duration) -> u64 {
 }
 
 /// This machine's time, in milliseconds since 1970.
-pub(crate) fn unix_ms() -> u64 {
+#[must_use]
+pub fn unix_ms() -> u64 {
     UNIX_EPOCH.elapsed().map_or(0, millis)
 }
 

@@ -7,6 +7,8 @@ use quorate_core::health::{report, widest_difference};
 use quorate_core::replica::Mark;
 use quorate_protocol::types::NodeId;
 use quorate_protocol::wire::client::{self, CopyStatus, PeerStatus, StateHash};
+use quorate_state::kv::StateMachine;
+use quorate_state::kv::backup::Head;
 use quorate_state::kv::copy::{CopyState, Stage};
 use quorate_state::levels::V0_5;
 
@@ -46,6 +48,12 @@ impl View {
             difference_ms: widest_difference(&clocks),
             led_ms: millis(self.leadership.since_change(self.clock.now())),
         }
+    }
+
+    /// The head of this node's backup of a state.
+    pub fn backup_head(&self, state: &StateMachine) -> Head {
+        let archives = self.findings.get().archives.listed();
+        Head { archives, ..Head::of(state, self.cluster(), self.cluster_id(), self.version()) }
     }
 
     /// See [`client::Status::data_level`].

@@ -149,6 +149,7 @@ impl Snapshot {
             keys: summary.keys,
             records: 1 + summary.keys + summary.leases,
             hash: self.keys_hash.wrapping_add(summary.revision),
+            archives: self.file.archives.clone(),
         };
         self.file.own.as_ref().map_or_else(of_etcd, |own| own.head.clone())
     }

@@ -14,7 +14,7 @@ use quorate_store::presence::Presence;
 use quorate_store::token_request;
 
 use crate::start::{Launcher, decide_opened};
-use crate::{exposure, timeline_file, tls};
+use crate::{exposure, notes, timeline_file, tls};
 
 /// Reads the configuration as the next start would, or returns the report of its errors.
 pub type Reread = Box<dyn Fn() -> Result<Config, String> + Send + Sync>;
@@ -42,19 +42,13 @@ impl Inspector for Files {
         saved.inspect_err(|error| log::debug!("events: not saved: {error}")).unwrap_or(true)
     }
 
-    /// The file is never synced, and may be damaged: no data depends on it.
     fn load_notes(&self) -> Notes {
-        let bytes = std::fs::read(self.node.data_dir.join("last-heard")).unwrap_or_default();
-        serde_json::from_slice(&bytes).unwrap_or_default()
+        notes::load(&self.node.data_dir)
     }
 
     fn save_notes(&self, notes: &Notes) -> bool {
-        let new = self.node.data_dir.join("last-heard.new");
-        let save = || {
-            quorate_store::private::write(&new, &serde_json::to_vec(notes)?)?;
-            std::fs::rename(&new, self.node.data_dir.join("last-heard"))
-        };
-        save().inspect_err(|error| log::debug!("notes: not saved: {error}")).is_ok()
+        let saved = notes::save(&self.node.data_dir, notes);
+        saved.inspect_err(|error| log::debug!("notes: not saved: {error}")).is_ok()
     }
 
     fn directory(&self) -> Result<(), String> {

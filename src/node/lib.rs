@@ -24,6 +24,8 @@ pub mod inspector;
 #[doc(hidden)]
 pub mod join;
 #[doc(hidden)]
+pub mod notes;
+#[doc(hidden)]
 pub mod open_files;
 #[doc(hidden)]
 pub mod process;

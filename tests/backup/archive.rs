@@ -90,7 +90,7 @@ impl Archive {
     }
 }
 
-async fn started(size: u64, more: &str) -> (Cluster, Archive, Running) {
+pub(super) async fn started(size: u64, more: &str) -> (Cluster, Archive, Running) {
     let cluster = Cluster::start(quorate(), size, more);
     cluster.leader().await;
     let archive = Archive::beside(&cluster);
@@ -99,7 +99,7 @@ async fn started(size: u64, more: &str) -> (Cluster, Archive, Running) {
     (cluster, archive, follower)
 }
 
-fn await_status(cluster: &Cluster, text: &str, is_wanted: bool) {
+pub(super) fn await_status(cluster: &Cluster, text: &str, is_wanted: bool) {
     wait_until(text, || cluster.quorate(&["status"]).out.contains(text) == is_wanted);
 }
 

@@ -4,6 +4,7 @@
 
 mod archive;
 mod encrypted;
+mod identity;
 mod private;
 mod s3;
 mod streaming;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_harness::{Cluster, Running, Setup, free_addresses, run, wait_until};
 use quorate_raft::Random;
 
-use super::archive::Archive;
+use super::archive::{Archive, await_status};
 use super::quorate;
 
 const KEY: &str = "key-of-the-test";
@@ -185,4 +185,36 @@ async fn a_list_of_several_pages_is_read_whole_and_a_wrong_setting_is_named() {
         let refused = run(archive.command(&cluster, "backup follow DEST"));
         assert!(refused.code == Some(code) && refused.err.contains(why), "{}", refused.err);
     }
+}
+
+#[tokio::test]
+#[ignore = "needs MinIO"]
+async fn a_follower_writes_nothing_while_its_bucket_has_another_archives_label() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let address = free_addresses(1).remove(0);
+    let _minio = start_minio(&cluster, &address);
+    let place = "s3://bucket/prod".to_owned();
+    let archive = Archive { place, ..archive_at(&cluster, &address, SECRET) };
+    let _follower = archive.follow(&cluster, "");
+    archive.await_put(&cluster, "one").await;
+    let label = |options: &[&str]| {
+        let mut curl = Command::new("curl");
+        curl.args(["-fsS", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+        curl.args([
+            "-H",
+            "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+            "-u",
+            &format!("{KEY}:{SECRET}"),
+        ]);
+        curl.args(options).arg(format!("http://{address}/bucket/prod/archive.json"));
+        run(curl).success()
+    };
+    let own = label(&[]);
+    label(&["-XPUT", "-d", r#"{"format":1,"cluster":"other","id":1}"#]);
+    let unsaved = cluster.client().await.put("unsaved", "x").await.unwrap().revision;
+    await_status(&cluster, "another archive has taken the place", true);
+    assert!(archive.spans(&cluster)[0]["to"]["revision"].as_u64().unwrap() < unsaved);
+    label(&["-XPUT", "-d", &own]);
+    archive.await_put(&cluster, "two").await;
+    archive.assert_equal_keys(&cluster, "");
 }

@@ -10,11 +10,11 @@ pub(super) const NAME: &str = "archive.json";
 /// The format that this version writes, and the only one that it reads.
 const FORMAT: u64 = 1;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Label {
     format: u64,
     pub(super) cluster: String,
-    /// A random number, by which the nodes tell their archives apart.
+    /// The archive's identity: a random number, which stays when its cluster is restored or renamed.
     pub(super) id: u64,
 }
 
@@ -48,9 +48,29 @@ impl Label {
         let id = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))? >> 11;
         let label = Self { format: FORMAT, cluster: cluster.to_owned(), id: known.unwrap_or(id) };
         write_whole(storage, NAME, &serde_json::to_vec(&label)?)?;
-        Self::read(storage)?.ok_or_else(gone)
+        let found = Self::read(storage)?.ok_or_else(gone)?;
+        known.map_or(Ok(()), |id| found.require(id)).map(|()| found)
+    }
+
+    /// Fails unless the destination still holds this label's archive.
+    pub(super) fn confirm(&self, storage: &dyn Storage) -> io::Result<()> {
+        // This spares the listing, which costs far more than a download in S3.
+        let own = serde_json::to_vec(self)?;
+        if read_whole(storage, NAME, own.len() as u64).is_ok_and(|found| found == own) {
+            return Ok(());
+        }
+        Self::read(storage)?.ok_or_else(gone)?.require(self.id)
+    }
+
+    fn require(&self, id: u64) -> io::Result<()> {
+        if self.id == id { Ok(()) } else { Err(io::Error::other(FOREIGN)) }
     }
 }
+
+/// Why a follower refuses a destination whose label has changed its number.
+pub(super) const FOREIGN: &str = "another archive has taken the place of this cluster's: mount the \
+    right disk again. To use that archive instead, stop the follower, run `quorate backup forget`, \
+    and start it with --new-line";
 
 /// The error of a follower whose label has disappeared.
 pub(super) fn gone() -> io::Error {

@@ -2,17 +2,21 @@
 
 use quorate_core::log_feed::{Excerpt, Mark};
 use quorate_protocol::types::{Entry, Index, Payload};
-use quorate_state::kv::backup::Head;
+use quorate_state::kv::backup::{Head, KnownArchive};
 use quorate_state::kv::{Command, StateMachine, TICK_MS};
 
 use super::catalog::{Catalog, Span};
 use super::choice::{Choice, Goal};
 use super::clocks::{Window, disagreement};
+use super::label::Label;
 use super::names::File;
 use super::reader::{Reader, Unread, in_parallel};
 use crate::error::{Cause, Error};
 use crate::input::Source;
 use crate::observer::Observer;
+
+/// The lag that raises the alarm with the default of `--within`.
+const USUAL_PATIENCE_MS: u64 = 60_000;
 
 /// The state that an archive has for the moment that `source` names, as a backup would hold it.
 pub(crate) fn read(
@@ -41,7 +45,19 @@ pub(crate) fn read(
     observer
         .note(&format!("taking revision {revision} from line {line}, which reaches {}", span.end));
     let state = state.nameless();
-    Ok((Head::of(&state, &base.cluster, base.cluster_id, &base.version), state))
+    let head = Head::of(&state, &base.cluster, base.cluster_id, &base.version);
+    Ok((Head { archives: with_own(base.archives, &reader), ..head }, state))
+}
+
+/// Adds the archive itself to those that a base lists: its first base may be older than its first
+/// report to the nodes.
+fn with_own(mut listed: Vec<KnownArchive>, reader: &Reader) -> Vec<KnownArchive> {
+    let own = Label::read(&*reader.storage).ok().flatten().map(|label| label.id);
+    if let Some(id) = own.filter(|id| listed.iter().all(|it| it.id != *id)) {
+        let name = reader.storage.place().to_owned();
+        listed.push(KnownArchive { id, name, patience_ms: USUAL_PATIENCE_MS });
+    }
+    listed
 }
 
 /// Skips the files that are damaged or need another key, where it can.

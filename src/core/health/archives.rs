@@ -1,16 +1,23 @@
 //! What a node has heard from `quorate backup follow`: how far each archive has got, and so which
 //! entries the node's disk should keep. Times are milliseconds since 1970, by the node's clock.
+//!
+//! A backup lists its cluster's archives, and a restored node expects them to go on. So a follower
+//! that is not started again, or cannot log in any more, raises the alarm like one that has stopped.
 
 use serde::{Deserialize, Serialize};
 
 use quorate_protocol::types::Index;
 use quorate_protocol::wire::client::ArchiveStatus;
+use quorate_state::kv::backup::KnownArchive;
 
 /// The most archives that a node knows. Beyond that, it drops the least recently reported one.
 const MOST: usize = 8;
 
 const SILENT: &str = "its follower is silent: start quorate backup follow, or end this alarm with \
                       quorate backup forget";
+
+const NOT_RESUMED: &str = "its follower has been silent since the restore: start quorate backup \
+                           follow, or end this alarm with quorate backup forget";
 
 /// A follower's report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,7 +26,7 @@ pub struct ArchiveReport {
     pub id: u64,
     /// The destination, as the follower names it.
     pub name: String,
-    /// The follower needs the entries after this index.
+    /// The follower needs the entries after this index; 0 if it has not begun to follow this store.
     pub index: Index,
     /// The newest revision that can be restored.
     pub revision: u64,
@@ -29,6 +36,16 @@ pub struct ArchiveReport {
     pub patience_ms: u64,
     /// The problem that delays the follower, if any.
     pub trouble: Option<String>,
+}
+
+impl ArchiveReport {
+    fn has_begun(&self) -> bool {
+        self.index > Index(0)
+    }
+
+    fn has_name(&self, name: &str) -> bool {
+        self.name.trim_end_matches('/') == name.trim_end_matches('/')
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +66,27 @@ pub struct Archives {
 }
 
 impl Archives {
+    /// What a node knows after a restore from a backup that lists these archives.
+    #[must_use]
+    pub fn expecting(listed: &[KnownArchive], now_ms: u64) -> Self {
+        let mut archives = Self::default();
+        for KnownArchive { id, name, patience_ms } in listed.iter().cloned() {
+            archives.hear(ArchiveReport { id, name, patience_ms, ..Default::default() }, now_ms);
+        }
+        archives
+    }
+
+    /// The archives, for the head of a backup.
+    #[must_use]
+    pub fn listed(&self) -> Vec<KnownArchive> {
+        let listed = self.known.iter().map(|Known { report, .. }| KnownArchive {
+            id: report.id,
+            name: report.name.clone(),
+            patience_ms: report.patience_ms,
+        });
+        listed.collect()
+    }
+
     /// Prepares the saved archives for use after the node restarts.
     #[must_use]
     pub fn resumed(self, now_ms: u64) -> Self {
@@ -58,10 +96,13 @@ impl Archives {
     /// Notes a report. Of two followers of one archive, the one that is ahead counts. A copy of an
     /// archive has the same number, so the destination must match too.
     pub fn hear(&mut self, mut report: ArchiveReport, now_ms: u64) {
-        let is_same = |it: &mut Known| {
-            it.report.id == report.id
-                && it.report.name.trim_end_matches('/') == report.name.trim_end_matches('/')
-        };
+        if report.has_begun() {
+            // This is the archive that was expected, even if it has moved or was begun anew.
+            let is_meant = |it: &ArchiveReport| it.id == report.id || it.has_name(&report.name);
+            self.known.retain(|it| it.report.has_begun() || !is_meant(&it.report));
+        }
+        let is_same =
+            |it: &mut Known| it.report.id == report.id && it.report.has_name(&report.name);
         let earlier = self.known.extract_if(.., is_same).next();
         let reported_ms = report.lag_ms.map(|lag| now_ms.saturating_sub(lag));
         let earlier_ms = earlier.as_ref().map(|it| it.complete_ms).filter(|ms| *ms <= now_ms);
@@ -86,7 +127,8 @@ impl Archives {
     /// `trimmed`, and an archive that needs entries from that part no longer delays trimming.
     #[must_use]
     pub fn may_trim(&self, through: Index, trimmed: Index) -> Index {
-        let needed = self.known.iter().map(|it| it.report.index).filter(|index| *index >= trimmed);
+        let begun = self.known.iter().filter(|it| it.report.has_begun());
+        let needed = begun.map(|it| it.report.index).filter(|index| *index >= trimmed);
         // Keep the follower's last entry too, because the follower compares it with the node's.
         needed.map(|index| Index(index.0.saturating_sub(1))).fold(through, Index::min)
     }
@@ -111,11 +153,14 @@ impl Archives {
         let is_late = |it: &Known, since: u64| {
             now_ms.saturating_sub(since.max(self.started_ms)) > it.report.patience_ms
         };
-        let late = self.known.iter().find(|it| is_late(it, it.complete_ms))?;
+        // No wait helps a follower that was refused, and nothing of this store is in its archive.
+        let is_refused = |it: &Known| !it.report.has_begun() && it.report.trouble.is_some();
+        let late = self.known.iter().find(|it| is_refused(it) || is_late(it, it.complete_ms))?;
         let why = match &late.report.trouble {
             Some(trouble) if is_late(late, late.heard_ms) => {
                 &format!("{SILENT}. It last reported: {trouble}")
             }
+            None if !late.report.has_begun() => NOT_RESUMED,
             None if is_late(late, late.heard_ms) => SILENT,
             Some(trouble) => trouble,
             None => "its follower is catching up, or writing a base",
@@ -159,6 +204,30 @@ mod tests {
         archives.hear(ArchiveReport { name: "copy".to_owned(), ..report(5, Some(0)) }, 1_000);
         archives.hear(report(9, Some(0)), 1_061);
         assert!(archives.cause(1_061).unwrap().contains("copy lags"));
+    }
+
+    #[test]
+    fn a_restored_node_expects_the_archive_wherever_it_goes_on() {
+        let at = |name: &str| ArchiveReport { id: 7, name: name.to_owned(), ..report(5, Some(0)) };
+        let mut old = Archives::default();
+        old.hear(at("here"), 0);
+        let mut archives = Archives::expecting(&old.listed(), 1_000).resumed(2_000);
+        assert_eq!(archives.cause(2_060), None);
+        assert!(archives.cause(2_061).unwrap().contains("since the restore"));
+        assert_eq!(archives.may_trim(Index(100), Index(0)), Index(100));
+        archives.hear(at("moved"), 2_061);
+        assert_eq!((archives.cause(2_062), archives.ids()), (None, vec![7]));
+    }
+
+    #[test]
+    fn a_refusal_raises_the_alarm_at_once_unless_another_follower_has_begun() {
+        let refused = |id| ArchiveReport { id, trouble: Some("refused".into()), ..report(0, None) };
+        let mut archives = Archives::default();
+        archives.hear(refused(0), 1_000);
+        assert!(archives.cause(1_000).unwrap().ends_with("refused"));
+        archives.hear(ArchiveReport { id: 7, ..report(5, Some(0)) }, 1_001);
+        archives.hear(refused(7), 1_002);
+        assert_eq!((archives.cause(1_003), archives.ids()), (None, vec![7]));
     }
 
     #[test]

@@ -181,7 +181,18 @@ pub fn assess_with_stuck(reports: &[&Status], mut stuck: Vec<NodeId>) -> Health 
     let went_back = went_back.collect();
     let leader = known_leader(best);
     let voters_up = up.len();
-    Health { verdict, split, leader, voters, voters_up, may_lose, members, broken_links, stuck, went_back }
+    Health {
+        verdict,
+        split,
+        leader,
+        voters,
+        voters_up,
+        may_lose,
+        members,
+        broken_links,
+        stuck,
+        went_back,
+    }
 }
 
 /// The size of a quorum for this number of voters.

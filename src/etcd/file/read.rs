@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 use quorate_state::kv::Access;
+use quorate_state::kv::backup::KnownArchive;
 use quorate_state::kv::users::Users;
 use sha2::{Digest, Sha256};
 
@@ -33,6 +34,8 @@ pub struct EtcdFile<R> {
     pub asks_for_login: bool,
     /// What a node has added, if the file is its snapshot and etcd has not changed it.
     pub own: Option<Own>,
+    /// The archives that such a node has listed, even if etcd has changed the file since.
+    pub archives: Vec<KnownArchive>,
 }
 
 impl<R: ReadAt> EtcdFile<R> {
@@ -49,6 +52,7 @@ impl<R: ReadAt> EtcdFile<R> {
         let own = bolt.get("quorate", "own")?;
         let own = own.map(|bytes| rmp_serde::from_slice::<Own>(&bytes)).transpose();
         let own = own.map_err(|error| format!("Quorate's part of it is damaged: {error}"))?;
+        let archives = own.as_ref().map(|own| own.head.archives.clone()).unwrap_or_default();
         let found = users::read(&bolt)?;
         let asks_for_login = found.is_enabled;
         let (access, own) = match own {
@@ -62,7 +66,7 @@ impl<R: ReadAt> EtcdFile<R> {
             None => leases(&bolt)?,
         };
         let compacted = compacted(&bolt)?;
-        Ok(Self { bolt, has_checksum, compacted, leases, access, asks_for_login, own })
+        Ok(Self { bolt, has_checksum, compacted, leases, access, asks_for_login, own, archives })
     }
 
     /// The users, enabled or not as in the running store that has sent this file.

@@ -6,7 +6,6 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_actors::runtime::tasks;
 use quorate_etcd::messages::SnapshotResponse;
 use quorate_etcd::{Error, file};
-use quorate_state::kv::backup::Head;
 
 use super::encoding::Messages;
 use super::outgoing::Responses;
@@ -27,8 +26,7 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
              has no password that etcd can check"
         );
     }
-    let nameless = state.clone().nameless();
-    let head = Head::of(&nameless, view.cluster(), view.cluster_id(), view.version());
+    let head = view.backup_head(&state.clone().nameless());
     let revision = head.revision;
     let planned = tasks::spawn_blocking(move || (file::snapshot(state, head), download));
     let ((mut remaining_bytes, pieces), download) = planned.await.map_err(|_| Error::STOPPED)?;

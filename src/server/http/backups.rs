@@ -44,12 +44,13 @@ async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         let (state, slot) = client.backup(consistency == Consistency::Stale).await?;
         let view = &web.gateway.view;
         let revision = state.revision();
-        let start = match base_of {
-            None => Writer::new,
-            Some(store) if store == state.store().0 => Writer::base,
+        let state = match base_of {
+            None => state.nameless(),
+            Some(store) if store == state.store().0 => state,
             Some(_) => return Err(bad_request("this node has another store")),
         };
-        let writer = start(state, view.cluster(), view.cluster_id(), view.version());
+        let head = view.backup_head(&state);
+        let writer = Writer::with_head(state, &head);
         let pieces = stream::try_unfold(
             (writer, client, slot),
             move |(mut writer, client, slot)| async move {

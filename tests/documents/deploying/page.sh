@@ -86,6 +86,8 @@ wait $loader
 count=$(cat "$SCRATCH/count")
 eventually prints "\"value\":\"$count\"" quorate export --from "$SCRATCH/archive" app/count
 kill $follower
+wait $follower
+quorate backup forget
 
 # Node 3 is now on db5, so a reader would use that name.
 sed -i s/db3/db5/g "$SCRATCH/sections/Restore a backup"

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use crate::etcd::{Gateway, b64, quorate};
 
+mod archives;
 mod logins;
 mod names;
 mod restores;

@@ -87,7 +87,7 @@ pub struct Contact {
 pub struct Report<'a> {
     /// The store that is archived.
     pub store: StoreId,
-    /// The number in the archive's label.
+    /// The number in the archive's label; 0 if the follower was refused before it had an archive.
     pub id: u64,
     /// The archive's location.
     pub name: &'a str,

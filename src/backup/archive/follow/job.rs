@@ -11,7 +11,7 @@ use quorate_sync::{Mutex, MutexGuard};
 use super::super::names::{File, Kind, LineId, Moment};
 use super::super::pruning::Ages;
 use super::super::reader::failed;
-use super::super::storage::Storage;
+use super::guarded::Guarded;
 use super::line::Start;
 use super::proofs::Proofs;
 use super::review::Finding;
@@ -20,11 +20,9 @@ use crate::encryption::Recipients;
 use crate::error::Error;
 
 pub(super) struct Job {
-    pub(super) storage: Arc<dyn Storage>,
+    pub(super) storage: Guarded,
     pub(super) recipients: Recipients,
     pub(super) line: LineId,
-    /// The number in the archive's label.
-    pub(super) id: u64,
     pub(super) within: Duration,
     pub(super) keep: Duration,
     pub(super) host: Arc<dyn Host>,
@@ -76,7 +74,7 @@ impl Progress {
 
 impl Job {
     pub(super) fn new(follower: &Follower, start: &Start) -> Self {
-        let Follower { storage, settings, host } = follower;
+        let Follower { storage, settings, host, .. } = follower;
         let progress = Progress {
             index: start.index,
             written: host.now(),
@@ -86,10 +84,9 @@ impl Job {
             ..Progress::default()
         };
         Self {
-            storage: Arc::clone(storage),
+            storage: Guarded { storage: Arc::clone(storage), label: start.label.clone() },
             recipients: settings.recipients.clone(),
             line: start.line,
-            id: start.id,
             within: settings.within,
             keep: settings.keep,
             host: Arc::clone(host),
@@ -127,7 +124,7 @@ impl Job {
     }
 
     pub(super) fn failed(&self, error: &io::Error) -> Error {
-        failed(&*self.storage, error)
+        failed(&self.storage, error)
     }
 
     /// A file of this line.

@@ -11,7 +11,7 @@ use quorate_state::kv::in_words;
 
 use super::super::catalog::{Break, Catalog};
 use super::super::names::{File, Kind, LOST, Moment};
-use super::super::storage::{catalog, catalog_from, write_whole};
+use super::super::storage::{Storage, catalog, catalog_from, write_whole};
 use super::super::summed::Summed;
 use super::host::Complaints;
 use super::job::{Job, Progress};
@@ -90,7 +90,7 @@ impl Keeper {
             }
         }
         if let Some(base) = finding.unread {
-            let catalog = catalog_from(&*job.storage, job.line, base.last).map_err(failed)?;
+            let catalog = catalog_from(&job.storage, job.line, base.last).map_err(failed)?;
             job.proofs.read(&catalog, base)?;
         } else if finding.base.is_none() && now >= self.next_repair {
             self.write_base(progress).map_err(failed)?;
@@ -115,7 +115,7 @@ impl Keeper {
         if let Err(error) = job.storage.tidy() {
             log::debug!("unfinished files were not removed: {error}");
         }
-        let catalog = catalog(&*job.storage).map_err(failed)?;
+        let catalog = catalog(&job.storage).map_err(failed)?;
         if let Some(horizon) = catalog.horizon(job.line, job.ages(progress), job.keep) {
             let bases = catalog.spans(job.line).into_iter().flat_map(|span| span.bases);
             let old =
@@ -142,7 +142,7 @@ impl Keeper {
             if let Some(hole @ Break::Missing(_, last)) = catalog.break_after(span) {
                 let gap =
                     File { fingerprint: LOST, ..job.file(Kind::Gap, span.last, last, span.end) };
-                write_whole(&*job.storage, &gap.name(), &[])?;
+                write_whole(&job.storage, &gap.name(), &[])?;
                 job.host.warn(&format!("{hole}: the archive has a gap there"));
             }
         }
@@ -173,7 +173,7 @@ impl Keeper {
             return Ok(());
         }
         let out = out.finish()?;
-        write_whole(&**storage, &file.sum(out.sum()).name(), &[])?;
+        write_whole(storage, &file.sum(out.sum()).name(), &[])?;
         out.to.finish()?;
         self.next_base = host.now() + (self.job.since(began) * REST).min(*keep / 2);
         host.note(&format!("wrote a base of {} at {moment}", in_words(bytes)));

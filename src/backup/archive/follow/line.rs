@@ -1,5 +1,6 @@
 //! Decides whether a cluster may write to an archive, in which line, and from which entry on.
 
+use std::io;
 use std::path::Path;
 
 use quorate_protocol::types::{Index, StoreId};
@@ -32,7 +33,7 @@ pub(super) enum Earlier {
 
 /// Where a follower begins.
 pub(super) struct Start {
-    pub(super) id: u64,
+    pub(super) label: Label,
     pub(super) line: LineId,
     /// The line's last entry, and the newest moment that it is known to reach.
     pub(super) index: Index,
@@ -45,36 +46,58 @@ pub(super) struct Start {
 }
 
 impl Follower {
-    /// Finds where to begin. If the follower is refused, the nodes hear why.
+    /// Finds where to begin. If the follower is refused, it has written nothing, and the nodes hear why.
     pub(super) fn start(&self, contact: Contact, earlier: Option<Earlier>) -> Result<Start, Error> {
         let storage = &*self.storage;
         let failed = |error| failed(storage, &error);
+        let label = Label::read(storage).map_err(failed)?;
+        let catalog = storage::catalog(storage).map_err(failed)?;
+        // Otherwise the label and the list might be of two archives.
+        label.iter().try_for_each(|label| label.confirm(storage)).map_err(failed)?;
+        let expected = self.expected(&contact, label.as_ref());
+        let line = self.admit(&contact, earlier, (label.as_ref(), &catalog), expected);
+        let line = line.map_err(|error| self.reported(&contact, expected.unwrap_or(0), error))?;
+        let label = self.label_for(&contact.cluster, label, expected).map_err(failed)?;
+        self.archive.get_or_init(|| label.id);
+        Ok(Start::in_line(line, label, &catalog, contact))
+    }
+
+    /// The number of the archive that belongs at the destination, if this process or the cluster knows
+    /// one. Followers on several machines may have one path for different archives.
+    fn expected(&self, contact: &Contact, found: Option<&Label>) -> Option<u64> {
+        let is_here = |name: &String| Path::new(name) == Path::new(self.storage.place());
+        let known = contact.archives.iter().filter(|(id, name)| *id != 0 && is_here(name));
+        let known = known.map(|it| it.0).max_by_key(|id| found.is_some_and(|it| it.id == *id));
+        self.archive.get().copied().or(known)
+    }
+
+    /// The line to write, or why this cluster must not write here.
+    fn admit(
+        &self,
+        contact: &Contact,
+        earlier: Option<Earlier>,
+        (label, catalog): (Option<&Label>, &Catalog),
+        expected: Option<u64>,
+    ) -> Result<LineId, Error> {
         let is_new_allowed = self.settings.new_line && earlier.is_none();
-        let (label, catalog) =
-            (Label::read(storage).map_err(failed)?, storage::catalog(storage).map_err(failed)?);
-        let known = contact
-            .archives
-            .iter()
-            .find(|(_, name)| Path::new(name) == Path::new(storage.place()))
-            .map(|it| it.0);
-        let label = match (label, known) {
-            (Some(label), _) => label,
-            // The disk may be unmounted, and a new archive would leave a hole in the real one.
-            (None, Some(id)) if catalog.files.is_empty() && !is_new_allowed => {
-                return Err(self.reported(&contact, id, failed(label::gone())));
-            }
-            (None, _) => Label::create(storage, &contact.cluster, known).map_err(failed)?,
-        };
         let refusal = |cause, why: &str| {
-            let text = format!("nothing was written to the archive {}: {why}", storage.place());
-            let error = Error::new(cause, text);
-            // A mistyped destination is no reason for an alarm.
-            let is_meant = label.cluster == contact.cluster || earlier.is_some();
-            if is_meant { self.reported(&contact, label.id, error) } else { error }
+            let place = self.storage.place();
+            Error::new(cause, format!("nothing was written to the archive {place}: {why}"))
         };
-        let line = match label.cluster == contact.cluster {
-            true => choose(&catalog, contact.store, contact.mark.revision, earlier, is_new_allowed),
-            false => Err(format!("it belongs to the cluster {}", self.host.escape(&label.cluster))),
+        let line = match label {
+            // The disk may be unmounted, and a new archive would leave a hole in the real one.
+            None if expected.is_some() && catalog.files.is_empty() && !is_new_allowed => {
+                return Err(failed(&*self.storage, &label::gone()));
+            }
+            // This holds even with `--new-line`, which is easily left among a service's flags.
+            Some(label) if expected.is_some_and(|id| id != label.id) => Err(label::FOREIGN.into()),
+            Some(label) if label.cluster != contact.cluster && !is_new_allowed => Err(format!(
+                "it belongs to the cluster {}. Add --new-line if this cluster replaces that one, as \
+                 after etcd's restore. Otherwise choose another destination, and run `quorate backup \
+                 forget`",
+                self.host.escape(&label.cluster)
+            )),
+            _ => choose(catalog, contact.store, contact.mark.revision, earlier, is_new_allowed),
         };
         let line = line.map_err(|why| refusal(Cause::WrongCluster, &why))?;
         let newest = catalog.files.iter().rfind(|file| file.kind != Kind::Gap);
@@ -83,7 +106,22 @@ impl Follower {
             let why = "it is encrypted. Add --encrypt-to, or --unencrypted to go on in clear text";
             return Err(refusal(Cause::WouldBeClear, why));
         }
-        Ok(Start::in_line(line, label.id, &catalog, contact))
+        Ok(line)
+    }
+
+    /// Makes the label name this cluster, so that its later starts and restores need no `--new-line`.
+    /// If this is interrupted, the next start creates the missing label.
+    fn label_for(&self, cluster: &str, found: Option<Label>, id: Option<u64>) -> io::Result<Label> {
+        let storage = &*self.storage;
+        match found {
+            Some(label) if label.cluster == cluster => Ok(label),
+            Some(label) => {
+                label.confirm(storage)?;
+                storage.remove(label::NAME)?;
+                Label::create(storage, cluster, Some(label.id))
+            }
+            None => Label::create(storage, cluster, id),
+        }
     }
 
     fn reported(&self, contact: &Contact, id: u64, error: Error) -> Error {
@@ -105,7 +143,7 @@ impl Follower {
 }
 
 impl Start {
-    fn in_line(line: LineId, id: u64, catalog: &Catalog, contact: Contact) -> Self {
+    fn in_line(line: LineId, label: Label, catalog: &Catalog, contact: Contact) -> Self {
         let mark = contact.mark;
         // Resume after the last log even if a base is newer: the entries in between are still
         // needed.
@@ -119,7 +157,7 @@ impl Start {
         });
         let newest_base = catalog.of(line, Kind::Base).last().map_or(Index(0), |base| base.last);
         let higher = catalog.files.last().map(|it| it.line.number).filter(|it| *it > line.number);
-        Self { id, line, index, fingerprint, moment, newest_base, higher, contact }
+        Self { label, line, index, fingerprint, moment, newest_base, higher, contact }
     }
 }
 

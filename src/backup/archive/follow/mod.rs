@@ -13,6 +13,7 @@
 //! The follower keeps no state of its own. After a stop or a crash, it finds its position from the
 //! names of the archive's files.
 
+mod guarded;
 mod host;
 mod job;
 mod keeper;
@@ -26,8 +27,8 @@ mod tail;
 
 use std::fmt::Display;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use self::job::Job;
@@ -63,6 +64,8 @@ pub struct Follower {
     storage: Arc<dyn Storage>,
     settings: Settings,
     host: Arc<dyn Host>,
+    /// The number of the archive in which this process has begun. It writes to no other.
+    archive: OnceLock<u64>,
 }
 
 impl Follower {
@@ -71,7 +74,7 @@ impl Follower {
     /// # Errors
     /// If the destination's name or the settings for S3 cannot be used.
     pub fn new(destination: &Path, settings: Settings, host: Arc<dyn Host>) -> Result<Self, Error> {
-        Ok(Self { storage: storage::open(destination)?, settings, host })
+        Ok(Self { storage: storage::open(destination)?, settings, host, archive: OnceLock::new() })
     }
 
     /// Runs until `stops` is set. Calls `contact` before each line.

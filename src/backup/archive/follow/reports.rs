@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use super::super::storage::Storage;
 use super::host::Report;
 use super::job::Job;
 
@@ -38,7 +39,7 @@ pub(super) fn report_of(job: &Job) -> Report<'_> {
     let lag = progress.restorable.map(|(_, at)| job.since(at));
     Report {
         store: job.line.store(),
-        id: job.id,
+        id: job.storage.label.id,
         name: job.storage.place(),
         index: progress.index,
         revision: progress.restorable.map_or(0, |(revision, _)| revision),

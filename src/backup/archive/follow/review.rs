@@ -10,7 +10,6 @@ use std::time::Duration;
 use quorate_protocol::types::Index;
 
 use super::super::catalog::{Catalog, Span};
-use super::super::label::{self, Label};
 use super::super::names::{File, Kind, Moment};
 use super::super::reader::in_parallel;
 use super::super::storage::{catalog_from, write_whole};
@@ -90,8 +89,8 @@ impl Review {
 
     fn list(&mut self, progress: &Progress) -> io::Result<Catalog> {
         let Job { storage, line, .. } = &*self.job;
-        Label::read(&**storage)?.ok_or_else(label::gone)?;
-        let catalog = catalog_from(&**storage, *line, self.from)?;
+        storage.confirm()?;
+        let catalog = catalog_from(storage, *line, self.from)?;
         let own = catalog.files.iter().filter(|file| file.line == *line);
         self.job.progress().highest = own.map(|file| file.last).max().unwrap_or_default();
         self.note_rival(&catalog, progress)?;
@@ -112,7 +111,7 @@ impl Review {
         if self.noted_rival != highest && progress.compared > Some(seen) {
             let rival = job.file(Kind::Rival, Index(0), Index(0), Moment::default());
             let rival = File { fingerprint: highest.try_into().unwrap_or(u32::MAX), ..rival };
-            write_whole(&*job.storage, &rival.name(), &[])?;
+            write_whole(&job.storage, &rival.name(), &[])?;
             self.noted_rival = highest;
             job.host.warn(&format!(
                 "another store has begun line {highest} of the archive, so `restore` needs --line. \

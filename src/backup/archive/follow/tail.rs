@@ -10,7 +10,7 @@ use quorate_protocol::types::{Entry, Index, Payload};
 use quorate_state::kv::Command;
 
 use super::super::names::{File, Kind, Moment};
-use super::super::storage::write_whole;
+use super::super::storage::{Storage, write_whole};
 use super::super::summed::Summed;
 use super::host::{Complaints, Nodes};
 use super::job::Job;
@@ -264,7 +264,7 @@ impl Tail {
     fn record_gap(&mut self, mark: Mark) -> io::Result<()> {
         self.write()?;
         let gap = self.job.file(Kind::Gap, self.pending.last(), mark.index, mark.into());
-        write_whole(&*self.job.storage, &gap.name(), &[])?;
+        write_whole(&self.job.storage, &gap.name(), &[])?;
         let text = format!(
             "the cluster no longer has the entries after {}: the archive gets a gap, and a new base",
             self.moment

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, flock};
 use tempfile::{Builder, NamedTempFile};
 
-use super::super::label;
 use super::{Listed, Storage, Upload};
 use crate::error::Error;
 
@@ -89,11 +88,6 @@ impl Storage for Directory {
     }
 
     fn begin(&self, name: &str) -> io::Result<Box<dyn Upload + '_>> {
-        // If the label is gone, the disk may be unmounted. Do not fill the disk under its mount
-        // point.
-        if name != label::NAME && !self.root.join(label::NAME).try_exists()? {
-            return Err(label::gone());
-        }
         let target = self.root.join(name);
         target.parent().map_or(Ok(()), create_dir)?;
         let file = Builder::new().prefix(PARTIAL).tempfile_in(&self.root)?;

@@ -1,5 +1,6 @@
 //! `backup show`, `backup verify` and `backup forget` for an archive.
 
+use quorate_actors::runtime::clock::unix_ms;
 use quorate_backup::Source;
 use quorate_backup::archive::Moment;
 use quorate_backup::archive::inspect::{Covered, Summary, inspect};
@@ -31,11 +32,23 @@ pub(super) fn show(common: &Common, source: &Source<'_>, verifies: bool) -> Resu
         return Err(Failed::new(exit::DAMAGED, "damaged", text));
     }
     if verifies && !common.json() {
-        print_line(
-            "whole: every checksum is right, and the replayed state has the cluster's hash",
-        )?;
+        print_line(format_args!(
+            "whole: every checksum is right, and the replayed state has the cluster's hash. {}",
+            end_of(spans)
+        ))?;
     }
     Ok(())
+}
+
+/// An archive that nobody writes any more is whole too, so the verdict says where it ends.
+fn end_of(spans: &[Covered]) -> String {
+    let end_ms = spans.iter().map(|span| span.end.time_ms).max().unwrap_or_default();
+    let age = match unix_ms().saturating_sub(end_ms) / 1_000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7_200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h", seconds / 3_600),
+    };
+    format!("It has no write of the last {age}: `quorate status` shows whether it goes on")
 }
 
 fn print(Summary { spans, bytes, bases, logs, encrypted, .. }: &Summary) -> Result<(), Failed> {

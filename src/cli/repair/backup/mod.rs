@@ -253,7 +253,7 @@ pub(crate) fn write(
 ) -> Result<(), Failed> {
     let write = || {
         let mut out = BufWriter::new(out);
-        for piece in Writer::new(state, &head.cluster, head.cluster_id, &head.version) {
+        for piece in Writer::with_head(state, head) {
             out.write_all(&piece)?;
         }
         out.into_inner().map_err(IntoInnerError::into_error)

@@ -1,5 +1,6 @@
 //! `doctor` for a cluster: its health, with what to do about each fault.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use quorate_actors::view::STATE_HANGS;
@@ -66,6 +67,7 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
             survey = survey_when_ready(common).await?;
             findings.problems.extend(problems(common, &survey, &scrapes).await?);
             warnings.extend(not_ready(&survey));
+            warnings.extend(empty_archives(&survey));
         }
     }
     warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;
@@ -110,6 +112,16 @@ fn not_ready(survey: &Survey) -> impl Iterator<Item = String> {
     survey
         .reports()
         .filter_map(|it| Some(format!("n{} is not ready: {}", it.node, it.not_ready.as_ref()?)))
+}
+
+/// The archives that cannot restore this store yet. The alarm gives their followers some time.
+fn empty_archives(survey: &Survey) -> BTreeSet<String> {
+    let all = || survey.reports().flat_map(|report| &report.archives);
+    let empty = all().filter(|it| all().all(|other| other.name != it.name || other.revision == 0));
+    let warning = |name| {
+        format!("the archive {name} has no base of this store yet: does quorate backup follow run?")
+    };
+    empty.map(|it| warning(&it.name)).collect()
 }
 
 fn notes(survey: &Survey) -> Vec<String> {

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use quorate_core::verdict::Verdict;
+use quorate_node::notes::known_archives;
 use quorate_protocol::types::Index;
 use quorate_state::kv::backup::Head;
 
@@ -40,6 +41,7 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     let state = state.nameless();
     let entries = to.index.0 - from.0;
     let head = Head::of(&state, data.cluster(), data.cluster_id(), env!("CARGO_PKG_VERSION"));
+    let head = Head { archives: known_archives(&args.from), ..head };
     let to_stderr = out.is_stdout();
     write(common, (&args.out, out), state, &head)?;
     let from = format!(

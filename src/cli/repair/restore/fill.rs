@@ -2,6 +2,7 @@
 
 use quorate_backup::verified::Verified;
 use quorate_core::wal::Keep;
+use quorate_node::notes::expect_archives;
 use quorate_node::settings::cluster_id;
 use quorate_protocol::store::StoreError;
 use quorate_protocol::types::{ClusterId, HardState};
@@ -63,6 +64,7 @@ pub(crate) fn fill(
         log.sync()
     };
     begin().map_err(disk)?;
+    expect_archives(dir, &backup.head.archives).map_err(|error| nothing_restored(&error))?;
     if !config.etcd.name.is_empty() {
         marker::put(dir).map_err(|error| nothing_restored(&error))?;
     }

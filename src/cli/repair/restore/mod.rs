@@ -19,7 +19,7 @@ use crate::cli::repair::backup;
 use crate::cli::repair::backup::fits::check_fits;
 use crate::cli::repair::doctor::unusable;
 use crate::cli::shared::config_file::{BUILT_IN_DATA, is_there, load, load_built_in};
-use crate::cli::shared::output::{Failed, exit, print_line, warn};
+use crate::cli::shared::output::{Failed, escape, exit, print_line, warn};
 use crate::config::{Config, Node};
 use crate::store::data_dir::{DataDir, DataDirError, Wanted};
 use crate::store::restoring::{self, Restoring};
@@ -57,6 +57,13 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let revision = state.summary().revision;
     let history = (backup.has_history() && jump == Jump::By(0)).then_some(history_bytes);
     let cluster = new_cluster_id(&config.cluster.name, &backup.head, &state, history);
+    for archive in &backup.head.archives {
+        common.note(&format!(
+            "the new cluster expects `quorate backup follow` to go on in {}. If it shall not, run \
+             `quorate backup forget` once the nodes run",
+            escape(archive.name.as_bytes())
+        ));
+    }
     let all_nodes = nodes.clone();
     if again {
         // Skip directories that the interrupted restore finished: a node may be using them by now.

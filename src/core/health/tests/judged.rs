@@ -10,7 +10,12 @@ fn alarmed(node: u64, alarm: &str) -> Status {
 fn a_followers_condition_follows_from_its_own_report_and_the_leaders() {
     let heard = || leader(&voters(3), &[3]).peers.remove(0);
     let own = || Some(follower(3));
-    let went_back = |connected| PeerStatus { state: "went_back".into(), last_contact_ms: 9_000, connected, ..heard() };
+    let went_back = |connected| PeerStatus {
+        state: "went_back".into(),
+        last_contact_ms: 9_000,
+        connected,
+        ..heard()
+    };
     for (peer, own, fault) in [
         (heard(), None, ""),
         (PeerStatus { last_contact_ms: 999, ..heard() }, own(), ""),

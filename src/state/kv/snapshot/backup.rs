@@ -46,6 +46,20 @@ pub struct Head {
     pub records: u64,
     /// The hash of the state.
     pub hash: u64,
+    /// The cluster's continuous backups. A restored cluster raises an alarm unless they go on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub archives: Vec<KnownArchive>,
+}
+
+/// An archive of `quorate backup follow`, as its cluster knows it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownArchive {
+    /// The number in the archive's label.
+    pub id: u64,
+    /// The destination, as the follower names it.
+    pub name: String,
+    /// A longer lag raises the alarm.
+    pub patience_ms: u64,
 }
 
 impl Head {
@@ -63,6 +77,7 @@ impl Head {
             keys: summary.keys,
             records: state.record_count(),
             hash: summary.hash,
+            archives: Vec::new(),
         }
     }
 }
@@ -93,13 +108,19 @@ impl Writer {
 
     /// Starts a backup that keeps the store's number and history, so that the log can be applied
     /// to it.
+    #[must_use]
+    pub fn base(state: StateMachine, cluster: &str, cluster_id: ClusterId, version: &str) -> Self {
+        let head = Head::of(&state, cluster, cluster_id, version);
+        Self::with_head(state, &head)
+    }
+
+    /// Starts a backup of a state as it is. `head` must be [of](Head::of) that state.
     ///
     /// # Panics
     /// Never: writing into memory cannot fail.
     #[must_use]
-    pub fn base(state: StateMachine, cluster: &str, cluster_id: ClusterId, version: &str) -> Self {
-        let head = Head::of(&state, cluster, cluster_id, version);
-        let head = rmp_serde::to_vec_named(&head).expect("writes into memory cannot fail");
+    pub fn with_head(state: StateMachine, head: &Head) -> Self {
+        let head = rmp_serde::to_vec_named(head).expect("writes into memory cannot fail");
         let mut out = BytesMut::with_capacity(head.len() + 12);
         out.extend_from_slice(MAGIC);
         out.put_u32_le(u32::try_from(head.len()).unwrap_or(u32::MAX));

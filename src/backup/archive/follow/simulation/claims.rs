@@ -6,7 +6,7 @@ use quorate_core::log_feed::Mark;
 use quorate_state::kv::{StateMachine, TICK_MS};
 use quorate_sync::Mutex;
 
-use super::disk::Contents;
+use super::disk::{Contents, Files};
 use super::*;
 use crate::archive::Goal;
 use crate::archive::inspect::faults;
@@ -80,6 +80,17 @@ impl World {
         assert!(reported.is_some_and(|it| state.revision() >= it.max(least)), "{self}");
     }
 
+    /// Nothing has touched the other cluster's archive, and the alarm names the cause.
+    pub(super) fn check_foreign_archive(&self, foreign: &Files) {
+        let Contents { files, changes, .. } = self.disk.0.lock().clone();
+        assert!(files == *foreign && changes == 0, "{self}: another archive was changed");
+        let alarm = self.alarm();
+        assert!(
+            alarm.as_ref().is_some_and(|it| it.contains("another archive")),
+            "{self}: {alarm:?}"
+        );
+    }
+
     /// Whether nothing has happened that takes past moments away.
     fn is_whole(&self) -> bool {
         use Event::{ChangeKey, Idle, JumpClock, Restart, SecondFollower};
@@ -148,5 +159,17 @@ fn a_base_that_rots_unnoticed_does_not_replace_an_older_one() {
         drop(contents);
         world.pass(300);
         world.read(Goal::Time(world.now_ms() - KEEP_MS), 1).unwrap();
+    }
+}
+
+#[test]
+fn another_clusters_archive_is_never_changed_and_the_own_one_goes_on_afterwards() {
+    for seed in 0..6 {
+        let mut world = World::new(seed, Vec::new());
+        world.pass(20);
+        world.story.push((20, Event::MountForeign));
+        world.cause(Event::MountForeign);
+        world.pass(65);
+        world.check_the_end();
     }
 }

@@ -22,6 +22,8 @@ pub(super) struct Store {
     pub(super) truth: Vec<Mark>,
     pub(super) trimmed: Index,
     pub(super) archives: Archives,
+    /// The name of its cluster.
+    pub(super) name: String,
 }
 
 #[derive(Default)]
@@ -32,6 +34,8 @@ pub(super) struct Cluster {
     pub(super) skew_ms: i64,
     /// The last store runs. The others are set aside.
     pub(super) stores: Vec<Store>,
+    /// Keeps the stores' numbers apart from those of another cluster.
+    pub(super) first_number: u64,
 }
 
 impl Cluster {
@@ -41,10 +45,19 @@ impl Cluster {
 
     /// Like a planned move, this uses revisions again.
     pub(super) fn begin_store(&mut self) {
-        self.stores.push(Store::default());
-        self.add(&Command::NameStore { number: StoreId(self.stores.len() as u64), revision: 0 });
+        let name = self.stores.last().map_or("test".to_owned(), |it| it.name.clone());
+        self.stores.push(Store { name, ..Store::default() });
+        let number = StoreId(self.first_number + self.stores.len() as u64);
+        self.add(&Command::NameStore { number, revision: 0 });
         self.add(&Command::KeepHistory { bytes: 500 });
         self.write(0);
+    }
+
+    /// Begins a store from a backup of the running one.
+    pub(super) fn restore(&mut self) {
+        let listed = self.store().archives.listed();
+        self.begin_store();
+        self.store().archives = Archives::expecting(&listed, self.now_ms);
     }
 
     pub(super) fn write(&mut self, number: u64) {
@@ -73,7 +86,7 @@ impl Cluster {
 
     pub(super) fn contact(&mut self) -> Contact {
         Contact {
-            cluster: "test".to_owned(),
+            cluster: self.store().name.clone(),
             store: self.store().state.store(),
             mark: self.mark(),
             address: String::new(),

@@ -1,4 +1,4 @@
-//! A storage in memory, which can fail.
+//! A storage in memory, which can fail, or show another archive.
 
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, ErrorKind, Read, Write};
@@ -20,18 +20,41 @@ pub(super) enum Fault {
     ChangesFiles,
 }
 
+/// Each file's bytes and stamp.
+pub(super) type Files = BTreeMap<String, (Vec<u8>, u64)>;
+
 #[derive(Clone, Default)]
 pub(super) struct Contents {
-    /// Each file's bytes and stamp.
-    pub(super) files: BTreeMap<String, (Vec<u8>, u64)>,
+    pub(super) files: Files,
     pub(super) fault: Fault,
     pub(super) reads: usize,
+    /// The files that are not mounted.
+    pub(super) aside: Files,
+    /// After this many more steps, the two sets of files change places.
+    pub(super) swap_in: Option<u64>,
+    /// The attempts at a change since that swap.
+    pub(super) changes: usize,
 }
 
 #[derive(Default)]
 pub(super) struct Disk(pub(super) Mutex<Contents>);
 
 impl Contents {
+    /// A swap may come before any reading and after any change. Nothing can guard against one between
+    /// the last reading and a change.
+    fn step(&mut self) {
+        if self.swap_in == Some(0) {
+            std::mem::swap(&mut self.files, &mut self.aside);
+            self.changes = 0;
+        }
+        self.swap_in = self.swap_in.and_then(|steps| steps.checked_sub(1));
+    }
+
+    fn changed(&mut self) {
+        self.changes += 1;
+        self.step();
+    }
+
     fn reach(&mut self) -> io::Result<&mut Self> {
         if self.fault == Fault::Down { Err(ErrorKind::TimedOut.into()) } else { Ok(self) }
     }
@@ -44,6 +67,7 @@ impl Storage for Disk {
 
     fn list_after(&self, prefix: &str, after: &str) -> io::Result<Vec<Listed>> {
         let mut contents = self.0.lock();
+        contents.step();
         let files = contents.reach()?.files.iter();
         let files = files.filter(|(name, _)| name.starts_with(prefix) && name.as_str() > after);
         let listed = files.map(|(name, (bytes, stamp))| Listed {
@@ -56,20 +80,25 @@ impl Storage for Disk {
 
     fn read(&self, name: &str, _: u64) -> io::Result<Box<dyn Read + '_>> {
         let mut contents = self.0.lock();
+        contents.step();
         contents.reach()?.reads += 1;
         Ok(Box::new(Cursor::new(contents.files.get(name).ok_or(ErrorKind::NotFound)?.0.clone())))
     }
 
     fn begin(&self, name: &str) -> io::Result<Box<dyn Upload + '_>> {
+        self.0.lock().changed();
         Ok(Box::new(Partial { disk: self, name: name.to_owned(), bytes: Vec::new() }))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.0.lock().reach()?.files.remove(name);
+        let mut contents = self.0.lock();
+        contents.reach()?.files.remove(name);
+        contents.changed();
         Ok(())
     }
 
     fn tidy(&self) -> io::Result<()> {
+        self.0.lock().changed();
         Ok(())
     }
 }
@@ -100,6 +129,7 @@ impl Upload for Partial<'_> {
             Fault::None | Fault::LosesAnswers => {}
         }
         contents.files.entry(self.name).or_insert((self.bytes, 0));
+        contents.changed();
         if contents.fault == Fault::LosesAnswers { Err(ErrorKind::TimedOut.into()) } else { Ok(()) }
     }
 }

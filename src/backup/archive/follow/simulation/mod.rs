@@ -32,9 +32,10 @@ enum Event {
     Restore,
     AbandonRestore,
     Idle,
+    MountForeign,
 }
 
-const EVENTS: [Event; 11] = [
+const EVENTS: [Event; 12] = [
     Event::LoseFile,
     Event::DamageFile,
     Event::FailStorage,
@@ -46,6 +47,7 @@ const EVENTS: [Event; 11] = [
     Event::Restore,
     Event::AbandonRestore,
     Event::Idle,
+    Event::MountForeign,
 ];
 
 struct Process {
@@ -155,8 +157,8 @@ impl World {
             new_line,
             unencrypted: false,
         };
-        let follower =
-            Follower { storage: self.disk.clone(), settings, host: Arc::new(self.link.clone()) };
+        let (storage, host) = (self.disk.clone(), Arc::new(self.link.clone()));
+        let follower = Follower { storage, settings, host, archive: OnceLock::new() };
         self.processes.insert(0, Process { follower, earlier: None, tasks: None });
         self.processes.truncate(2);
     }
@@ -212,6 +214,7 @@ impl World {
             }
             Event::Restore | Event::AbandonRestore => self.restore(event),
             Event::Idle => return self.is_idle = !self.is_idle,
+            Event::MountForeign => self.mount_foreign(),
         }
         self.harmed_ms = self.now_ms();
     }
@@ -252,12 +255,49 @@ impl World {
         self.harmed_ms = self.now_ms();
     }
 
-    /// The operator may forget `--new-line`, and an abandoned store may have a wrong clock.
+    /// Another cluster's archive appears at the destination, in the middle of any work. The follower
+    /// may be restarted meanwhile, even with `--new-line`.
+    fn mount_foreign(&mut self) {
+        // A refused follower ends, so an operator starts it again.
+        self.restart(true);
+        self.pass(3);
+        let mut other = Self::new(self.chance.draw(), Vec::new());
+        let mut cluster = other.link.0.lock();
+        cluster.first_number = 100;
+        cluster.begin_store();
+        cluster.store().name = (*pick(&mut self.chance, &["test", "other"])).to_owned();
+        drop(cluster);
+        other.pass(12);
+        let foreign = other.disk.0.lock().files.clone();
+        let mut contents = self.disk.0.lock();
+        (contents.aside, contents.swap_in) = (foreign.clone(), Some(self.chance.below(100)));
+        drop(contents);
+        while self.disk.0.lock().swap_in.is_some() {
+            self.pass(1);
+        }
+        self.pass_one_of(&[0, 20]);
+        if let restart @ (0 | 1) = self.chance.below(4) {
+            self.restart(restart == 1);
+        }
+        self.pass(61);
+        self.check_foreign_archive(&foreign);
+        let mut contents = self.disk.0.lock();
+        contents.files = std::mem::take(&mut contents.aside);
+    }
+
+    /// The cluster may get another name, as by etcd's restore. The operator may forget `--new-line`,
+    /// or the follower. An abandoned store may have a wrong clock.
     fn restore(&mut self, event: Event) {
         self.pass(1);
-        self.link.0.lock().begin_store();
-        if self.chance.below(4) > 0 {
-            self.restart(true);
+        self.link.0.lock().restore();
+        if self.chance.below(3) == 0 {
+            self.link.0.lock().store().name.push('2');
+        }
+        match self.chance.below(6) {
+            0 => {}
+            1 => self.processes.clear(),
+            2 => self.restart(false),
+            _ => self.restart(true),
         }
         if event == Event::AbandonRestore {
             let began = self.now_ms();
