@@ -11,7 +11,7 @@ use quorate_core::capacity::{Capacity, Policy};
 use quorate_core::compare::Stage;
 use quorate_protocol::client::Outcome;
 use quorate_protocol::types::{
-    Entry, HardState, Index, Membership, Moment, NodeId, Position, Term, Ticket,
+    Change, Entry, HardState, Index, Membership, Moment, NodeId, Position, Term, Ticket,
 };
 use quorate_protocol::wire::client::{Events, Failure, Op, OpResult, Watch};
 use quorate_raft::{Message, Persist, Refusal, Status};
@@ -117,6 +117,15 @@ pub enum Fact<'a> {
         ticket: Ticket,
         /// Whether it is a membership change, which completes with its log entry.
         changes: bool,
+    },
+    /// A node tells an operator that a membership change is done.
+    MembersChanged {
+        /// The node.
+        node: NodeId,
+        /// What the operator wants.
+        asked: &'a [Change],
+        /// The entry that has completed the change.
+        index: Index,
     },
     /// A repeated write was answered without an entry of its own.
     Recalled {

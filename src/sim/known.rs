@@ -320,6 +320,7 @@ impl Known {
             | Fact::Asked { .. }
             | Fact::Ordered { .. }
             | Fact::Done { .. }
+            | Fact::MembersChanged { .. }
             | Fact::Recalled { .. }
             | Fact::AllSlow(_)
             | Fact::Frozen { .. }

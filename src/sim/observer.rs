@@ -170,8 +170,11 @@ impl Observer {
             return;
         }
         self.tally.facts += 1;
-        self.mix(now);
-        self.mix(mark(fact));
+        // The trace already has the entry that this answer reports.
+        if !matches!(fact, Fact::MembersChanged { .. }) {
+            self.mix(now);
+            self.mix(mark(fact));
+        }
         // Ticks would crowd everything else out of the story.
         let is_tick = matches!(fact, Fact::Ticked { .. } | Fact::LimitsTended { .. });
         if let Some(story) = self.story.as_mut().filter(|_| !is_tick) {
@@ -215,6 +218,7 @@ impl Observer {
                 self.campaigned.remove(node);
             }
             Fact::Recalled { .. } => self.sometimes(Sometimes::RepeatRecalled),
+            Fact::MembersChanged { .. } => self.sometimes(Sometimes::ChangeDone),
             Fact::Done { .. } => self.sometimes(Sometimes::LeadershipTransferred),
             Fact::Applied { result, .. } => self.cover_execution(*result),
             Fact::Replaced { .. } => self.sometimes(Sometimes::NodeReplaced),
@@ -443,6 +447,7 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::PowerFailed { node } => join(70, node.0, 0),
         Fact::Served { node, index } => join(71, node.0, index.0),
         Fact::Ticked { node, term, .. } => join(72, node.0, term.0),
+        Fact::MembersChanged { node, index, .. } => join(79, node.0, index.0),
         Fact::Done { node, ticket } => join(19, node.0, ticket.0),
         Fact::Members { node, membership } => join(14, node.0, membership.members.len() as u64),
         Fact::Captured { node, position } => join(15, node.0, position.index.0),

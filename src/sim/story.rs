@@ -75,6 +75,7 @@ fn subject(fact: &Fact<'_>) -> String {
         | Fact::Asked { node, .. }
         | Fact::Ordered { node, .. }
         | Fact::Done { node, .. }
+        | Fact::MembersChanged { node, .. }
         | Fact::Recalled { node, .. }
         | Fact::Members { node, .. }
         | Fact::Installed { node, .. }
@@ -147,6 +148,7 @@ fn fact_words(fact: &Fact<'_>) -> String {
             format!("history from revision {oldest}, {size} bytes of data")
         }
         Fact::Ticked { .. } | Fact::LimitsTended { .. } => "does its periodic work".to_owned(),
+        Fact::MembersChanged { asked, index, .. } => format!("has made {asked:?} at {index}"),
         Fact::MovedBlindly { .. } => "gets an address that it does not advertise".to_owned(),
         Fact::Replaced { .. } => "gets a new, empty disk".to_owned(),
         Fact::Asked { ticket, command, lease, .. } => {

@@ -56,6 +56,7 @@ mod i47_retention;
 mod i48_slow_is_not_dead;
 mod i49_leading_needs_applying;
 mod i50_wrong_states;
+mod i55_changes_take_effect;
 mod renewals;
 mod rounds;
 #[cfg(test)]
@@ -244,5 +245,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i48_slow_is_not_dead::SlowIsNotDead::default()),
         Box::new(i49_leading_needs_applying::LeadingNeedsApplying::default()),
         Box::new(i50_wrong_states::WrongStates::default()),
+        Box::new(i55_changes_take_effect::ChangesTakeEffect),
     ]
 }

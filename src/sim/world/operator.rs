@@ -1,5 +1,6 @@
 //! Simulated operators, which change the membership. They send a request to the current leader,
-//! check the result and retry.
+//! check the result and retry. Under faults an errand may never be accepted, so it ends after a while.
+//! I55 checks each change that is accepted.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -71,7 +72,7 @@ fn peer_address(number: u64) -> String {
     format!("moved{number}")
 }
 
-/// A later name sorts after an earlier one, which I16 relies on.
+/// A later name sorts after an earlier one, which I16 and I55 rely on.
 fn name(number: u64) -> String {
     format!("name{number:06}")
 }
@@ -246,10 +247,12 @@ fn pursue(cluster: &mut Cluster, node: NodeId, wish: Wish, force: bool) -> bool 
     if changes.is_empty() || fatal {
         return false;
     }
+    let mut asked = changes.clone();
     if let (Wish::Named(to), Some(process)) = (wish, &cluster.machine(leader).process) {
         process.shared.names.learn(node, Some(name(to).as_bytes()));
+        asked.push(Change::Name(node, name(to)));
     }
-    let request = Input::Operate(Operation::ChangeMembers { changes, force }, Reply::Change);
+    let request = Input::Operate(Operation::ChangeMembers { changes, force }, Reply::Change(asked));
     if let Wish::Moved(to) = wish {
         request_move(cluster, leader, (node, to), request);
     } else {

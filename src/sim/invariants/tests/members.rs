@@ -1,4 +1,4 @@
-//! Membership changes and read leases: I5, I9, I14, I15, I16, I20.
+//! Membership changes and read leases: I5, I9, I14, I15, I16, I20, I55.
 
 use std::time::Duration;
 
@@ -236,4 +236,24 @@ fn a_transfer_waits_until_its_target_has_the_whole_log() {
     };
     asks_at(5).unwrap();
     asks_at(4).unwrap_err();
+}
+
+#[test]
+fn i55_a_change_that_is_done_is_committed_complete_and_what_was_asked() {
+    let joint = without_the_third();
+    let mut feed = Feed::of("I55");
+    let log = vec![noop(2, 2), entry(3, 2, &joint), entry(4, 2, &joint.completed())];
+    feed.write(1, &entries(log)).unwrap();
+    let done = |feed: &mut Feed, asked: &[Change], index| {
+        feed.tell(&Fact::MembersChanged { node: NodeId(1), asked, index: Index(index) })
+    };
+    let removal = || Change::Remove(NodeId(3));
+    feed.drain(&leader(1, 2, 3, 4)).unwrap();
+    assert!(done(&mut feed, &[removal()], 3).unwrap_err().contains("under way"));
+    assert!(done(&mut feed, &[removal()], 4).unwrap_err().contains("committed"));
+    feed.drain(&leader(1, 2, 4, 4)).unwrap();
+    done(&mut feed, &[removal()], 4).unwrap();
+    done(&mut feed, &[Change::Demote(NodeId(3))], 4).unwrap_err();
+    done(&mut feed, &[removal(), Change::Demote(NodeId(2))], 4).unwrap_err();
+    done(&mut feed, &[removal(), Change::Name(NodeId(2), "two".into())], 4).unwrap_err();
 }

@@ -189,8 +189,8 @@ pub(crate) enum Reply {
         reached: Index,
     },
     Forwarded(Sender),
-    /// An operator's membership change.
-    Change,
+    /// An operator's membership change, with what the operator wants.
+    Change(Vec<quorate_protocol::types::Change>),
     /// An operator's request for a checkpoint, with the applied index at its arrival.
     Checkpoint(Index),
     Nobody,

@@ -248,13 +248,14 @@ impl Server<'_> {
             Reply::Checkpoint(applied) if result.is_ok() => {
                 self.cluster.confirm_checkpoint(node, applied);
             }
-            Reply::Change if index > Index(0) => {
-                self.cluster.observer.sometimes(Sometimes::ChangeDone);
+            Reply::Change(ref asked) if index > Index(0) => {
+                let done = Fact::MembersChanged { node, asked, index };
+                self.cluster.observer.tell(self.cluster.now, &done);
             }
-            Reply::Change if is_unknown => {
+            Reply::Change(_) if is_unknown => {
                 self.cluster.observer.sometimes(Sometimes::ChangeEndedUnknown);
             }
-            Reply::Change | Reply::Checkpoint(_) | Reply::Nobody => {}
+            Reply::Change(_) | Reply::Checkpoint(_) | Reply::Nobody => {}
         }
     }
 

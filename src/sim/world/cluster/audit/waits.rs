@@ -42,7 +42,7 @@ impl Request {
             Reply::Client { conn: (conn, _), id, .. } => Some(Self::Command(conn, id)),
             Reply::Forwarded(sender) => Some(Self::Forwarded(sender.node, sender.tag)),
             Reply::Checkpoint(_) => Some(Self::Checkpoint),
-            Reply::Change | Reply::Nobody => None,
+            Reply::Change(_) | Reply::Nobody => None,
         }
     }
 }
