@@ -11,8 +11,8 @@ fn accepted(term: Term, index: u64) -> Message {
     Message::AppendEntriesReply { term, prev: Index(index - 1), outcome }
 }
 
-fn answered(term: Term, round: u64) -> Message {
-    Message::HeartbeatReply { term, round, last: Index(1) }
+fn answered(term: Term, round: u64, last: u64) -> Message {
+    Message::HeartbeatReply { term, round, last: Index(last) }
 }
 
 /// The newest round of heartbeats among these.
@@ -135,12 +135,12 @@ fn no_read_is_answered_before_the_term_has_a_commit() {
     solo.feed([Input::Read(vec![Ticket(1)])]);
     for _ in 0..5 {
         let round = round(&solo.wait(100).messages).expect("a heartbeat is due");
-        assert!(solo.hear(2, answered(term, round)).reads.is_empty());
+        assert!(solo.hear(2, answered(term, round, 1)).reads.is_empty());
     }
     let effects = solo.hear(2, accepted(term, 3));
     assert!(effects.reads.is_empty(), "the rounds before are no confirmation");
     let round = round(&effects.messages).expect("the read's round starts with the commit");
-    let effects = solo.hear(2, answered(term, round));
+    let effects = solo.hear(2, answered(term, round, 3));
     assert_eq!(effects.reads, [(Ticket(1), Index(3))]);
 }
 
@@ -154,9 +154,9 @@ fn a_read_is_confirmed_by_a_round_that_started_after_it() {
     let effects = solo.feed([Input::Read(vec![Ticket(1)]), Input::Read(vec![Ticket(2)])]);
     let after = round(&effects.messages).expect("a read starts a round at once");
     assert!(after > before && effects.reads.is_empty());
-    assert!(solo.hear(2, answered(term, before)).reads.is_empty());
-    assert!(solo.hear(3, answered(term, before)).reads.is_empty());
-    let reads = solo.hear(3, answered(term, after)).reads;
+    assert!(solo.hear(2, answered(term, before, 2)).reads.is_empty());
+    assert!(solo.hear(3, answered(term, before, 1)).reads.is_empty());
+    let reads = solo.hear(3, answered(term, after, 1)).reads;
     assert_eq!(reads, [(Ticket(1), Index(2)), (Ticket(2), Index(2))]);
 }
 
@@ -172,19 +172,19 @@ fn reads_that_come_while_a_round_is_on_its_way_share_the_next_one_or_do_not_wait
     // The leader does not know the round-trip time yet.
     let _ = asks(&mut solo, 8);
     let known = asks(&mut solo, 9);
-    solo.hear(2, answered(term, known));
+    solo.hear(2, answered(term, known, 2));
     let first = asks(&mut solo, 1);
     assert_eq!(round(&solo.feed([Input::Read(vec![Ticket(2)])]).messages), None);
     assert_eq!(round(&solo.feed([Input::Read(vec![Ticket(3)])]).messages), None);
-    let effects = solo.hear(2, answered(term, first));
+    let effects = solo.hear(2, answered(term, first, 2));
     assert_eq!(effects.reads, [(Ticket(1), Index(2))]);
     let second = round(&effects.messages).expect("the others' round begins with the answer");
     // No follower answers the round in time.
     assert_eq!(round(&solo.feed([Input::Read(vec![Ticket(4)])]).messages), None);
     let third = round(&solo.wait(10).messages).expect("a round that takes long is not waited for");
-    let reads = solo.hear(3, answered(term, second)).reads;
+    let reads = solo.hear(3, answered(term, second, 1)).reads;
     assert_eq!(reads, [(Ticket(2), Index(2)), (Ticket(3), Index(2))]);
-    assert_eq!(solo.hear(3, answered(term, third)).reads, [(Ticket(4), Index(2))]);
+    assert_eq!(solo.hear(3, answered(term, third, 1)).reads, [(Ticket(4), Index(2))]);
 }
 
 // Every pending request is refused exactly once, and never served.
