@@ -99,6 +99,12 @@ impl World {
             .all(|(_, it)| matches!(it, Restart | SecondFollower | ChangeKey | JumpClock | Idle))
     }
 
+    /// Whether two wrong clocks may lack a log with the right time between them. Their steps forward
+    /// and back then form no pairs, so nothing shows which of the times are right.
+    fn has_joined_jumps(&self) -> bool {
+        self.jumps.windows(2).any(|pair| pair[1].start - pair[0].end < 5_000)
+    }
+
     /// A time within `--keep` gives the writes up to it and no later one. It is refused only for a reason.
     pub(super) fn check_past_moments(&mut self) {
         for _ in 0..2 {
@@ -113,6 +119,7 @@ impl World {
                         [time_ms - TICK_MS, time_ms].map(|it| self.revision_at(&state, it));
                     assert!((least..=most).contains(&state.revision()), "{self}: at {time_ms}");
                 }
+                Err(why) if why.cause == Cause::ClocksDiffer && self.has_joined_jumps() => {}
                 Err(why) => {
                     let is_late = time_ms.max(self.harmed_ms) + NEAR_MS > self.now_ms();
                     assert!(
