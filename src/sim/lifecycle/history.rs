@@ -82,11 +82,15 @@ impl Site {
         if receiver.is_waiting {
             return;
         }
-        if theirs == own || !theirs.is_known() || !own.is_known() {
+        let numbers = [sender.store(), receiver.store()];
+        if numbers[0] == numbers[1] || numbers.contains(&StoreId::UNKNOWN) {
             return self.history.merge(sender.incarnation(), receiver.incarnation());
         }
         // A message that has stalled on its way may be older than its sender's number.
         if self.links.apart.is_empty()
+            && theirs.is_known()
+            && own.is_known()
+            && theirs != own
             && receiver.shared.status().leader == Some(from)
             && sender.shared.leads()
         {

@@ -13,14 +13,21 @@ use super::{FOUNDERS, HOSTS, Site};
 const PATIENCE: u64 = 750;
 /// How many rounds the operator waits for an answer, while faults go on.
 const IMPATIENCE: u64 = 60;
+/// How many choices [`Site::take_step`] has.
+const STEPS: u64 = 22;
 
 impl Site {
     pub(super) fn live(&mut self) {
+        // Each seed has only some kinds of step, so that long chains of those are likely.
+        let mut steps: Vec<u64> = (3..STEPS).filter(|_| self.chance.percent(50)).collect();
+        steps.extend([0, 1, 2]);
+        self.start_all(&FOUNDERS);
         for _ in 0..self.chance.between(6, 20) {
-            self.take_step();
-            let longest = self.chance.pick(&[3, 50, 150, 150]);
+            let longest = self.chance.pick(&[3, 80, 200, 200]);
             let rounds = self.chance.between(1, longest);
             self.pass(rounds);
+            let step = self.chance.pick(&steps);
+            self.take_step(step);
         }
         self.links.apart.clear();
         HOSTS.into_iter().for_each(|id| self.directory_mut(id).power_for = None);
@@ -42,18 +49,20 @@ impl Site {
         ended.unwrap_or_else(|what| self.history.violated("O4", what));
     }
 
-    fn take_step(&mut self) {
+    fn take_step(&mut self, step: u64) {
         let host = self.chance.pick(&HOSTS);
-        let some: Vec<NodeId> = FOUNDERS.into_iter().filter(|_| self.chance.percent(65)).collect();
+        let some: Vec<NodeId> =
+            FOUNDERS.into_iter().filter(|id| *id != host && self.chance.percent(90)).collect();
         if self.backup.is_none() || self.chance.percent(5) {
             let running = self.nodes.values().find(|node| node.state.store().is_known());
             self.backup = running.map(|node| node.snapshot()).or(self.backup.take());
         }
-        match if self.round == 0 { 0 } else { self.chance.below(20) } {
+        match step {
             0..=2 => self.start_all(&FOUNDERS),
             3 | 4 => self.start(host, Flag::None),
             5 => self.stop(host),
             6 => self.restart(host, Flag::None),
+            19 | 20 => self.some_leader().into_iter().for_each(|id| self.restart(id, Flag::None)),
             7 | 8 => self.begin_again(&some, None),
             9..=11 => {
                 self.backup.clone().into_iter().for_each(|it| self.begin_again(&some, Some(&it)));
