@@ -10,7 +10,7 @@ use futures_util::stream::poll_fn;
 use quorate_core::founding::Record;
 use quorate_protocol::store::Incarnations;
 use quorate_protocol::types::{Index, NodeId, StoreId};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::board::Board;
 use crate::board::directory::Write;
@@ -39,13 +39,21 @@ impl DirectoryActor {
         disks.set(self.files.known());
     }
 
-    fn remember_store(&mut self, number: StoreId) -> io::Result<()> {
+    /// A number that the log has can be found there again. If a handshake waits, the log lacks it.
+    fn remember_store(&mut self, number: StoreId, waiting: Option<oneshot::Sender<()>>) {
         let recorded = &self.board.directory.store;
         if recorded.copy() != number && !self.board.shared.is_directory_lost() {
-            self.files.remember_store(number)?;
-            recorded.set(number);
+            let written = self.files.remember_store(number).map(|()| recorded.set(number));
+            if let (Err(error), Some(_)) = (&written, &waiting) {
+                fatal(exit::DISK, format_args!("disk error: cannot record the store: {error}"));
+            }
+            warn_if_unsaved("the store's number", written);
         }
-        Ok(())
+        let _ = waiting.map(|done| done.send(()));
+    }
+
+    fn require_level(&mut self, level: u64) {
+        warn_if_unsaved("which level the data needs", self.files.require_level(level));
     }
 
     fn record_first_start(&mut self, write: impl FnOnce(&mut Box<dyn Record>) -> io::Result<()>) {
@@ -72,18 +80,8 @@ impl StreamHandler<Write> for DirectoryActor {
                 self.remember(member, incarnation);
                 let _ = done.send(());
             }
-            Write::Store { number, done: None } => {
-                warn_if_unsaved("the store's number", self.remember_store(number));
-            }
-            Write::Store { number, done: Some((done, _turn)) } => {
-                if let Err(error) = self.remember_store(number) {
-                    fatal(exit::DISK, format_args!("disk error: cannot record the store: {error}"));
-                }
-                let _ = done.send(());
-            }
-            Write::RequiredLevel(level) => {
-                warn_if_unsaved("which level the data needs", self.files.require_level(level));
-            }
+            Write::Store { number, done } => self.remember_store(number, done.map(|it| it.0)),
+            Write::RequiredLevel(level) => self.require_level(level),
             Write::CommonLevel(level) => {
                 warn_if_unsaved("which version the members run", self.files.remember_level(level));
             }

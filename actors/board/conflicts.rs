@@ -11,6 +11,8 @@ use quorate_sync::Published;
 
 /// How long a conflict is remembered. Nodes dial each other more than once a second.
 const KEPT: Duration = Duration::from_secs(2);
+/// A conflict is reported only after this long, because many nodes exit at their first refusals.
+const LASTING: Duration = Duration::from_millis(250);
 /// The most conflicts that are remembered, and the most characters of an address. A refused peer
 /// chooses its own id and address.
 const MOST: usize = 256;
@@ -24,8 +26,8 @@ pub struct Conflicts(Published<ConflictMap>);
 #[derive(Clone, Debug)]
 struct Seen {
     at: Instant,
-    /// Only a repeated conflict is reported, because many nodes exit at their first refusal.
-    repeated: bool,
+    /// When this conflict was first seen.
+    since: Instant,
     other: Option<OtherStore>,
 }
 
@@ -74,10 +76,11 @@ impl Conflicts {
     fn note(&self, peer: NodeId, kind: &'static str, other: Option<&OtherStore>) {
         self.0.update(|all| {
             all.retain(|_, seen| seen.at.elapsed() < KEPT);
-            let repeated = all.contains_key(&(peer, kind));
-            if repeated || all.len() < MOST {
-                let other = other.cloned();
-                all.insert((peer, kind), Seen { at: Instant::now(), repeated, other });
+            let since = all.get(&(peer, kind)).map(|seen| seen.since);
+            if since.is_some() || all.len() < MOST {
+                let at = Instant::now();
+                let seen = Seen { at, since: since.unwrap_or(at), other: other.cloned() };
+                all.insert((peer, kind), seen);
             }
         });
     }
@@ -85,6 +88,6 @@ impl Conflicts {
 
 impl Seen {
     fn lasts(&self) -> bool {
-        self.repeated && self.at.elapsed() < KEPT
+        self.at - self.since >= LASTING && self.at.elapsed() < KEPT
     }
 }

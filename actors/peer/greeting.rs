@@ -61,6 +61,8 @@ fn turned_away(dial: &Dial, answer: Handshake, store: StoreId) -> NoConnection {
     }
     if refused.why == RefusedWhy::Incarnation {
         dial.board.peers.conflicts.refuses_disk(dial.peer);
+    } else if refused.reason.contains(FORCED) {
+        dial.board.peers.conflicts.other_cluster(dial.peer, &dial.way.address, store);
     } else {
         dial.board.peers.conflicts.refused(dial.peer, refused.why, &dial.way.address, store);
     }
@@ -69,8 +71,14 @@ fn turned_away(dial: &Dial, answer: Handshake, store: StoreId) -> NoConnection {
         && refused.reason.contains(FORCED)
         && !dial.hears_leader()
     {
-        let why =
-            format!("{}. To use this data after all, remove {}", refused.reason, file.display());
+        let why = format!(
+            "{}. This directory may have writes that node {} lacks, so first save them: quorate \
+             recover --from {} --out FILE. To use this data after all, remove {}",
+            refused.reason,
+            dial.peer,
+            file.parent().unwrap_or(file).display(),
+            file.display()
+        );
         dial.board.directory.write(Write::Outlived(why));
         return NoConnection::unverified(refused.reason);
     }

@@ -78,6 +78,9 @@ impl View {
         });
         let since = |alarm: &String| (alarm.clone(), self.observer.alarm_since(alarm));
         let alarms_since = alarms.iter().map(since).collect();
+        // Without a store of its own, the node was refused for another reason, such as its history.
+        let mut other_stores = self.peers.conflicts.other_stores();
+        other_stores.retain(|_| mark.store.is_known());
         let never_met = self.directory.never_met(&self.raft());
         let archives = self.findings.get().archives.rows(unix_ms());
         client::Status {
@@ -119,7 +122,7 @@ impl View {
                 hash: format!("{:016x}", summary.hash),
             },
             conflicts: self.peers.conflicts.rows(),
-            other_stores: self.peers.conflicts.other_stores(),
+            other_stores,
             not_ready: self.not_ready(),
             levels: self.level_rows(&self.membership().1),
             round_trips: self.peers.round_trips.rows(),

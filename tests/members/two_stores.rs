@@ -81,7 +81,7 @@ async fn a_member_of_an_earlier_restore_neither_joins_nor_stops_the_later_one() 
     let saved = site.path(3, ".backup").display().to_string();
     site.run(3, &format!("recover --from {} --out {saved}", site.path(3, "").display()));
     assert!(site.at(1, &format!("export --from {saved}")).success().contains("first"));
-    site.at(1, "member remove 3").success();
+    site.at(1, "member remove 3 --yes").success();
     site.at(1, &format!("member add 3 --peer {} --client {}", site.peers[3], site.clients[3]))
         .success();
     site.wipe(3);

@@ -79,6 +79,9 @@ impl Acceptor {
         if upgrade.is_empty || !(is_ours || may_be_ours) {
             return;
         }
+        // A member that was forced out exits, unless its old cluster still has a leader.
+        let is_forced_out = Some(hello.cluster_id) == settings.former_cluster;
+        let why = if is_forced_out { RefusedWhy::Cluster } else { why };
         let note =
             |why| board.peers.conflicts.refused(hello.from, why, &hello.address, upgrade.store);
         note(why);

@@ -131,6 +131,34 @@ fn a_member_that_was_forced_out_records_that_or_warns_and_its_data_stays_usable(
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow` runs it"]
+fn former_members_that_serve_beside_a_forced_one_are_reported_and_their_writes_can_be_saved() {
+    let mut hosts = cluster(3, "");
+    hosts.iter_mut().for_each(Host::kill);
+    hosts[0].more = FORCE.to_owned();
+    serve(&mut hosts[..1], Quorate);
+    hosts[0].kill();
+    // On a busy machine the former members would otherwise lose their leader too early.
+    hosts[1..].iter_mut().for_each(|host| host.more = "--election-timeout 2000".to_owned());
+    serve(&mut hosts[1..], Quorate);
+    hosts[1].create("unshared");
+    assert_eq!(hosts[2].entries().len(), 2);
+    hosts[0].start(Quorate);
+    let quorate = crate::etcd::quorate().display();
+    for host in &hosts[..2] {
+        let doctor = || host.paste(&format!("{quorate} doctor --endpoints {}", host.client));
+        wait_until("the report", || doctor().out.starts_with("TWO CLUSTERS"));
+    }
+    hosts[2].kill();
+    hosts[1].refuses("first save them");
+    let log = hosts[1].log();
+    let advice = log.split_once("save them: quorate ").unwrap().1.split_once("FILE").unwrap().0;
+    hosts[1].shell(&format!(
+        "{quorate} {advice} saved && {quorate} export --from saved | grep unshared"
+    ));
+}
+
+#[test]
 #[ignore = "needs etcd and etcdctl"]
 fn a_wiped_first_member_of_a_restored_cluster_stops_whenever_it_meets_another() {
     let mut hosts = cluster(1, "");
