@@ -22,6 +22,13 @@ fn every_claim_holds_and_a_seed_gives_the_same_run_twice() {
     }
 }
 
+/// In this seed, a removed member closes its connection to the leader while that is frozen.
+#[test]
+fn a_leader_that_gets_an_input_while_it_is_frozen_runs_again_afterwards() {
+    let run = world::run(&Plan::of_seed(6_400_382_419, Wish::default()), false);
+    assert_eq!(run.watch.violation, None);
+}
+
 /// The expected trace is fixed, to detect a machine or compiler that gives a different run. Update
 /// it when a code change alters the run on purpose.
 #[test]

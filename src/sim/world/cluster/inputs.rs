@@ -22,6 +22,7 @@ use crate::coverage::Sometimes;
 use crate::facts::{Fact, Lease};
 use crate::host::{EPOCH_US, Seen};
 use crate::old_reader;
+use crate::world::ending::FOR_GOOD;
 use crate::world::queue::Event;
 
 /// The difference between the wall clocks of nodes with consecutive ids.
@@ -85,7 +86,9 @@ impl Cluster {
     fn schedule_drain(&mut self, id: NodeId) {
         let (now, drain_us) = (self.now, self.plan.knobs.drain_us);
         let machine = self.machine_mut(id);
-        let at = (now + drain_us * machine.slow).max(machine.paused_until);
+        // The end of a freeze is not known yet. The event is held when it is due, and released then.
+        let resumes = if machine.paused_until == FOR_GOOD { now } else { machine.paused_until };
+        let at = (now + drain_us * machine.slow).max(resumes);
         let epoch = machine.epoch;
         if machine.process.as_mut().is_some_and(|it| !std::mem::replace(&mut it.dirty, true)) {
             self.queue.push(at, Event::Drain { node: id, epoch });
