@@ -13,7 +13,9 @@ use tokio_tungstenite::tungstenite::Message;
 
 use super::complaints::NoConnection;
 use super::dial::{Dial, Socket};
-use super::handshake::{FORCED, admit, compare_timeouts, hello, judge_challenge};
+use super::handshake::{
+    FORCED, KNOWN_BY_OTHER_DISK, admit, compare_timeouts, hello, judge_challenge,
+};
 use crate::board::directory::Write;
 use crate::runtime::fatal::{exit, fatal};
 
@@ -58,6 +60,9 @@ fn turned_away(dial: &Dial, answer: Handshake, store: StoreId) -> NoConnection {
         && let Some(why) = advice_without_data(dial, &refused)
     {
         return NoConnection { why, answer: Answer::Refused, is_late: false };
+    }
+    if refused.reason.ends_with(KNOWN_BY_OTHER_DISK) {
+        dial.board.peers.conflicts.refuses_disk(dial.peer);
     }
     if refused.why == RefusedWhy::Incarnation {
         dial.board.peers.conflicts.refuses_disk(dial.peer);

@@ -123,8 +123,8 @@ async fn the_page_names_a_node_of_an_earlier_life() {
     for id in [1, 2] {
         browser.open(&format!("http://{}/ui/", cluster.endpoint(id))).await;
         browser.until(&format!("{HEALTH} === 'two clusters'")).await;
-        let said = browser.value("document.getElementById('say').textContent").await;
-        assert!(said.to_string().contains("n1 has data from before this cluster"), "{said}");
+        let said = "document.getElementById('say').textContent";
+        browser.until(&format!("{said}.includes('n1 has data from before this cluster')")).await;
     }
 }
 

@@ -31,6 +31,10 @@ pub const NAME_HEADER: &str = "x-quorate-name";
 /// they must never change.
 pub(super) const FORCED: &str = "has removed all other members with --force-new-cluster";
 
+/// Ends the refusal of another store's node whose disk is not the recorded one either. That shows the
+/// dialler which store came first.
+pub const KNOWN_BY_OTHER_DISK: &str = ". It had another disk at first contact";
+
 /// The largest id that a configuration may give a node.
 const LARGEST_ID: u64 = 65_535;
 

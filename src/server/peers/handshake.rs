@@ -4,8 +4,8 @@ use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_actors::peer::handshake::{
-    admit, judge_certificate, judge_hello, judge_restore, nonce, proof_holds, prove, refused,
-    stop_if_outlived,
+    KNOWN_BY_OTHER_DISK, admit, judge_certificate, judge_hello, judge_restore, nonce, proof_holds,
+    prove, refused, stop_if_outlived,
 };
 use quorate_core::handshake::{Disk, Peer, judge_founder};
 use quorate_core::wire::peer::{
@@ -41,7 +41,7 @@ impl Acceptor {
         let peer = Peer { disk: Disk::of(&hello), store: upgrade.store };
         judge_hello(&self.settings, &hello)
             .and_then(|()| judge_restore(&self.settings, hello.from, upgrade.restored))
-            .and_then(|()| self.board.judge(|own| own.judge_store(peer)))
+            .and_then(|()| self.judge_store(peer))
             .inspect_err(|refused| self.note_conflict(&hello, upgrade, refused.why))?;
         if let Some(PeerCertificate(certificate)) = shown {
             judge_certificate(
@@ -64,6 +64,15 @@ impl Acceptor {
         }
         say(session, &Handshake::Welcome).await?;
         Ok(hello)
+    }
+
+    fn judge_store(&self, peer: Peer) -> Result<(), Refused> {
+        let Err(mut refusal) = self.board.judge(|own| own.judge_store(peer)) else { return Ok(()) };
+        let disk = self.board.judge(|own| own.judge_disk(peer.disk));
+        if disk.is_err_and(|it| it.why == RefusedWhy::Incarnation) {
+            refusal.reason.push_str(KNOWN_BY_OTHER_DISK);
+        }
+        Err(refusal)
     }
 
     /// Records a refusal if it suggests a second cluster. A node without data does not, because it
